@@ -180,13 +180,14 @@ public final class Handfast {
   public Result run(Request request) {
     return run(
         NodeCalls.TRANSACTIONS,
+        Map.of(),
         encodeWhole(request),
         request.stepsTime().plus(request.votesTime()));
   }
 
   /** Is {@link #run}, but returns the gid as soon as the node has the transaction. */
   public String start(Request request) {
-    return start(NodeCalls.TRANSACTIONS, encodeWhole(request), request.locksTime());
+    return start(NodeCalls.TRANSACTIONS, Map.of(), encodeWhole(request), request.locksTime());
   }
 
   /**
@@ -194,12 +195,12 @@ public final class Handfast {
    * same gid with the same input is the same run.
    */
   public Result runSaga(SagaRun run) {
-    return run(run.path(), encode(run), Branch.DEFAULT_STEP);
+    return run(run.path(), run.headers, encode(run), Branch.DEFAULT_STEP);
   }
 
   /** Is {@link #runSaga}, but returns the gid as soon as the node has the run. */
   public String startSaga(SagaRun run) {
-    return start(run.path(), encode(run), Duration.ZERO);
+    return start(run.path(), run.headers, encode(run), Duration.ZERO);
   }
 
   /**
@@ -254,9 +255,10 @@ public final class Handfast {
     return encode(request);
   }
 
-  private Result run(String path, Map<String, Object> body, Duration nodeTime) {
+  private Result run(
+      String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     long began = System.nanoTime();
-    Response response = calls.postNamed(path, body, nodeTime);
+    Response response = calls.postNamed(path, headers, body, nodeTime);
     Outcome seen = Outcome.of((String) body.get("gid"), response).unlessRefused();
     if (seen.view() == null && "snapshot".equals(body.get("isolation"))) {
       // A snapshot read is not recorded: without its response it has failed, as a GET has.
@@ -267,9 +269,10 @@ public final class Handfast {
     return seen.result(false, codec);
   }
 
-  private String start(String path, Map<String, Object> body, Duration nodeTime) {
+  private String start(
+      String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     body.put("wait", "none");
-    Response response = calls.postNamed(path, body, nodeTime);
+    Response response = calls.postNamed(path, headers, body, nodeTime);
     Outcome seen = Outcome.of((String) body.get("gid"), response).unlessRefused();
     return seen.isRunning() ? seen.gid() : seen.result(false, codec).gid();
   }

@@ -23,6 +23,11 @@ final class InternalAccess extends Internals {
   }
 
   @Override
+  public SagaRun withHeaders(SagaRun run, Map<String, String> headers) {
+    return run.withHeaders(headers);
+  }
+
+  @Override
   public Map<String, Object> encode(Object part, JsonCodec codec, boolean isDefinition) {
     return new Encoder(codec, isDefinition).encode((Fields) part);
   }

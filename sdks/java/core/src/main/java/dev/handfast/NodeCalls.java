@@ -66,12 +66,19 @@ final class NodeCalls {
    * attempt, and another with the token's prefix if the node refuses that.
    */
   Response postNamed(String path, Map<String, Object> body, Duration nodeTime) {
+    return postNamed(path, Map.of(), body, nodeTime);
+  }
+
+  Response postNamed(
+      String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
+    // The body is encoded when the request is sent, and so has the gid of that moment.
+    NodeRequest request = NodeRequest.of("POST", path, body).headers(headers).nodeTime(nodeTime);
     if (body.containsKey("gid")) {
-      return post(path, body, nodeTime);
+      return transport.send(request);
     }
     String gid = gidPrefix + Names.random();
     body.put("gid", gid);
-    Response response = post(path, body, nodeTime);
+    Response response = transport.send(request);
     if (!response.code().equals("out_of_scope") || response.mayHaveArrived()) {
       return response;
     }
@@ -81,7 +88,7 @@ final class NodeCalls {
     }
     gidPrefix = prefixes.get(0);
     body.put("gid", prefixes.get(0) + Names.random());
-    return post(path, body, nodeTime);
+    return transport.send(request);
   }
 
   /** Repeats the request while the node does not know whether the branch is added. */

@@ -8,36 +8,42 @@ import java.util.Objects;
  * Describes a run of a saga that the node has stored. It is immutable: each method returns a copy.
  */
 public final class SagaRun extends Fields {
+  final Map<String, String> headers;
   private final String name;
 
-  private SagaRun(String name, Map<String, Object> fields) {
+  private SagaRun(String name, Map<String, String> headers, Map<String, Object> fields) {
     super(fields);
     this.name = name;
+    this.headers = headers;
   }
 
   /** A run of the newest version of a saga. */
   public static SagaRun of(String name) {
-    return new SagaRun(Objects.requireNonNull(name), Map.of());
+    return new SagaRun(Objects.requireNonNull(name), Map.of(), Map.of());
   }
 
   /** Your name for the run. Without one, the client makes one. */
   public SagaRun gid(String gid) {
-    return new SagaRun(name, plus("gid", gid));
+    return new SagaRun(name, headers, plus("gid", gid));
   }
 
   /** The version of the saga. */
   public SagaRun version(int version) {
-    return new SagaRun(name, plus("version", version));
+    return new SagaRun(name, headers, plus("version", version));
   }
 
   /** The input. */
   public SagaRun input(Object input) {
-    return new SagaRun(name, plus("input", input));
+    return new SagaRun(name, headers, plus("input", input));
   }
 
   /** See {@link Request#ack}. */
   public SagaRun ack(String ack) {
-    return new SagaRun(name, plus("ack", ack));
+    return new SagaRun(name, headers, plus("ack", ack));
+  }
+
+  SagaRun withHeaders(Map<String, String> value) {
+    return new SagaRun(name, value, fields);
   }
 
   String path() {

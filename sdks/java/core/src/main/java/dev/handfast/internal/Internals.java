@@ -3,6 +3,7 @@ package dev.handfast.internal;
 import dev.handfast.Handfast;
 import dev.handfast.HandfastException;
 import dev.handfast.JsonCodec;
+import dev.handfast.SagaRun;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
 import java.util.Map;
@@ -42,6 +43,9 @@ public abstract class Internals {
 
   /** The status of the last call to a service that has responded with an error, or 0. */
   public abstract int errorStatus(Transaction transaction);
+
+  /** A copy of the run, whose request to the node has these headers. */
+  public abstract SagaRun withHeaders(SagaRun run, Map<String, String> headers);
 
   /** The JSON of a branch, call, message or request: for the node now, or for a stored saga. */
   public abstract Map<String, Object> encode(Object part, JsonCodec codec, boolean isDefinition);

@@ -2,17 +2,20 @@ package dev.handfast.saga;
 
 import dev.handfast.Branch;
 import dev.handfast.internal.barrier.Barrier;
+import dev.handfast.internal.barrier.ExternalAttempt;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
 /**
  * A step with any other effect than on the database, such as a charge. It runs at least once,
- * always with the same {@link SagaCall#key()}, and its undo runs whenever it may have begun.
+ * always with the same {@link SagaCall#key()}, and its undo runs whenever it may have begun, also
+ * after its own refusal. Both run outside of any transaction.
  */
 public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   private final Action<I, O> action;
@@ -60,14 +63,17 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   @Override
   Settled answer(ServiceCall call, Barrier barrier, Supplier<SagaCall<I>> arguments)
       throws Exception {
-    return barrier.settleExternal(
-        call,
-        begunAnswer -> {
-          if (call.kind().equals("undo")) {
-            undo.run(arguments.get(), Optional.ofNullable(outputIn(begunAnswer, barrier.codec())));
-            return doneWithoutOutput();
-          }
-          return done(action.run(arguments.get()), barrier);
-        });
+    Supplier<Callable<Settled>> decodedAction =
+        () -> {
+          SagaCall<I> decoded = arguments.get();
+          return () -> done(action.run(decoded), barrier);
+        };
+    ExternalAttempt.Undo encodedUndo =
+        output -> {
+          undo.run(arguments.get(), Optional.ofNullable(outputIn(output, barrier.codec())));
+          return doneWithoutOutput();
+        };
+    return new ExternalAttempt(barrier, call, decodedAction, hasUndo() ? encodedUndo : null)
+        .settle();
   }
 }

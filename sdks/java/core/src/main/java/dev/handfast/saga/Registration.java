@@ -30,7 +30,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
         Definition own = definitions.get(name + "@" + version);
         if (own != null) {
           // Only the node knows which spellings mean the same.
-          send("POST", own, ":compare");
+          Internals.get().send(client, "POST", pathOf(own) + ":compare", own.toTree());
           fresh.remove(own);
           continue;
         }
@@ -46,7 +46,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
       throw new MissingHandlersException(missing);
     }
     newer.forEach(runs -> LOG.log(Level.WARNING, "another instance must serve a saga: " + runs));
-    fresh.forEach(definition -> send("PUT", definition, ""));
+    fresh.forEach(this::store);
     return List.copyOf(newer);
   }
 
@@ -106,8 +106,14 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     return Internals.get().send(client, "GET", path, null);
   }
 
-  private void send(String method, Definition definition, String suffix) {
-    String path = "/v1/sagas/" + definition.saga().name() + suffix;
-    Internals.get().send(client, method, path, definition.toTree());
+  private static String pathOf(Definition definition) {
+    return "/v1/sagas/" + definition.saga().name();
+  }
+
+  private void store(Definition definition) {
+    NodeRequest request =
+        NodeRequest.of("PUT", pathOf(definition), definition.toTree())
+            .headers(definition.saga().markedRoute());
+    Internals.get().decode(Internals.get().transport(client).send(request), "PUT");
   }
 }

@@ -228,6 +228,11 @@ public final class Saga<I> {
     }
   }
 
+  /** Tells the node that only the SDK's marked responses are results of the functions. */
+  Map<String, String> markedRoute() {
+    return Map.of("Handfast-Marked-Route", prefix);
+  }
+
   Definition serve(JsonCodec codec) {
     Definition definition = new Definition(this, codec);
     isServed = true;
@@ -259,7 +264,8 @@ public final class Saga<I> {
 
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {
     Object tree = new InputMapping(client.codec()).write(input, new InputType(inputType));
-    SagaRun run = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(tree);
+    SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(tree);
+    SagaRun run = Internals.get().withHeaders(plain, markedRoute());
     try {
       return send.apply(run.version(version));
     } catch (ProblemException e) {

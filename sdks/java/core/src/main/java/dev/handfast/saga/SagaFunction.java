@@ -9,11 +9,16 @@ import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.barrier.Settled.Verdict;
 import dev.handfast.service.Database;
+import dev.handfast.service.Handler;
+import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
@@ -73,6 +78,7 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     if (type == Void.class) {
       return doneWithoutOutput();
     }
+    checkIsOutput(output);
     Settled result = barrier.answer(Verdict.DONE, output);
     try {
       barrier.codec().read(new String(result.answer(), UTF_8), type);
@@ -81,6 +87,20 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       throw new IllegalStateException("the output of `" + name + "` cannot be read again", e);
     }
     return result;
+  }
+
+  /** A codec would write these as JSON, and the step would be done before or without its work. */
+  private void checkIsOutput(Object output) {
+    if (output instanceof Future
+        || output instanceof CompletionStage
+        || output instanceof Flow.Publisher
+        || output instanceof Handler.Response
+        || output instanceof Refused) {
+      throw new IllegalStateException(
+          "`%s` has returned a %s, which is no output: wait for the work and return its result, or"
+                  .formatted(name, output.getClass().getSimpleName())
+              + " throw Refused. To answer later, add a wait for a signal after the step");
+    }
   }
 
   /** Reads the step's own output for its undo. */

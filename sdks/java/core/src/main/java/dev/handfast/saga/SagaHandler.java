@@ -16,9 +16,7 @@ import java.util.regex.Pattern;
 /** Serves the functions of all sagas of a process, at all paths below its {@link #prefixes()}. */
 public final class SagaHandler implements Handler {
   private static final Pattern PATH = Pattern.compile("/([^/]+)/(\\d+)/([^/]+)$");
-  // The node calls again, without counting an attempt or slowing other calls.
-  private static final Map<String, String> NOT_STARTED =
-      Map.of("Retry-After", "0.5", "Handfast-Answer", "not-started");
+  private static final Map<String, String> NOT_STARTED = Responses.markForRetry("not-started");
 
   /** By labels such as {@code order@1}, in the order of their versions. */
   private final Map<String, Definition> definitions = new LinkedHashMap<>();

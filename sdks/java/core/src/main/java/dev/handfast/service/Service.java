@@ -164,14 +164,14 @@ public final class Service {
         body = request.body().readNBytes(bodyBytesMax);
         if (request.body().read() >= 0) {
           String title = "The body has more than " + bodyBytesMax + " bytes.";
-          return Responses.problem(413, Map.of(), "body_too_long", title);
+          return Responses.rejected(413, "body_too_long", title);
         }
       } catch (IOException e) {
-        return Responses.problem(408, Map.of(), "body_cut_off", "The body could not be read.");
+        return Responses.rejected(408, "body_cut_off", "The body could not be read.");
       }
       String wrong = keys.isEmpty() ? null : Signature.check(request, body, keys, tolerance);
       if (wrong != null) {
-        return Responses.problem(401, Map.of(), "bad_signature", wrong);
+        return Responses.rejected(401, "bad_signature", wrong);
       }
       return respond(request, body, responder);
     };
@@ -181,17 +181,26 @@ public final class Service {
     var headers = request.headers();
     var trace = Trace.continuing(headers.apply("traceparent"), headers.apply("tracestate"));
     try (trace) {
-      return responder.respond(new ServiceCall(request.target(), headers, body, codec));
+      ServiceCall call = new ServiceCall(request.target(), headers, body, codec);
+      return Objects.requireNonNull(responder.respond(call), "the responder has returned null");
     } catch (BadCallException e) {
       LOG.log(Level.WARNING, "a call is not valid", e);
       return Responses.badCall(e.getMessage());
-    } catch (Exception e) {
+    } catch (Throwable e) {
+      // Also an Error: the server's response to it could pass for a refusal or a success.
       if (e instanceof InterruptedException) {
         Thread.currentThread().interrupt();
       }
+      String failure =
+          "the %s at %s has failed for %s, in attempt %s"
+              .formatted(
+                  headers.apply("Handfast-Call"),
+                  request.target().split("\\?", 2)[0],
+                  headers.apply("Handfast-Transaction"),
+                  headers.apply("Handfast-Attempt"));
+      LOG.log(Level.ERROR, failure, e);
       // The node stores and shows the body, so the exception's text stays here.
-      LOG.log(Level.ERROR, "a handler has failed for " + headers.apply("Handfast-Transaction"), e);
-      return Responses.problem(500, Map.of(), "handler_failed", "See the service's log.");
+      return Responses.failed(500, "step_failed", "See the service's log.");
     }
   }
 

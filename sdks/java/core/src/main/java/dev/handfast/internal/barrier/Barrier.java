@@ -38,11 +38,6 @@ public record Barrier(DataSource source, JsonCodec codec) {
     Callable<Settled> run(Connection connection, byte[] begunAnswer) throws Exception;
   }
 
-  /** Work that does not use the barrier's transaction. */
-  public interface ExternalWork {
-    Settled run(byte[] begunAnswer) throws Exception;
-  }
-
   /** Runs the work if the call is the first of its kind and is not too late, and commits. */
   public Settled settle(ServiceCall call, Fence fenceOrNull, Work work) throws Exception {
     Settled refusal;
@@ -57,6 +52,10 @@ public record Barrier(DataSource source, JsonCodec codec) {
         // Behind the barrier, so that a repeated call gets its answer whoever holds the lock.
         if (fenceOrNull != null) {
           FenceGuard.pass(local.sql(), fenceOrNull);
+        }
+        if (local.sql().isMysql()) {
+          // MySQL refuses a commit only in an XA transaction, which clusters and proxies lack.
+          local.guard().beforeUnseenSql(row::markUnfinished);
         }
         AtomicReference<Settled> result = new AtomicReference<>();
         local.commitAfter(
@@ -91,36 +90,17 @@ public record Barrier(DataSource source, JsonCodec codec) {
   }
 
   private static BarrierRow claim(LocalTransaction local, ServiceCall call) throws SQLException {
-    return BarrierRow.claim(local.sql(), call.gid(), call.branch(), call.keep());
+    BarrierRow row = BarrierRow.claim(local.sql(), call.gid(), call.branch(), call.keep());
+    row.checkNotPartlyCommitted();
+    return row;
   }
 
   private static boolean isBeginning(ServiceCall call) {
     return call.kind().equals("do") || call.kind().equals("try");
   }
 
-  /**
-   * As {@link #settle}, but an undo also runs if its do was not done, because a rollback does not
-   * take back effects outside the database.
-   */
-  public Settled settleExternal(ServiceCall call, ExternalWork work) throws Exception {
-    try (LocalTransaction local = LocalTransaction.begin(source)) {
-      BarrierRow row = claim(local, call);
-      Settled result = call.kind().equals("undo") && !row.hasEnded() ? null : row.meet(call.kind());
-      if (result == null) {
-        try {
-          result = work.run(row.output());
-        } catch (RuntimeException e) {
-          result = refusalIn(e);
-        }
-        record(local, row, call, result);
-      }
-      local.commit();
-      return result;
-    }
-  }
-
   /** Returns the refusal, which a framework may have wrapped, or throws the exception again. */
-  private Settled refusalIn(RuntimeException thrown) {
+  Settled refusalIn(RuntimeException thrown) {
     Throwable cause = thrown;
     for (int depth = 0; cause != null && depth < CAUSES_MAX; depth++, cause = cause.getCause()) {
       if (cause instanceof Refused refused) {
@@ -136,13 +116,20 @@ public record Barrier(DataSource source, JsonCodec codec) {
     return new Settled(verdict, Internals.get().plainJson(codec, body).getBytes(UTF_8));
   }
 
+  static void checkSize(Settled result) {
+    if (result.answer() != null && result.answer().length > ANSWER_BYTES_MAX) {
+      throw new IllegalStateException(
+          "the answer has " + result.answer().length + " bytes, more than " + ANSWER_BYTES_MAX);
+    }
+  }
+
   private static Settled record(
       LocalTransaction local, BarrierRow row, ServiceCall call, Settled result)
       throws SQLException {
     local.seal();
-    if (result.answer() != null && result.answer().length > ANSWER_BYTES_MAX) {
-      throw new IllegalStateException(
-          "the answer has " + result.answer().length + " bytes, more than " + ANSWER_BYTES_MAX);
+    checkSize(result);
+    if (local.sql().isMysql() && local.guard().hasPrecaution()) {
+      row.unmarkUnfinished();
     }
     // Other refusals are not recorded, because what follows the decision must succeed in the end.
     if (result.verdict() == Verdict.DONE

@@ -1,13 +1,21 @@
 package dev.handfast.internal.barrier;
 
+import static java.nio.charset.StandardCharsets.US_ASCII;
+
 import dev.handfast.internal.barrier.Settled.Verdict;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Set;
 
 /** The row of one branch in {@code handfast_barrier}, which the transaction has locked. */
 final class BarrierRow {
+  /** How a lease begins, which is in {@code ended_answer} while {@code ended} is null. */
+  static final String LEASE = "running ";
+
+  // It has the place of a lease, and other transactions see it only after a partial commit.
+  private static final byte[] UNFINISHED = "unfinished".getBytes(US_ASCII);
   private static final String NULL = "";
   private static final Set<String> BEGUN = Set.of(NULL, "done", "refused", "barred");
   private static final Set<String> ENDED = Set.of(NULL, "undone", "empty", "confirmed");
@@ -61,7 +69,19 @@ final class BarrierRow {
 
   /** Returns the answer of the do or try, or null unless that was done. */
   byte[] output() {
-    return begun.equals("done") ? begunAnswer : null;
+    return isDone() ? begunAnswer : null;
+  }
+
+  boolean hasBegun() {
+    return !begun.equals(NULL);
+  }
+
+  boolean isDone() {
+    return begun.equals("done");
+  }
+
+  boolean isRefused() {
+    return begun.equals("refused");
   }
 
   boolean hasEnded() {
@@ -87,10 +107,11 @@ final class BarrierRow {
   }
 
   private Settled meetAsk() throws SQLException {
-    if (begun.equals(NULL)) {
-      write();
+    if (!hasBegun()) {
+      bar();
+      write(endedAnswer);
     }
-    return Settled.of(begun.equals("done") ? Verdict.DONE : Verdict.REFUSED);
+    return Settled.of(isDone() ? Verdict.DONE : Verdict.REFUSED);
   }
 
   private Settled meetEnd(boolean isConfirm) throws SQLException {
@@ -101,15 +122,22 @@ final class BarrierRow {
       boolean isEmpty = !isConfirm && ended.equals("empty");
       return Settled.of(isEmpty ? Verdict.EMPTY : Verdict.CONTRADICTED);
     }
-    if (begun.equals("done")) {
+    if (isDone()) {
       return null;
     }
     if (isConfirm) {
       return Settled.of(Verdict.MISSING);
     }
-    ended = "empty";
-    write();
+    endEmpty();
     return Settled.of(Verdict.EMPTY);
+  }
+
+  /** Stores that there is nothing to undo. */
+  void endEmpty() throws SQLException {
+    bar();
+    ended = "empty";
+    endedAnswer = null;
+    write(null);
   }
 
   /** Stores the result of work that is done, or of a do or try that is refused. */
@@ -121,16 +149,65 @@ final class BarrierRow {
       ended = kind.equals("confirm") ? "confirmed" : "undone";
       endedAnswer = result.answer();
     }
-    write();
+    write(endedAnswer);
   }
 
-  /** Whatever is written before the branch has begun also bars it from beginning later. */
-  private void write() throws SQLException {
-    if (begun.equals(NULL)) {
+  /** With the next write, keeps a branch that has not begun from beginning later. */
+  void bar() {
+    if (!hasBegun()) {
       begun = "barred";
     }
+  }
+
+  /** With the next write, forgets that the branch was undone. */
+  void reopen() {
+    ended = NULL;
+    endedAnswer = null;
+  }
+
+  /** Returns the lease of an external step's attempt, or null. */
+  String lease() {
+    String text = hasEnded() || endedAnswer == null ? "" : new String(endedAnswer, US_ASCII);
+    return text.startsWith(LEASE) ? text : null;
+  }
+
+  /** Null removes the lease. */
+  void writeLease(String lease) throws SQLException {
+    endedAnswer = lease == null ? null : lease.getBytes(US_ASCII);
+    write(endedAnswer);
+  }
+
+  /** Writes a mark that commits only if the work ends the transaction by itself. */
+  void markUnfinished() throws SQLException {
+    write(UNFINISHED);
+  }
+
+  /** Removes that mark. If it is missing, the work has been rolled back, and this throws. */
+  void unmarkUnfinished() throws SQLException {
+    try (var statement = sql.prepare("barrier.read", gid, branch);
+        ResultSet found = statement.executeQuery()) {
+      if (!found.next() || !Arrays.equals(found.getBytes(4), UNFINISHED)) {
+        throw new SQLException("the work has rolled its transaction back: throw to do that");
+      }
+    }
+    write(endedAnswer);
+  }
+
+  /** After a partial commit, another run would repeat that part, and an empty undo leave it. */
+  void checkNotPartlyCommitted() throws SQLException {
+    if (!hasEnded() && Arrays.equals(endedAnswer, UNFINISHED)) {
+      throw new SQLException(
+          "an earlier attempt has committed a part of its work by itself, as a procedure with"
+              + " COMMIT does: remove that commit, take that part back, and set `ended_answer` to"
+              + " NULL in `handfast_barrier` for the gid `%s` and the branch `%s`"
+                  .formatted(gid, branch));
+    }
+  }
+
+  private void write(byte[] lastColumn) throws SQLException {
+    String beginning = hasBegun() ? begun : null;
     String end = hasEnded() ? ended : null;
-    if (sql.count("barrier.write", begun, begunAnswer, end, endedAnswer, gid, branch) != 1) {
+    if (sql.count("barrier.write", beginning, begunAnswer, end, lastColumn, gid, branch) != 1) {
       throw new SQLException("the local transaction ended while the work ran");
     }
   }

@@ -16,6 +16,10 @@ import javax.sql.DataSource;
  */
 public final class LocalTransaction implements AutoCloseable {
   private static final System.Logger LOG = System.getLogger("dev.handfast");
+  // As in a session: a commit must compute the rows of a cursor that outlives it, and these fail.
+  private static final String FORBID_COMMIT =
+      "DECLARE handfast_no_commit CURSOR WITH HOLD FOR SELECT CAST(concat('Handfast ends this"
+          + " transaction: return to commit, or throw to abort') AS int)";
 
   private final BorrowedConnection borrowed;
   private final LocalScope scope;
@@ -38,6 +42,9 @@ public final class LocalTransaction implements AutoCloseable {
     this.scope = scope;
     this.sql = new SharedSql(borrowed.raw(), borrowed.dialect());
     this.guard = new Guard(borrowed);
+    if (!sql.isMysql()) {
+      guard.beforeUnseenSql(() -> sql.execute(FORBID_COMMIT));
+    }
   }
 
   public static LocalTransaction begin(DataSource source) throws SQLException {
@@ -118,6 +125,10 @@ public final class LocalTransaction implements AutoCloseable {
    */
   public void commit() throws SQLException {
     seal();
+    if (!sql.isMysql() && guard.hasPrecaution()) {
+      // It fails if the work has ended the transaction, and the cursor with it.
+      sql.execute("CLOSE handfast_no_commit");
+    }
     try {
       borrowed.raw().commit();
       isCommitted = true;

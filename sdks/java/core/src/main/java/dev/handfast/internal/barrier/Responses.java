@@ -10,7 +10,19 @@ import java.util.Map;
 
 /** Builds the responses of handlers. */
 public final class Responses {
+  private static final String ANSWER = "Handfast-Answer";
+
   private Responses() {}
+
+  /** The header that tells the node that the SDK has responded, and not a framework or proxy. */
+  static Map<String, String> mark(String answer) {
+    return Map.of(ANSWER, answer);
+  }
+
+  /** The mark of a 425, after which the node calls again without counting an attempt. */
+  public static Map<String, String> markForRetry(String answer) {
+    return Map.of(ANSWER, answer, "Retry-After", "0.5");
+  }
 
   static Response json(int status, Map<String, String> headers, byte[] body) {
     if (body == null || body.length == 0) {
@@ -30,7 +42,16 @@ public final class Responses {
   }
 
   public static Response badCall(String title) {
-    return problem(400, Map.of(), "bad_call", title);
+    return rejected(400, "bad_call", title);
+  }
+
+  /** For a request that is no valid call. */
+  public static Response rejected(int status, String code, String title) {
+    return problem(status, mark("rejected"), code, title);
+  }
+
+  public static Response failed(int status, String code, String title) {
+    return problem(status, mark("failed"), code, title);
   }
 
   private static Response typed(int status, Map<String, String> others, String type, byte[] body) {

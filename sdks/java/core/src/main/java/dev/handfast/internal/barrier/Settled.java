@@ -16,6 +16,8 @@ public record Settled(Verdict verdict, byte[] answer) {
     ACCEPTED,
     /** An undo or cancel of a branch that was never done. */
     EMPTY,
+    /** Another attempt of an external step is running. */
+    IN_PROGRESS,
     /** A do or try after its undo or cancel. */
     LATE,
     /** A confirm, but no try was done. */
@@ -25,7 +27,7 @@ public record Settled(Verdict verdict, byte[] answer) {
   }
 
   // Otherwise a 409 could mean that an earlier attempt is still being processed.
-  private static final Map<String, String> REFUSAL = Map.of("Handfast-Answer", "refused");
+  private static final Map<String, String> REFUSAL = Responses.mark("refused");
 
   public static Settled of(Verdict verdict) {
     return new Settled(verdict, null);
@@ -33,13 +35,16 @@ public record Settled(Verdict verdict, byte[] answer) {
 
   public Response toResponse() {
     return switch (verdict) {
-      case DONE, EMPTY -> Responses.json(200, Map.of(), answer);
+      case DONE, EMPTY -> Responses.json(200, Responses.mark("done"), answer);
       case REFUSED -> Responses.json(409, REFUSAL, answer);
-      case ACCEPTED -> Responses.json(202, Map.of(), null);
+      case ACCEPTED -> Responses.json(202, Responses.mark("done"), null);
+      case IN_PROGRESS ->
+          Responses.problem(
+              425, Responses.markForRetry("in-progress"), "in_progress", "An attempt is running.");
       case LATE -> Responses.problem(409, REFUSAL, "late_call", "The call came after its undo.");
-      case MISSING -> Responses.problem(412, Map.of(), "no_try", "No try was done.");
+      case MISSING -> Responses.failed(412, "no_try", "No try was done.");
       case CONTRADICTED ->
-          Responses.problem(412, Map.of(), "contradicted", "The branch has ended the other way.");
+          Responses.failed(412, "contradicted", "The branch has ended the other way.");
     };
   }
 }

@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 
 /**
  * Keeps the application's statements on one connection inside a transaction that the SDK controls.
@@ -27,7 +28,12 @@ public final class Guard {
     Object run() throws SQLException;
   }
 
-  private record OpenSavepoint(String name, int earlierHooks) {}
+  /** A statement of the SDK that prevents or reveals the end of the transaction. */
+  public interface Precaution {
+    void take() throws SQLException;
+  }
+
+  private record OpenSavepoint(String name, int earlierHooks, Thread maker) {}
 
   private final BorrowedConnection connection;
   private final Connection handle;
@@ -40,10 +46,13 @@ public final class Guard {
   private volatile SQLException failure;
   private volatile SQLException cutOff;
   private volatile String writeRefusal;
+  private volatile Precaution precaution;
+  private volatile boolean hasPrecaution;
+  private volatile Runnable lateSqlHook = () -> {};
 
   // Their monitor is never held during a statement.
   private final List<OpenSavepoint> savepoints = new ArrayList<>();
-  private final List<Runnable> hooks = new ArrayList<>();
+  private final List<Consumer<Thread>> hooks = new ArrayList<>();
 
   /** Guards a connection whose transaction has begun, with autocommit off. */
   public Guard(BorrowedConnection connection) {
@@ -99,8 +108,27 @@ public final class Guard {
     }
   }
 
-  /** Runs the hook if a savepoint that is open now is rolled back. Returns whether there is one. */
-  public boolean onRollback(Runnable hook) {
+  /** Sets what precedes SQL that the guard cannot read: a procedure, or the driver's own API. */
+  public void beforeUnseenSql(Precaution value) {
+    precaution = value;
+  }
+
+  /** Whether that precaution was taken, and no savepoint has rolled it back. */
+  public boolean hasPrecaution() {
+    return hasPrecaution;
+  }
+
+  /** Runs the hook whenever a statement is refused because the transaction is sealed. */
+  public void onLateSql(Runnable hook) {
+    lateSqlHook = hook;
+  }
+
+  /**
+   * Runs the hook if a savepoint that is open now is rolled back. Returns whether there is one.
+   *
+   * @param hook runs on the thread that rolls back, and gets the one that has made the savepoint
+   */
+  public boolean onRollback(Consumer<Thread> hook) {
     synchronized (savepoints) {
       return !savepoints.isEmpty() && hooks.add(hook);
     }
@@ -150,6 +178,26 @@ public final class Guard {
     connection.expose();
   }
 
+  void takePrecaution() throws SQLException {
+    if (precaution != null && !hasPrecaution) {
+      precaution.take();
+      hasPrecaution = true;
+      onRollback(maker -> hasPrecaution = false);
+    }
+  }
+
+  /** As {@link #call}, for a call that makes or sends a statement of the application. */
+  Object callForSql(DriverCall call) throws SQLException {
+    try {
+      return call(call);
+    } catch (SQLException e) {
+      if (isSealed) {
+        lateSqlHook.run();
+      }
+      throw e;
+    }
+  }
+
   /** Makes a call that sends no statement of the application, but may read a result. */
   Object call(DriverCall call) throws SQLException {
     turn.lock();
@@ -190,9 +238,12 @@ public final class Guard {
 
   /** Sends a statement, unless that would end the transaction or write outside it. */
   Object execute(SqlEffect effect, Statement statement, DriverCall send) throws SQLException {
-    return call(
+    return callForSql(
         () -> {
           admit(effect);
+          if (effect.kind() == SqlEffect.Kind.OPAQUE) {
+            takePrecaution();
+          }
           Object result;
           try {
             running = statement;
@@ -289,13 +340,15 @@ public final class Guard {
   private void noteSavepoint(SqlEffect done) {
     synchronized (savepoints) {
       switch (done.kind()) {
-        case SAVEPOINT -> savepoints.add(new OpenSavepoint(done.name(), hooks.size()));
+        case SAVEPOINT ->
+            savepoints.add(new OpenSavepoint(done.name(), hooks.size(), Thread.currentThread()));
         case RELEASE -> savepoints.subList(find(done.name()), savepoints.size()).clear();
         case ROLLBACK_TO -> {
           int at = find(done.name());
           savepoints.subList(at + 1, savepoints.size()).clear();
-          List<Runnable> undone = hooks.subList(savepoints.get(at).earlierHooks(), hooks.size());
-          undone.forEach(Runnable::run);
+          OpenSavepoint target = savepoints.get(at);
+          List<Consumer<Thread>> undone = hooks.subList(target.earlierHooks(), hooks.size());
+          undone.forEach(hook -> hook.accept(target.maker()));
           undone.clear();
         }
         default -> {}

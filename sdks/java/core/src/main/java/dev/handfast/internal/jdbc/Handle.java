@@ -74,6 +74,10 @@ class Handle implements InvocationHandler {
         () -> {
           Object unwrapped = forward(method, args);
           guard.expose();
+          // MySQL takes no statement while a result is being streamed.
+          if (!(target instanceof ResultSet)) {
+            guard.takePrecaution();
+          }
           return unwrapped;
         });
   }

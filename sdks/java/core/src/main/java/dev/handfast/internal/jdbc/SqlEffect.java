@@ -30,6 +30,7 @@ record SqlEffect(Kind kind, String name) {
   private static final Set<String> ENDS = Set.of("begin", "start", "commit", "end", "abort", "xa");
   // `{` begins JDBC's escape for a call.
   private static final Set<String> MYSQL_OPAQUE = Set.of("call", "execute", "set", "{");
+  private static final Set<String> MYSQL_OFF = Set.of("0", "off", "false", "'off'");
   private static final Set<String> MYSQL_IMPLICIT_COMMITS =
       Set.of(
           ("alter analyze cache check create drop flush grant install lock optimize rename "
@@ -46,7 +47,22 @@ record SqlEffect(Kind kind, String name) {
         found = found.max(ofHead(head, dialect));
       }
     }
+    if (found.kind == Kind.OPAQUE && enablesAutocommit(sql)) {
+      return forbidden("turning `autocommit` on");
+    }
     return count > 1 ? found.amongOthers() : found;
+  }
+
+  /** In MySQL, that commits. */
+  private static boolean enablesAutocommit(String sql) {
+    for (Lexer tokens = new Lexer(sql, Dialect.MYSQL); tokens.hasMore(); ) {
+      if (tokens.next().equalsIgnoreCase("autocommit")
+          && tokens.next().equals("=")
+          && !MYSQL_OFF.contains(tokens.next().toLowerCase(Locale.ROOT))) {
+        return true;
+      }
+    }
+    return false;
   }
 
   SqlEffect max(SqlEffect other) {

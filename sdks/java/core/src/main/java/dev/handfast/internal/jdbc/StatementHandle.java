@@ -39,6 +39,10 @@ final class StatementHandle extends Handle {
       case "clearBatch" -> batch = SqlEffect.NONE;
       default -> {}
     }
+    // After the end, a prepared statement fails at its first parameter, and is never executed.
+    if (method.getName().startsWith("set") || method.getName().equals("addBatch")) {
+      return guard.callForSql(() -> forward(method, args));
+    }
     return super.handle(proxy, method, args);
   }
 

@@ -50,7 +50,8 @@ class SqlEffectTest {
         "SELECT 1--1; COMMIT",
         "TRUNCATE a",
         "IF 1 THEN COMMIT; END IF");
-    assertKind(Kind.OPAQUE, MYSQL, "CALL a()", "{call a()}", "SET autocommit = 1");
+    assertKind(Kind.OPAQUE, MYSQL, "CALL a()", "{call a()}", "SET autocommit = 0");
+    assertKind(Kind.FORBIDDEN, MYSQL, "SET autocommit = 1", "SET @a = 1, @@session.AUTOCOMMIT=ON");
     assertKind(Kind.ORDINARY, MYSQL, "CREATE TEMPORARY TABLE a (b int)");
   }
 

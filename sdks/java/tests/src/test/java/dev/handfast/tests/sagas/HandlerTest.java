@@ -176,6 +176,57 @@ class HandlerTest {
   }
 
   @Test
+  void theDriversOwnConnectionCannotEndAStepInPostgres() throws SQLException {
+    TestDatabase database = Stage.postgres();
+    assertEquals(List.of(200), statuses(step(database, (db, call) -> null), "a", "do"));
+    for (boolean commits : List.of(true, false)) {
+      Service.Work work =
+          (db, call) -> {
+            open(db, gid + "a");
+            Connection own = (Connection) db.unwrap(org.postgresql.PGConnection.class);
+            if (commits) {
+              assertThrows(SQLException.class, own::commit);
+            } else {
+              own.rollback();
+            }
+            return open(db, gid + "b");
+          };
+      assertEquals(List.of(500), statuses(step(database, work), "a", "undo"));
+      assertEquals(0, accounts(database, gid));
+    }
+    Service.Work harmless =
+        (db, call) -> db.unwrap(org.postgresql.PGConnection.class).getBackendPID() + open(db, gid);
+    assertEquals(List.of(200), statuses(step(database, harmless), "a", "undo"));
+    assertEquals(1, accounts(database, gid));
+  }
+
+  /** A step that opens an account, calls a procedure with this body, and opens another. */
+  private Handler stepWithProcedure(TestDatabase database, String body) {
+    String name = Stage.newName();
+    database.execute("CREATE PROCEDURE " + name + "() BEGIN " + body + "; END");
+    return step(
+        database,
+        (db, call) -> {
+          open(db, gid + Stage.newName());
+          db.createStatement().execute("CALL " + name + "()");
+          return open(db, gid + Stage.newName());
+        });
+  }
+
+  @Test
+  void aProcedureThatEndsAStepInMysqlIsNeverTakenForDoneOrUndone() throws SQLException {
+    TestDatabase database = Stage.databases().get(1);
+    assertEquals(List.of(200, 200), statuses(stepWithProcedure(database, "DO 1"), "a", "do", "do"));
+    Handler rollsBack = stepWithProcedure(database, "ROLLBACK; START TRANSACTION");
+    assertEquals(List.of(500), statuses(rollsBack, "a", "undo"));
+    assertEquals(2, accounts(database, gid));
+
+    Handler commits = stepWithProcedure(database, "COMMIT");
+    assertEquals(List.of(500, 500, 500), statuses(commits, "b", "do", "do", "undo"));
+    assertEquals(3, accounts(database, gid));
+  }
+
+  @Test
   void anIgnoredErrorInPostgresIsNoSuccess() throws SQLException {
     Database database = Database.of(Stage.postgres().pool());
     Database.Work<Object> work =
