@@ -97,9 +97,9 @@ final class Callee implements Member {
   }
 
   /** Aborts the transaction, if this run may have any part in it. */
-  void abort(boolean hasCalled, boolean hasConflict) {
+  void abort(boolean hasOtherWork, boolean hasConflict) {
     // Otherwise a duplicate of a call would abort the work of its first run.
-    if ((hasCalled || !added.isEmpty()) && !isRepeated(refusal())) {
+    if ((hasOtherWork || !added.isEmpty()) && !isRepeated(refusal())) {
       client.calls.askForAbort(gid, headers(), hasConflict);
     }
   }

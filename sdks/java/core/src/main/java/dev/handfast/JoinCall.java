@@ -1,16 +1,16 @@
 package dev.handfast;
 
+import java.io.IOException;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.stream.Stream;
 
 /**
  * One request to a service that joins the transaction, for any HTTP client. Send the {@link
- * #headers}, and report how the request has ended: otherwise the transaction aborts. Do not repeat
- * the request.
+ * #headers}, and report each response. The transaction commits only if the last one has {@code
+ * Handfast-Joined}, so after a gateway's 307 or 503 you may repeat the request with these headers.
  */
 public final class JoinCall {
   /** The header of the request that has the ticket. */
@@ -22,13 +22,17 @@ public final class JoinCall {
   static final String NO_BRANCHES = "none";
 
   private final Transaction tx;
+  private final String name;
   private final Map<String, String> headers;
+  private volatile String obstacle;
 
   JoinCall(Transaction tx, String ticket, Map<String, String> trace) {
     Map<String, String> all = new HashMap<>(trace);
     all.put(JOIN_HEADER, ticket);
     this.tx = tx;
+    this.name = ticket.substring(ticket.lastIndexOf('/') + 1);
     this.headers = Map.copyOf(all);
+    this.obstacle = "the call `" + name + "` has no response yet: wait for it inside the block";
   }
 
   /** The ticket and the trace. The ticket is a secret: send it only to your own services. */
@@ -40,28 +44,60 @@ public final class JoinCall {
    * Reports the response.
    *
    * @param joined the values of its header {@code Handfast-Joined}: null or empty if it has none
-   * @throws IllegalStateException if a successful response lacks the header
+   * @throws IllegalStateException if a successful response lacks the header, or the header belongs
+   *     to another call
    */
   public void responded(int status, List<String> joined) {
-    String reported = joined == null ? "" : String.join(",", joined);
-    // After any other status the node aborts, if the service had joined.
-    if (reported.isBlank() && status / 100 == 2) {
-      IllegalStateException ignored =
-          new IllegalStateException(
-              "the response lacks `Handfast-Joined`, so the service may have committed by itself:"
-                  + " make its handler join");
-      failed(ignored);
-      throw ignored;
+    List<String> values =
+        Arrays.stream((joined == null ? "" : String.join(",", joined)).split(","))
+            .map(String::strip)
+            .filter(value -> !value.isEmpty())
+            .toList();
+    List<String> branches = values.stream().filter(value -> !value.equals(NO_BRANCHES)).toList();
+    tx.endCall(branches, () -> judge(status, !values.isEmpty(), branches));
+  }
+
+  private void judge(int status, boolean hasHeader, List<String> branches) {
+    String event = "the called service has responded with " + status + " to `" + name + "`";
+    if (!hasHeader && status / 100 == 2) {
+      throw new IllegalStateException(
+          event
+              + ", but the response lacks `Handfast-Joined`, so the service may have committed by"
+              + " itself: make its handler join");
+    } else if (!branches.stream().allMatch(this::owns)) {
+      throw new IllegalStateException(
+          event + ", but with the branches of another call: report each response to its own call");
     }
+    boolean isJoined =
+        branches.isEmpty() ? hasHeader && (status / 100 == 2 || status / 100 == 4) : status < 400;
+    if (isJoined) {
+      obstacle = null;
+      return;
+    }
+    String why = event + " and has not joined: check the address, and that service's log";
+    obstacle = why;
     if (status >= 400) {
       tx.errorStatus = status;
     }
-    Stream<String> names = Arrays.stream(reported.split(",")).map(String::strip);
-    tx.endCall(this, names.filter(name -> !name.isEmpty() && !name.equals(NO_BRANCHES)).toList());
+    // After a 409, another request with these headers may have done other work than this one.
+    if (status == 409 || !branches.isEmpty()) {
+      tx.fail(new IllegalStateException(why));
+    }
+  }
+
+  /** The branches of a third service have a longer call's name, such as {@code call1.1}. */
+  private boolean owns(String branch) {
+    return branch.startsWith(name + ":") || branch.startsWith(name + ".");
+  }
+
+  /** Why the call keeps the transaction from committing, or null. */
+  String obstacle() {
+    return obstacle;
   }
 
   /** Reports that there is no response. The transaction then aborts. */
   public void failed(Throwable cause) {
-    tx.fail(Objects.requireNonNull(cause));
+    Objects.requireNonNull(cause);
+    tx.fail(new IOException("the call `" + name + "` has failed: " + cause, cause));
   }
 }

@@ -2,18 +2,23 @@ package dev.handfast;
 
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /**
  * The part of a called service in its caller's transaction. It takes sessions, deliveries and
- * further calls. Call {@link #prepare} before any byte of the response is sent.
+ * further calls. Call {@link #prepare} or {@link #end} before any byte of the response is sent.
+ * Later work, as in a streamed body, throws, and aborts the transaction unless that has committed.
  */
 public final class JoinedTransaction extends Transaction implements AutoCloseable {
   private final Callee callee;
   private final ReentrantLock ending = new ReentrantLock();
+  private final AtomicBoolean isAborted = new AtomicBoolean();
   private boolean hasEnded;
+  // The value of the header, once this part is prepared.
+  private String prepared;
 
   JoinedTransaction(Callee callee) {
     super(callee);
@@ -44,9 +49,46 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
       String names =
           Stream.concat(callee.added().stream(), reported().stream())
               .collect(Collectors.joining(", "));
-      return names.isEmpty() ? JoinCall.NO_BRANCHES : names;
+      prepared = names.isEmpty() ? JoinCall.NO_BRANCHES : names;
+      return prepared;
     } finally {
       ending.unlock();
+    }
+  }
+
+  /**
+   * Ends this part for a response with this status: below 400 as {@link #prepare} does, and
+   * otherwise as {@link #abort}. After a 4xx of a handler that has added no branch, the caller may
+   * go on and commit.
+   *
+   * @return the value for {@code Handfast-Joined}, if the response must have that header
+   */
+  public Optional<String> end(int status) {
+    ending.lock();
+    try {
+      if (status < 400) {
+        String names = prepared == null ? prepare() : prepared;
+        // A redirect often comes from the framework, before any handler has run.
+        boolean isBareRedirect = status >= 300 && names.equals(JoinCall.NO_BRANCHES);
+        return isBareRedirect ? Optional.empty() : Optional.of(names);
+      }
+      abort(null);
+      boolean isOwnRefusal =
+          status < 500
+              && callee.added().isEmpty()
+              && !mayHaveCalledBranches()
+              && failure().isEmpty();
+      return isOwnRefusal ? Optional.of(JoinCall.NO_BRANCHES) : Optional.empty();
+    } finally {
+      ending.unlock();
+    }
+  }
+
+  /** The response may have told the caller already that all work is prepared. */
+  @Override
+  void noteLateWork() {
+    if (isAborted.compareAndSet(false, true)) {
+      callee.abort(true, false);
     }
   }
 
@@ -61,8 +103,9 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
     try {
       if (!hasEnded) {
         hasEnded = true;
+        isAborted.set(true);
         boolean hasConflict = rollBack(cause);
-        callee.abort(hasCalled(), hasConflict);
+        callee.abort(mayHaveCalledBranches(), hasConflict);
       }
     } finally {
       ending.unlock();

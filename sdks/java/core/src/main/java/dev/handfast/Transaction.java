@@ -17,8 +17,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -26,6 +24,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 
@@ -59,7 +58,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   private final Deque<HeldBranch> held = new ArrayDeque<>();
 
   private final AtomicInteger serviceCalls = new AtomicInteger();
-  private final Set<JoinCall> unanswered = ConcurrentHashMap.newKeySet();
+  private final List<JoinCall> joinCalls = new CopyOnWriteArrayList<>();
   private final CopyOnWriteArrayList<String> reported = new CopyOnWriteArrayList<>();
 
   /** The status of the last call to a service that has responded with an error, or 0. */
@@ -107,6 +106,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
               Objects.requireNonNull(pool, "the DataSource is null");
               session = new Session(resource, pool, isolation, member.addSession(name, resource));
               sessions.put(name, session);
+              session.guard.onLateSql(this::noteLateWork);
               guards.add(session.guard);
             } else if (session.pool != pool || !session.resource.equals(resource)) {
               throw new IllegalArgumentException(
@@ -146,7 +146,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   /**
    * Adds any branch. A step or a wait runs now. Any other runs after the block, and is dropped if a
-   * savepoint around it is rolled back.
+   * savepoint of this thread around it is rolled back. That of another thread aborts instead.
    */
   public final void add(Branch branch) {
     track(() -> send(branch));
@@ -159,7 +159,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
           JoinCall call =
               new JoinCall(this, member.ticket(serviceCalls.incrementAndGet()), member.trace());
           forbidRollback();
-          unanswered.add(call);
+          joinCalls.add(call);
           return call;
         });
   }
@@ -167,7 +167,8 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   /**
    * Sends a request to a service that joins the transaction. It gets the ticket, which is a secret,
    * so the client must not follow redirects. If there is no response, or a successful one from a
-   * handler that has not joined, this fails.
+   * handler that has not joined, this fails. Any other response without {@code Handfast-Joined} is
+   * returned, and the transaction aborts.
    */
   public final <T> HttpResponse<T> send(
       HttpClient http, HttpRequest request, HttpResponse.BodyHandler<T> body)
@@ -200,6 +201,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     calls.readLock().lock();
     try {
       if (isOver) {
+        noteLateWork();
         throw new IllegalStateException(
             "transaction " + gid() + " has ended: finish all work inside its block");
       }
@@ -218,11 +220,15 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     failure.compareAndSet(null, cause);
   }
 
-  final void endCall(JoinCall call, List<String> branches) {
+  /** Is called before work is refused because the block has ended. */
+  void noteLateWork() {}
+
+  final void endCall(List<String> branches, Runnable judgement) {
     track(
         () -> {
           reported.addAllAbsent(branches);
-          return unanswered.remove(call);
+          judgement.run();
+          return null;
         });
   }
 
@@ -234,7 +240,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     heldLock.lock();
     try {
       AtomicBoolean isDropped = new AtomicBoolean();
-      if (!branch.runsAtOnce() && onRollback(() -> isDropped.set(true))) {
+      if (!branch.runsAtOnce() && onRollback(dropping(branch, isDropped))) {
         held.add(new HeldBranch(branch, body, isDropped));
         return "null";
       } else if (guards.stream().noneMatch(Guard::hasSavepoint)) {
@@ -246,6 +252,22 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     return member.add(branch, body);
   }
 
+  /** Nothing tells whether another thread works for the savepoint's code, or only beside it. */
+  private Consumer<Thread> dropping(Branch branch, AtomicBoolean isDropped) {
+    Thread adder = Thread.currentThread();
+    return maker -> {
+      isDropped.set(true);
+      if (maker != adder || Thread.currentThread() != adder) {
+        fail(
+            new IllegalStateException(
+                "`"
+                    + branch.name()
+                    + "` was added during a savepoint of another thread, which was rolled back:"
+                    + " add it on the savepoint's thread, or before or after the savepoint"));
+      }
+    };
+  }
+
   private void sendHeld() {
     for (HeldBranch first = held.poll(); first != null; first = held.poll()) {
       if (!first.isDropped().get()) {
@@ -255,7 +277,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   }
 
   /** Runs the hook if a savepoint that is open now is rolled back, on any connection. */
-  private boolean onRollback(Runnable hook) {
+  private boolean onRollback(Consumer<Thread> hook) {
     boolean hasSavepoint = false;
     for (Guard guard : guards) {
       hasSavepoint |= guard.onRollback(hook);
@@ -265,7 +287,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   private void forbidRollback() {
     onRollback(
-        () ->
+        maker ->
             fail(
                 new IllegalStateException(
                     "a step or a call to another service ran in a savepoint that was rolled back:"
@@ -289,11 +311,11 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   final void finish() throws Exception {
     seal();
     Throwable cause = failure().orElse(null);
+    Optional<String> obstacle = callObstacle();
     if (cause != null) {
       throw cause instanceof Exception exception ? exception : new ExecutionException(cause);
-    } else if (!unanswered.isEmpty()) {
-      throw new IllegalStateException(
-          "a call to another service has no response yet: wait for it inside the block");
+    } else if (obstacle.isPresent()) {
+      throw new IllegalStateException(obstacle.get());
     } else if (Interrupts.isSet()) {
       throw Opener.interrupted();
     }
@@ -327,7 +349,12 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     return List.copyOf(reported);
   }
 
-  final boolean hasCalled() {
-    return serviceCalls.get() > 0;
+  /** Whether a called service has added a branch, or has not said that it has none. */
+  final boolean mayHaveCalledBranches() {
+    return !reported.isEmpty() || callObstacle().isPresent();
+  }
+
+  private Optional<String> callObstacle() {
+    return joinCalls.stream().map(JoinCall::obstacle).filter(Objects::nonNull).findFirst();
   }
 }

@@ -37,7 +37,6 @@ final class Branches {
   private int isolation;
   private Transaction global;
   private String writeRefusal;
-  private String joinedHeader;
 
   private Branches(Supplier<Handfast> client, boolean isReadOnly, boolean isLocal, int isolation) {
     this.client = client;
@@ -90,11 +89,6 @@ final class Branches {
 
   boolean isCalledService() {
     return global instanceof JoinedTransaction;
-  }
-
-  /** Returns the value of Handfast-Joined once a called service has prepared, or null. */
-  String joinedHeader() {
-    return joinedHeader;
   }
 
   Connection connection(ManagedDataSource source, Duration timeLeft) throws SQLException {
@@ -194,7 +188,7 @@ final class Branches {
       if (global instanceof OpenTransaction own) {
         own.commit();
       } else if (global instanceof JoinedTransaction called) {
-        joinedHeader = called.prepare();
+        called.prepare();
       }
     } catch (UnknownOutcomeException e) {
       throw new UnknownTransactionOutcomeException(global.gid(), e);

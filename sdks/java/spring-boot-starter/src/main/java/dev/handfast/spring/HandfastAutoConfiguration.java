@@ -45,6 +45,7 @@ import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotatedTypeMetadata;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.util.function.SingletonSupplier;
+import org.springframework.web.servlet.handler.MappedInterceptor;
 
 /** Makes the starter's beans from {@link HandfastProperties}. */
 @AutoConfiguration(
@@ -256,6 +257,16 @@ public final class HandfastAutoConfiguration {
     @Bean
     static ServletContextInitializer handfastHandlers(ApplicationContext context) {
       return new HandlerRoutes(context);
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+  @ConditionalOnClass(name = "org.springframework.web.servlet.DispatcherServlet")
+  static final class Controllers {
+    @Bean
+    static MappedInterceptor handfastAsyncCheck() {
+      return new MappedInterceptor(null, new AsyncRefusal.EarlyCheck());
     }
   }
 }

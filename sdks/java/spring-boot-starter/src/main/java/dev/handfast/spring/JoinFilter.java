@@ -10,6 +10,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
+import java.util.Set;
 import java.util.function.Supplier;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.util.ContentCachingResponseWrapper;
@@ -21,6 +22,15 @@ final class JoinFilter extends OncePerRequestFilter {
       {"status":500,"code":"not_prepared","title":"The work was not prepared.",\
       "detail":"see the log of this service"}\
       """;
+
+  // As names, because an application may lack Spring MVC.
+  private static final String MVC_EXCEPTION =
+      "org.springframework.web.servlet.DispatcherServlet.EXCEPTION";
+  private static final Set<String> NO_ROUTE =
+      Set.of(
+          "org.springframework.web.HttpRequestMethodNotSupportedException",
+          "org.springframework.web.servlet.NoHandlerFoundException",
+          "org.springframework.web.servlet.resource.NoResourceFoundException");
 
   private final Supplier<Handfast> client;
   private final HandfastTransactionManager manager;
@@ -42,20 +52,21 @@ final class JoinFilter extends OncePerRequestFilter {
       return;
     }
     var held = new HeldResponse(response);
-    Branches branches = Branches.in(joined);
     Exception failure = null;
     try (joined) {
-      manager.run(branches, () -> handle(request, held, chain));
+      manager.run(Branches.in(joined), () -> handle(new AsyncRefusal(request), held, chain));
     } catch (Exception e) {
       failure = e;
     }
     CallRefusedException refusal = joined.refusal().orElse(null);
-    if (failure == null) {
-      response.setHeader(JoinCall.JOINED_HEADER, branches.joinedHeader());
-      held.send();
-    } else if (refusal != null) {
+    if (failure != null && refusal != null) {
       respond(response, refusal.status(), refusal.body());
-    } else if (failure instanceof ErrorResponse) {
+    } else if (failure == null || failure instanceof ErrorResponse) {
+      if (failure == null || hasRoute(request)) {
+        joined
+            .end(held.getStatus())
+            .ifPresent(names -> response.setHeader(JoinCall.JOINED_HEADER, names));
+      }
       held.send();
     } else {
       logger.error("The work of a call was not prepared, in " + joined.gid(), failure);
@@ -63,9 +74,16 @@ final class JoinFilter extends OncePerRequestFilter {
     }
   }
 
-  private static Void handle(HttpServletRequest request, HeldResponse held, FilterChain chain)
+  /** The caller must not take the 404 of a wrong address for a handler's own "no". */
+  private static boolean hasRoute(HttpServletRequest request) {
+    Object handled = request.getAttribute(MVC_EXCEPTION);
+    return handled == null || !NO_ROUTE.contains(handled.getClass().getName());
+  }
+
+  private static Void handle(AsyncRefusal request, HeldResponse held, FilterChain chain)
       throws IOException, ServletException, ErrorResponse {
     chain.doFilter(request, held);
+    request.check();
     if (held.getStatus() >= 400) {
       throw new ErrorResponse();
     } else if (held.getStatus() / 100 == 3 && held.containsHeader("Location")) {
@@ -121,6 +139,13 @@ final class JoinFilter extends OncePerRequestFilter {
     public void addHeader(String name, String value) {
       if (!JoinCall.JOINED_HEADER.equalsIgnoreCase(name)) {
         super.addHeader(name, value);
+      }
+    }
+
+    @Override
+    public void setHeader(String name, String value) {
+      if (!JoinCall.JOINED_HEADER.equalsIgnoreCase(name)) {
+        super.setHeader(name, value);
       }
     }
 

@@ -1,6 +1,7 @@
 package dev.handfast.spring;
 
 import dev.handfast.JoinCall;
+import dev.handfast.Transaction;
 import java.io.IOException;
 import java.net.URI;
 import java.util.List;
@@ -16,8 +17,13 @@ import org.springframework.util.StringUtils;
  * made from a builder that is one. Add it yourself to any other.
  */
 public final class JoinInterceptor implements ClientHttpRequestInterceptor {
+  private static final String UNJOINED = UnjoinedCall.class.getName();
+
   private final HandfastTransactionManager manager;
   private final List<URI> services;
+
+  /** An earlier interceptor may repeat its request, as after a gateway's 503. */
+  private record UnjoinedCall(Transaction transaction, JoinCall call) {}
 
   JoinInterceptor(HandfastTransactionManager manager, List<URI> services) {
     for (URI service : services) {
@@ -38,13 +44,21 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
     if (transaction == null || !isListed(request.getURI())) {
       return execution.execute(request, body);
     }
-    JoinCall call = transaction.global().call();
+    Transaction global = transaction.global();
+    JoinCall call =
+        request.getAttributes().remove(UNJOINED) instanceof UnjoinedCall earlier
+                && earlier.transaction() == global
+            ? earlier.call()
+            : global.call();
     call.headers().forEach(request.getHeaders()::set);
     ClientHttpResponse response = null;
     try {
       response = execution.execute(request, body);
       List<String> joined = response.getHeaders().getValuesAsList(JoinCall.JOINED_HEADER);
       call.responded(response.getStatusCode().value(), joined);
+      if (joined.isEmpty()) {
+        request.getAttributes().put(UNJOINED, new UnjoinedCall(global, call));
+      }
       return response;
     } catch (IOException | RuntimeException e) {
       call.failed(e);

@@ -123,7 +123,8 @@ class ClientManualTest {
               tx.join("stock", stock)
                   .createStatement()
                   .execute("INSERT INTO account VALUES ('carol', 5)");
-              exchange.getResponseHeaders().set("Handfast-Joined", tx.prepare());
+              tx.end(204)
+                  .ifPresent(names -> exchange.getResponseHeaders().set("Handfast-Joined", names));
               exchange.sendResponseHeaders(204, -1);
             } catch (CallRefusedException e) {
               exchange.sendResponseHeaders(e.status(), -1);

@@ -18,6 +18,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /** Runs the actions of one block: application code that ignores its errors. */
@@ -49,15 +50,7 @@ final class Actions {
       String resource = join.text("resource");
       sessions.put(resource, tx.join(resource, Pools.at(join.text("database"))));
       stop.accept("joined:" + resource);
-      for (String sql : join.texts("sql")) {
-        try {
-          Pools.execute(sessions.get(resource), List.of(sql));
-        } catch (SQLException e) {
-          if (!command.flag("swallow")) {
-            throw e;
-          }
-        }
-      }
+      Pools.execute(sessions.get(resource), join.texts("sql"), command.flag("swallow"));
     }
   }
 
@@ -81,6 +74,8 @@ final class Actions {
       default -> {
         Savepoint savepoint = connection.setSavepoint();
         run(action.objects("actions"));
+        Runnable beside = () -> run(action.objects("beside"));
+        CompletableFuture.runAsync(beside, task -> new Thread(task).start()).join();
         if (action.flag("fail")) {
           connection.rollback(savepoint);
           throw new OwnError();

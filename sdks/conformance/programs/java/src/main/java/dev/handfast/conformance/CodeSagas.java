@@ -46,6 +46,7 @@ final class CodeSagas {
     // The record could not hold an input that does not fit.
     String gid =
         Saga.of(saga.text("name"), (int) saga.number("version"), "service", Map.class)
+            .prefix(fields.text("prefix"))
             .start(command.client(), fields.text("gid"), fields.object("input").map());
     return Map.of("started", gid);
   }

@@ -19,6 +19,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
 
 /** Declares a saga whose functions ask the scenario what to do. */
@@ -135,7 +136,8 @@ final class HookedSaga {
       HttpRequest request = HttpRequest.newBuilder(URI.create(hook)).POST(body).build();
       JsonObject told = JsonObject.parse(Server.send(request).body());
       if (connection != null) {
-        Pools.execute(connection, told.texts("sql"));
+        Pools.execute(connection, told.texts("sql"), told.flag("swallow"));
+        end(connection, told.text("end"));
       }
       if (told.get("pause") instanceof String url) {
         Server.get(url);
@@ -144,8 +146,22 @@ final class HookedSaga {
         throw new Refused(told.get("refuse"));
       } else if (told.flag("fail")) {
         throw new OwnError();
+      } else if (told.flag("later")) {
+        return new CompletableFuture<>();
       }
       return told.map().getOrDefault("output", Map.of());
+    }
+  }
+
+  private static void end(Connection connection, String how) {
+    try {
+      switch (how) {
+        case "commit" -> connection.commit();
+        case "rollback" -> connection.rollback();
+        default -> {}
+      }
+    } catch (SQLException e) {
+      // The scenario's application ignores it.
     }
   }
 }

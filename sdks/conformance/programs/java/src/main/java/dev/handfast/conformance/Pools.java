@@ -41,6 +41,19 @@ final class Pools {
     return pool;
   }
 
+  static void execute(Connection connection, List<String> statements, boolean swallowsErrors)
+      throws SQLException {
+    for (String sql : statements) {
+      try {
+        execute(connection, List.of(sql));
+      } catch (SQLException e) {
+        if (!swallowsErrors) {
+          throw e;
+        }
+      }
+    }
+  }
+
   static void execute(Connection connection, List<String> statements) throws SQLException {
     try (Statement statement = connection.createStatement()) {
       for (String sql : statements) {

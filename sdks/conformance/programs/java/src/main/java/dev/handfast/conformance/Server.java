@@ -9,7 +9,6 @@ import dev.handfast.CallRefusedException;
 import dev.handfast.Handfast;
 import dev.handfast.JoinCall;
 import dev.handfast.JoinedTransaction;
-import dev.handfast.Transaction;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import java.io.IOException;
@@ -78,13 +77,16 @@ final class Server {
     UnaryOperator<String> header = exchange.getRequestHeaders()::getFirst;
     int status = body.get("status") == null ? 200 : (int) body.number("status");
     String response;
+    Runnable streamed = () -> {};
     try (JoinedTransaction tx =
         client.join(
             header.apply(JoinCall.JOIN_HEADER),
             header.apply("traceparent"),
             header.apply("tracestate"))) {
       try {
-        Map<String, Object> result = work(tx, body);
+        Actions actions = new Actions(tx);
+        Map<String, Object> result = work(actions, body);
+        streamed = () -> actions.run(body.objects("streamed"));
         result.put("traceparent", header.apply("traceparent"));
         response = Json.write(result);
       } catch (SQLException | RuntimeException e) {
@@ -94,9 +96,9 @@ final class Server {
       }
       if (tx.refusal().isPresent()) {
         throw tx.refusal().get();
-      } else if (status < 400) {
-        exchange.getResponseHeaders().set(JoinCall.JOINED_HEADER, tx.prepare());
       }
+      tx.end(status)
+          .ifPresent(names -> exchange.getResponseHeaders().set(JoinCall.JOINED_HEADER, names));
     } catch (CallRefusedException e) {
       status = e.status();
       response = e.body();
@@ -104,17 +106,16 @@ final class Server {
       status = 500;
       response = "{}";
     }
-    respond(exchange, status, response);
+    respond(exchange, status, response, streamed);
   }
 
-  private static Map<String, Object> work(Transaction tx, JsonObject body) throws SQLException {
+  private static Map<String, Object> work(Actions actions, JsonObject body) throws SQLException {
     Consumer<String> stop =
         at -> {
           if (body.get("stops_url") instanceof String url) {
             get(url + "/" + at);
           }
         };
-    Actions actions = new Actions(tx);
     stop.accept("opened");
     actions.join(body, stop);
     actions.run(body.objects("actions"));
@@ -126,11 +127,19 @@ final class Server {
   }
 
   static void respond(HttpExchange exchange, int status, String json) throws IOException {
+    respond(exchange, status, json, () -> {});
+  }
+
+  private static void respond(HttpExchange exchange, int status, String json, Runnable streamed)
+      throws IOException {
     try (exchange) {
       byte[] bytes = json.getBytes(UTF_8);
       exchange.getResponseHeaders().set("Content-Type", "application/json");
       exchange.sendResponseHeaders(status, bytes.length);
-      exchange.getResponseBody().write(bytes);
+      exchange.getResponseBody().write(bytes, 0, 1);
+      exchange.getResponseBody().flush();
+      streamed.run();
+      exchange.getResponseBody().write(bytes, 1, bytes.length - 1);
     }
   }
 }

@@ -49,6 +49,8 @@ final class StepRoutes {
     Pools.execute(connection, body.texts("sql"));
     if (body.flag("refuse")) {
       throw new Refused(Map.of("refused", true));
+    } else if (body.flag("fail")) {
+      throw new OwnError();
     }
     return body.get("output");
   }

@@ -10,10 +10,17 @@ import dev.handfast.Message;
 import dev.handfast.Outbox;
 import dev.handfast.Request;
 import dev.handfast.Result;
+import dev.handfast.SagaRun;
 import dev.handfast.service.Database;
 import dev.handfast.service.Refused;
+import dev.handfast.spring.shop.Methods.Work;
+import java.math.BigDecimal;
+import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
+import org.springframework.http.HttpStatus;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.web.server.ResponseStatusException;
 
 class HandlersTest extends ShopTestBase {
   private Result runStep() {
@@ -64,6 +71,41 @@ class HandlersTest extends ShopTestBase {
     assertThrows(AbortedException.class, this::runStep);
     assertEquals(1, heard.size());
     assertBooks(100, 10);
+  }
+
+  @Test
+  void anExternalStepKeepsItsRowsAndIsUndoneWhateverItThrows() {
+    catchAll.status = 200;
+    List<Work> endings =
+        List.of(
+            () -> {
+              throw new ResponseStatusException(HttpStatus.CONFLICT);
+            },
+            () -> {
+              throw new StackOverflowError();
+            },
+            () -> {
+              throw new Refused("declined");
+            });
+    for (Work ending : endings) {
+      String gid = id + "-" + endings.indexOf(ending);
+      routes.work =
+          () -> {
+            accounts.save(new Account(gid, 5));
+            in.required(this::debit);
+            ending.run();
+          };
+      routes.innerWork =
+          () -> {
+            heard.add("found " + accounts.existsById(gid));
+            in.required(() -> account().debit(BigDecimal.valueOf(-30)));
+          };
+      SagaRun run = SagaRun.of("payment").gid(gid).input(Map.of());
+      assertThrows(AbortedException.class, () -> hf.runSaga(run));
+      shop.node.settle(gid);
+      assertBooks(100, 10);
+    }
+    assertEquals(List.of("found true", "found true", "found true"), heard);
   }
 
   @Test

@@ -6,11 +6,15 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import dev.handfast.JoinCall;
 import dev.handfast.spring.shop.Methods.Work;
 import dev.handfast.spring.stock.Entry;
+import jakarta.servlet.http.HttpServletResponse;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.springframework.http.HttpStatus;
+import org.springframework.http.client.ClientHttpRequestInterceptor;
+import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -29,12 +33,21 @@ class JoinTest extends ShopTestBase {
     assertEquals("done", post("/stock/work"));
   }
 
+  private static HttpServletResponse response() {
+    return ((ServletRequestAttributes) RequestContextHolder.currentRequestAttributes())
+        .getResponse();
+  }
+
   /** The caller ignores the service's error, and tries to commit. */
   private void assertCallFails(int status) {
+    assertCallFails("/stock/work", status);
+  }
+
+  private void assertCallFails(String path, int status) {
     Work work =
         () -> {
           debitBySql();
-          var refused = assertThrows(RestClientResponseException.class, () -> post("/stock/work"));
+          var refused = assertThrows(RestClientResponseException.class, () -> post(path));
           assertEquals(status, refused.getStatusCode().value());
         };
     assertThrows(UnexpectedRollbackException.class, () -> in.required(work));
@@ -175,9 +188,7 @@ class JoinTest extends ShopTestBase {
     routes.work =
         () -> {
           take();
-          ((ServletRequestAttributes) RequestContextHolder.currentRequestAttributes())
-              .getResponse()
-              .sendRedirect("/work");
+          response().sendRedirect("/work");
         };
     assertCallFails(500);
   }
@@ -185,6 +196,100 @@ class JoinTest extends ShopTestBase {
   @Test
   void anAsynchronousControllerIsRefused() {
     assertThrows(HttpServerErrorException.class, () -> in.required(() -> post("/stock/async")));
+  }
+
+  @Test
+  void anExceptionHandlerCannotHideTheRefusalOfAsynchronousWork() {
+    routes.work = this::take;
+    for (int status : List.of(200, 422)) {
+      catchAll.status = status;
+      for (String path : List.of("/stock/stream", "/stock/future", "/stock/async")) {
+        assertCallFails(path, 500);
+      }
+    }
+  }
+
+  @Test
+  void workAfterAFlushStillJoins() throws Exception {
+    routes.work =
+        () -> {
+          response().flushBuffer();
+          take();
+        };
+    rolledBack(this::debitAndCall);
+    in.required(this::debitAndCall);
+    assertBooks(70, 9);
+  }
+
+  @Test
+  void aCallerMayHandleTheRefusalOfAHandlerWithoutBranches() throws Exception {
+    routes.work =
+        () -> {
+          post("/stock/inner");
+          throw new ResponseStatusException(HttpStatus.NOT_FOUND);
+        };
+    routes.innerWork = () -> {};
+    in.required(
+        () -> {
+          take();
+          assertThrows(HttpClientErrorException.NotFound.class, () -> post("/stock/work"));
+        });
+    assertBooks(100, 9);
+  }
+
+  @Test
+  void aWrongAddressOrAFailureIsNoSuchRefusal() {
+    assertCallFails("/stock/misspelt", 404);
+    routes.work = thenFail(() -> {});
+    assertCallFails(500);
+  }
+
+  @Test
+  @SuppressWarnings({"deprecation", "removal"})
+  void aToleratedResponseWithoutTheHeaderAborts() {
+    var factory = beans.getAutowireCapableBeanFactory();
+    var template = (RestTemplate) factory.initializeBean(new RestTemplate(), "template");
+    template.setErrorHandler(response -> false);
+    // The factory of Boot's builder would follow a redirect.
+    var client = http.mutate().requestFactory(new JdkClientHttpRequestFactory()).build();
+    String url = shop.url + "/stock-gateway";
+    List<Work> calls =
+        List.of(
+            () -> template.postForEntity(url, null, String.class),
+            () -> client.post().uri(url).exchange((request, response) -> "ignored"));
+    for (int status : List.of(307, 409)) {
+      routes.work = () -> response().setStatus(status);
+      for (Work call : calls) {
+        Work work =
+            () -> {
+              debitBySql();
+              call.run();
+            };
+        var failure = assertThrows(UnexpectedRollbackException.class, () -> in.required(work));
+        assertSays("responded with " + status + " to `call1`", failure);
+      }
+    }
+    assertBooks(100, 10);
+  }
+
+  @Test
+  void anInterceptorMayRepeatACallAfterAGatewaysError() throws Exception {
+    var requests = new AtomicInteger();
+    routes.work =
+        () -> {
+          if (requests.incrementAndGet() == 1) {
+            throw new ResponseStatusException(HttpStatus.SERVICE_UNAVAILABLE);
+          }
+          take();
+        };
+    ClientHttpRequestInterceptor repeating =
+        (request, body, execution) -> {
+          execution.execute(request, body).close();
+          return execution.execute(request, body);
+        };
+    var client = http.mutate().requestInterceptors(all -> all.add(0, repeating)).build();
+    in.required(() -> client.post().uri("/stock/work").retrieve().toBodilessEntity());
+    assertBooks(100, 9);
   }
 
   private int postWith(Map<String, String> headers, JoinCall call) {

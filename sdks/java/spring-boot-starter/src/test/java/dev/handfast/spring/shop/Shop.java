@@ -62,7 +62,8 @@ final class Shop {
                     stock.jdbcUrl(),
                     "NOTES_JDBC",
                     notes.jdbcUrl()))
-            .run();
+            // The second address gets the ticket, and does not join.
+            .run("--handfast.join.services=" + url + "/stock," + url + "/stock-gateway");
   }
 
   private static Exception failure;

@@ -1,5 +1,6 @@
 package dev.handfast.spring.shop;
 
+import dev.handfast.Retry;
 import dev.handfast.saga.Saga;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
@@ -23,6 +24,8 @@ import org.springframework.scheduling.annotation.EnableAsync;
 @EnableAsync
 @SpringBootApplication(proxyBeanMethods = false)
 class ShopApplication {
+  record Payment() {}
+
   @Bean(defaultCandidate = false)
   @Qualifier("stock")
   DataSource stockDataSource(@Value("${STOCK_JDBC}") String url) {
@@ -72,6 +75,22 @@ class ShopApplication {
         "open",
         Database.of(ledger),
         (connection, call) -> accounts.save(new Account(call.input().account(), 5)));
+    return saga;
+  }
+
+  @Bean
+  Saga<Payment> payment(DataSource ledger, Routes routes) {
+    Saga<Payment> saga = Saga.of("payment", 1, "shop", Payment.class);
+    saga.external(
+            "charge",
+            Void.class,
+            Database.of(ledger),
+            call -> {
+              routes.work.run();
+              return null;
+            })
+        .undo((call, nothing) -> routes.innerWork.run())
+        .with(branch -> branch.retry(Retry.create().attempts(1)));
     return saga;
   }
 

@@ -40,6 +40,7 @@ abstract class ShopTestBase {
   final Methods in = beans.getBean(Methods.class);
   final Accounts accounts = beans.getBean(Accounts.class);
   final Routes routes = beans.getBean(Routes.class);
+  final CatchAll catchAll = beans.getBean(CatchAll.class);
   final Handfast hf = beans.getBean(Handfast.class);
   final HandfastTransactionManager transactions = beans.getBean(HandfastTransactionManager.class);
   final JdbcTemplate ledger = new JdbcTemplate(source("dataSource"));
@@ -67,6 +68,7 @@ abstract class ShopTestBase {
   @AfterEach
   void checkNothingIsLeft() throws SQLException {
     EntityHooks.reset();
+    catchAll.status = 0;
     shop.proxy.afterLostCommit = null;
     assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
     assertFalse(TransactionSynchronizationManager.isSynchronizationActive());
