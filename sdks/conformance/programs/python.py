@@ -9,13 +9,14 @@ import functools
 import os
 import threading
 import uuid
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import anyio
 import python_history
 import python_sagas
 import sqlalchemy
+from python_actions import Actions
 from python_api import (
     IS_ASYNC,
     Json,
@@ -25,7 +26,6 @@ from python_api import (
     done,
     entered,
     execute,
-    http,
     install,
     listen,
     read_line,
@@ -73,56 +73,6 @@ async def signal(hf: Any, command: Json) -> Json:
 
 async def cancel(hf: Any, command: Json) -> Json:
     return dict(await done(hf.cancel(command["gid"], command["branch"])))
-
-
-class Actions:
-    """Application code that catches every error and continues."""
-
-    def __init__(self, block: Any, command: Json) -> None:
-        self.sessions: dict[str | None, Any] = {}
-        self.report: Json = {"raised": []} if "actions" in command else {}
-        self._block = block
-
-    async def run(self, owner: Json) -> None:
-        for action in owner.get("actions", []):
-            try:
-                await self._run_one(action, self.sessions.get(action.get("join")))
-            except Exception:
-                self.report["raised"].append(action["id"])
-
-    async def _run_one(self, action: Json, db: Any) -> None:
-        if action["do"] == "sql":
-            await execute(db, [action["statement"]])
-        elif action["do"] == "deliver":
-            data = action["data"]
-            for field, (text, template) in action.get("templates", {}).items():
-                data = data | {field: handfast.Template("{{text}}" + template, text=text)}
-            await done(self._block.deliver(action["resource"], action["type"], data))
-        elif action["do"] == "call":
-            await self._call(action)
-        elif action["do"] == "savepoint":
-            async with entered(db.begin_nested()):
-                await self.run(action)
-                if action.get("fail"):
-                    raise OwnError
-        else:
-            await done(getattr(db, action["do"])())
-
-    async def _call(self, action: Json) -> None:
-        headers, responses = self._block.headers(), []
-        statuses, bodies = (self.report.setdefault(name, []) for name in ("statuses", "responses"))
-        for _ in range(action.get("times", 1)):
-            statuses.append(None)
-            bodies.append(None)
-            response = await done(http().post(action["url"], json=action["body"], headers=headers))
-            statuses[-1], bodies[-1] = response.status_code, response.text
-            with contextlib.suppress(ValueError):
-                bodies[-1] = response.json()
-            responses.append(
-                self._block.joined(response) if action.get("report", True) else response
-            )
-        for response in responses:
-            response.raise_for_status()
 
 
 async def cancel_block() -> None:
@@ -316,6 +266,8 @@ async def step(call: handfast.Call, db: Any) -> Any:
     await execute(db, body.get("sql", []))
     if body.get("refuse"):
         raise handfast.Refused({"refused": True})
+    if body.get("fail"):
+        raise python_sagas.error_of(body)
     return body.get("output")
 
 
@@ -330,11 +282,26 @@ async def keyed(source: Any, body: bytes) -> Json:
     return {"nonce": uuid.uuid4().hex}
 
 
-async def joined(tx: Any, body: Json, headers: Any) -> tuple[Json, int]:
+async def joined(tx: Any, body: Json, headers: Any) -> tuple[Any, int]:
+    """The body of the response is JSON, or with `streamed` an iterator."""
     actions = Actions(tx, body)
     await run_work(body, lambda: join_and_act(tx, body, actions))
     report = {"raised": [], "traceparent": headers.get("traceparent")} | actions.report
-    return report, body.get("status", 200)
+
+    async def rest() -> str:
+        await actions.run(body, "streamed")
+        return json.dumps(report)
+
+    def stream() -> Iterator[str]:
+        yield " "
+        yield run_blocking(rest())
+
+    async def stream_async() -> AsyncIterator[str]:
+        yield " "
+        yield await rest()
+
+    sent = report if "streamed" not in body else stream_async() if IS_ASYNC else stream()
+    return sent, body.get("status", 200)
 
 
 def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
@@ -355,7 +322,7 @@ def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
 
     @app.post("/joined")
     @joins(hf)
-    def called(tx: handfast.Joined) -> tuple[Json, int]:
+    def called(tx: handfast.Joined) -> tuple[Any, int]:
         return run_blocking(joined(tx, flask.request.json, flask.request.headers))
 
     app.post("/keyed")(lambda: (run_blocking(keyed(source, flask.request.get_data())), 201))
@@ -381,9 +348,10 @@ def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
     @app.post("/joined")
     @joins(hf)
     async def called(tx: handfast.AsyncJoined, request: fastapi.Request) -> fastapi.Response:
-        return fastapi.responses.JSONResponse(
-            *await joined(tx, await request.json(), request.headers)
-        )
+        body, status = await joined(tx, await request.json(), request.headers)
+        if isinstance(body, dict):
+            return fastapi.responses.JSONResponse(body, status)
+        return fastapi.responses.StreamingResponse(body, status)
 
     @app.post("/keyed", status_code=201)
     async def _(request: fastapi.Request) -> Json:

@@ -397,8 +397,12 @@ def test_a_repeat_with_the_same_headers_makes_up_for_an_error(
 
 @pytest.mark.parametrize(
     ("status", "joined", "expected"),
-    [(200, "none", "committed"), (404, "none", "committed")]
-    + [(307, None, "aborted"), (500, None, "aborted")],
+    [
+        (200, "none", "committed"),
+        (404, "none", "committed"),
+        (307, None, "aborted"),
+        (500, None, "aborted"),
+    ],
 )
 def test_a_service_without_branches_may_say_no(world, caller, transfer, status, joined, expected):
     responses = []
@@ -410,10 +414,8 @@ def test_a_service_without_branches_may_say_no(world, caller, transfer, status, 
     transfer.call_first(status=status)
     transfer.route(first=record)
     assert told(transfer.run(caller)) == transfer.outcome() == expected
-    assert (responses[0].status_code, responses[0].headers.get("handfast-joined")) == (
-        status,
-        joined,
-    )
+    [response] = responses
+    assert (response.status_code, response.headers.get("handfast-joined")) == (status, joined)
 
 
 def test_a_redirect_without_branches_has_not_joined(caller, transfer):

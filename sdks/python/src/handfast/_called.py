@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import uuid
 from typing import Any
 
 from . import wire
 from ._additions import Addition
-from ._io import Answer, Backoff
+from ._calls import Calls
+from ._io import Answer, AsyncIo, Backoff, block
+from ._late_work import LateWork
 from ._link import Call, Link
-from ._tickets import JOINED, NO_BRANCHES, Calls, Headers, JoinHeader, by_name
-from ._work import Work
+from ._local.seals import Seal, is_pooled
+from ._tickets import JOINED, NO_BRANCHES, Headers, JoinHeader, by_name
+from ._work import Work, log
 from .errors import JoinRefused
 from .outcome import VOTES_MS, seen_in, trace, unknown
 
 _REFUSALS = {"bad_ticket": 403, "repeated_call": 409}
+_LATE = (
+    "the block of this call has ended, so this work cannot be part of its transaction: "
+    "do it before the handler returns, or in a new session that commits by itself"
+)
 
 
 class Called(Work):
@@ -35,10 +44,69 @@ class Called(Work):
         self._added: set[str] = set()
         self._may_have_added = self._is_prepared = False
         self._refusal: JoinRefused | None = None
+        self._has_late_work = self._can_caller_commit = False
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.late_work = LateWork()
 
     async def enter(self) -> None:
         self._begin()
+        if isinstance(self.link.io, AsyncIo):
+            self._loop = asyncio.get_running_loop()
+        self.late_work.begin_block()
         self._is_open = True
+
+    async def exit(self, error: BaseException | None) -> None:
+        self.late_work.end_block()
+        try:
+            await super().exit(error)
+        finally:
+            # A library that leaves its transaction also restores what the first seal has replaced.
+            self._seal()
+            self._can_caller_commit = self._is_prepared or self.is_empty
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing of this call is in the transaction, and nothing has failed to join it."""
+        calls = self._require_calls()
+        has_work = self._may_have_added or self._unfinished or calls.reported or calls.missing()
+        return not (has_work or self._has_late_work or self._failure or self._refusal)
+
+    def has_joined(self, value: object) -> bool:
+        """Whether it is one of this block's sessions or connections."""
+        return any(value is local.db for local in self._locals.values())
+
+    def _close(self) -> None:
+        super()._close()
+        self._seal()
+
+    def _seal(self) -> None:
+        for local in self._locals.values():
+            if not is_pooled(local.db):
+                Seal(local.db, self._refuse_late_write)
+
+    def _refuse_late_write(self) -> None:
+        if self.late_work.is_running():
+            raise self._abort_for_late_work()
+
+    def _require_open(self) -> None:
+        if self._was_entered and not self._is_open:
+            raise self._abort_for_late_work()
+        super()._require_open()
+
+    def _abort_for_late_work(self) -> RuntimeError:
+        """The abort has no effect if the caller has committed meanwhile."""
+        error = RuntimeError(_LATE)
+        had_late_work, self._has_late_work = self._has_late_work, True
+        if self._can_caller_commit and not had_late_work:
+            log.error("`%s` is aborted if it has not committed: %s", self.gid, _LATE)
+            abort = self._send_abort(error, "work came after the response", self._credentials)
+            if self._loop is None:
+                block(abort)
+            else:
+                # Work in a thread has no event loop of its own.
+                with contextlib.suppress(RuntimeError):
+                    self._loop.call_soon_threadsafe(self.link.io.spawn, abort)
+        return error
 
     def response_headers(self) -> dict[str, str]:
         if not self._is_prepared:
@@ -109,6 +177,10 @@ class Called(Work):
     async def finish(self) -> None:
         await self._prepare()
         await self.link.io.shielded(self._end_locals())
+        if self._has_late_work:
+            error = RuntimeError(_LATE)
+            await self.link.io.shielded(self._abort(error, None))
+            raise error
         self._is_prepared = True
 
     async def _abort(self, error: BaseException, what: str | None) -> None:

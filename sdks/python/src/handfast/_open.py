@@ -10,10 +10,10 @@ from typing import Any
 
 from . import wire
 from ._additions import Addition
+from ._calls import Calls
 from ._driver_errors import is_conflict, is_of_a_database
 from ._io import Answer, Backoff
 from ._link import Call, Link, present
-from ._tickets import Calls
 from ._work import Work
 from .branches import refuse_rounded
 from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, cast
 
 from . import wire
 from ._additions import Addition
+from ._calls import CallNotJoined, Calls
 from ._driver_errors import is_conflict
 from ._io import Answer, Backoff, Flow
 from ._link import Call, Link
 from ._local import Local, abandon, local_of, roll_back
-from ._local.watch import Savepoint
+from ._local.seals import Seal, unseal
+from ._local.watch import Savepoint, caller
 from ._places import Strings
-from ._tickets import Calls
+from ._tickets import JOIN
 from .branches import exact
 from .errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from .outcome import Committed, path_of, seen_in, step_time, unknown, wait
@@ -26,6 +29,7 @@ log = logging.getLogger("handfast")
 # As in SQLAlchemy's own commit.
 _FLUSHES_MAX = 100
 _NOT_JOINED = "this session has failed to join, so it takes no work until the block ends"
+_NOT_AWAITED = "was not awaited, or is still running: wait for each one inside the block"
 
 
 class Work:
@@ -48,7 +52,14 @@ class Work:
         self._irrevocable: list[Addition] = []
         self._calls: Calls | None = None
         self._failure: BaseException | None = None
-        self._unawaited = 0
+        self._joining_names: set[str] = set()
+        # The joins and additions that were asked for and have not ended, with words for each.
+        self._unfinished: dict[object, str] = {}
+        self._join_seals: list[Seal] = []
+        # Threads of the application share `_held` and `_joining_names`.
+        self._lock = threading.Lock()
+        self.before_join: Callable[[Any], None] = lambda _: None
+        """Gets each session or connection before it joins, and may refuse it."""
 
     @property
     def _path(self) -> str:
@@ -117,9 +128,30 @@ class Work:
             self.fail(error)
             raise
 
-    async def add(self, branch: wire.Branch) -> Any:
+    @contextlib.contextmanager
+    def _running(self, what: str) -> Iterator[None]:
+        """Notes the work first, so that either it sees the end of the block, or the end sees it."""
+        key = object()
+        self._unfinished[key] = what
+        try:
+            self._require_open()
+            yield
+        finally:
+            del self._unfinished[key]
+
+    def _when_awaited(self, what: str, start: Callable[[], Flow[Any]]) -> Flow[Any]:
+        """The block fails if the application forgets to await the result."""
+
+        async def awaited() -> Any:
+            del self._unfinished[start]
+            return await start()
+
         self._require_open()
-        with self._adding():
+        self._unfinished[start] = what
+        return awaited()
+
+    async def add(self, branch: wire.Branch) -> Any:
+        with self._running("an addition"), self._adding():
             addition = Addition(
                 branch["name"],
                 branch.get("kind"),
@@ -127,8 +159,7 @@ class Work:
                 step_time(branch),
                 self._savepoints(),
             )
-            while self._held and not self._held[0].is_in_savepoint:
-                await self._send_held()
+            await self._send_held(is_end=False)
             if addition.kind == "step":
                 self._check_additions()
                 self._irrevocable.append(addition)
@@ -139,18 +170,16 @@ class Work:
 
     def add_when_awaited(self, branch: wire.Branch) -> Flow[Any]:
         """As `add`, but the block fails if the application forgets to await it."""
+        return self._when_awaited("an addition", lambda: self.add(branch))
 
-        async def awaited() -> Any:
-            self._unawaited -= 1
-            return await self.add(branch)
-
-        self._unawaited += 1
-        return awaited()
-
-    async def _send_held(self) -> None:
-        addition = self._held.popleft()
-        if addition.is_wanted():
-            await self._send(addition)
+    async def _send_held(self, *, is_end: bool) -> None:
+        while True:
+            with self._lock:
+                if not self._held or (self._held[0].is_in_savepoint and not is_end):
+                    return
+                addition = self._held.popleft()
+            if addition.is_wanted():
+                await self._send(addition)
 
     def _check_additions(self) -> None:
         if self._failure:
@@ -160,17 +189,18 @@ class Work:
             addition.is_wanted()
 
     def headers(self) -> dict[str, str]:
-        self._require_open()
-        with self._adding():
+        with self._running("`tx.headers`"), self._adding():
             self._check_additions()
             name, value = self._require_calls().next()
             self._irrevocable.append(Addition(name, "call", None, 0, self._savepoints()))
-            return {"Handfast-Join": value, **self._trace()}
+            return {JOIN: value, **self._trace()}
 
     def joined(self, response: object) -> None:
-        self._require_open()
-        with self._adding():
-            self._require_calls().note(response)
+        with self._running("`tx.joined`"), self._adding():
+            if call := self._require_calls().note(response):
+                # The headers may be older than the savepoint in which the call was made.
+                own = [one for one in self._savepoints() if one.opener is caller()]
+                self._irrevocable.append(Addition(call, "call", None, 0, own))
 
     def _require_calls(self) -> Calls:
         if self._calls is None:
@@ -178,24 +208,52 @@ class Work:
         return self._calls
 
     def _savepoints(self) -> list[Savepoint]:
-        return [one for local in self._locals.values() for one in local.watch.savepoints]
+        return [one for local in [*self._locals.values()] for one in local.watch.savepoints]
 
     async def join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
-        self._require_open()
-        try:
-            await self._join(name, resource, db, is_async)
-        except BaseException as error:
+        with self._running(f"`tx.join` of `{name}`"):
+            try:
+                await self._join(name, resource, db, is_async)
+            except BaseException as error:
+                self.fail(error)
+                raise
+
+    def join_when_awaited(self, name: str, resource: str, db: Any) -> Flow[Any]:
+        """As `join`, and returns `db`. A write before it has ended would commit by itself."""
+        what = f"`tx.join` of `{name}`"
+
+        def refuse_early_write() -> None:
+            error = RuntimeError(f"{what} has not ended: `await` it before the first write")
             self.fail(error)
-            raise
+            raise error
+
+        async def join() -> Any:
+            await self.join(name, resource, target, is_async=True)
+            return db
+
+        self._require_open()
+        target = db
+        # `join` raises this when it is awaited.
+        with contextlib.suppress(Exception):
+            # A scoped session would be another one in the task that awaits.
+            target = local_of(db, is_async=True).db
+            self._join_seals.append(Seal(target, refuse_early_write))
+        return self._when_awaited(what, join)
 
     async def _join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         local = local_of(db, is_async)
         try:
-            if name in self._locals:
-                raise ValueError(f"`{name}` has joined already: give each session its own `name`")
+            with self._lock:
+                if name in self._joining_names:
+                    cure = "give each session its own `name`"
+                    raise ValueError(f"`{name}` has joined already: {cure}")
+                self._joining_names.add(name)
+            self.before_join(local.db)
             await self._begin_branch(name, resource, local)
         except Exception:
-            await self._block(local_of(db, is_async))
+            # After the end of the block, nobody would free it again.
+            if self._is_open:
+                await self._block(local_of(db, is_async))
             raise
         self._locals[name] = local
 
@@ -205,8 +263,11 @@ class Work:
         if local.database != session["database"]:
             cure = f"join a connection to `{resource}`, which is {session['database']}"
             raise ValueError(f"the connection of `{name}` is {local.database}: {cure}")
+        self._require_open()
+        unseal(local.db)
         try:
             await local.begin(session)
+            self._require_open()
         except BaseException:
             await self.link.io.shielded(roll_back(local))
             raise
@@ -216,6 +277,7 @@ class Work:
         with contextlib.suppress(Exception):
             await local.check()
             self._blocked.append(local)
+            unseal(local.db)
             await local.begin(None)
         local.watch.refuse(_NOT_JOINED)
 
@@ -238,11 +300,21 @@ class Work:
         try:
             await self._complete()
         except BaseException as failure:
-            is_addition = failure is self._failure and isinstance(failure, Exception)
-            await self._give_up(failure, "an addition has failed" if is_addition else None)
+            await self._give_up(failure, self._reason_of(failure))
             raise
-        self._is_open = False
         await self.finish()
+
+    def _reason_of(self, failure: BaseException) -> str | None:
+        """With a reason, the caller of a block gets `Aborted`, and otherwise the failure itself."""
+        if isinstance(failure, CallNotJoined):
+            # A block that has passed no response at all is more likely wrong than unlucky.
+            return failure.why if self._require_calls().has_response else None
+        is_addition = failure is self._failure and isinstance(failure, Exception)
+        return "an addition has failed" if is_addition else None
+
+    def _close(self) -> None:
+        """From now on the block takes no work."""
+        self._is_open = False
 
     async def _complete(self) -> None:
         """Sends all work that is held back. Raises unless the transaction has all of its work."""
@@ -254,22 +326,29 @@ class Work:
         else:
             raise RuntimeError(f"a listener still adds work after {_FLUSHES_MAX} flushes")
         with self._adding():
-            while self._held:
-                await self._send_held()
-            self._check_complete()
+            await self._send_held(is_end=True)
+        self._close()
+        self._check_complete()
+        if self._held:
+            raise RuntimeError(f"an addition {_NOT_AWAITED}")
 
     def _check_complete(self) -> None:
+        # Read first: the work of another thread notes its failure before it ends.
+        unfinished = [*self._unfinished.values()]
         if isinstance(self._failure, Exception):
             raise self._failure
-        with self._adding():
+        try:
             self._check_additions()
+        except RuntimeError as error:
+            self._failure = self._failure or error
+            raise
+        if unfinished:
+            raise RuntimeError(f"{unfinished[0]} {_NOT_AWAITED}")
         if self._doubtful:
             why = f"it is not known whether `{min(self._doubtful)}` was added"
             raise unknown(self.link, self.gid, why)
-        if self._calls:
-            self._calls.check()
-        if self._unawaited:
-            raise RuntimeError("an addition was not awaited: `await` each one inside the block")
+        if self._calls and (missing := self._calls.missing()):
+            raise CallNotJoined(missing)
 
     async def _prepare(self) -> None:
         failures: dict[str, Exception] = {}
@@ -302,7 +381,9 @@ class Work:
 
     async def _give_up(self, error: BaseException, what: str | None = None) -> None:
         """Rolls back and aborts. Raises only what says more than `error` does."""
-        self._is_open = False
+        self._close()
+        for seal in self._join_seals:
+            seal.lift()
         await self.link.io.shielded(self._roll_back_and_abort(error, what))
 
     async def _roll_back_and_abort(self, error: BaseException, what: str | None) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from typing import Any, TypedDict, TypeVar
 
 from ._io import block
@@ -42,6 +42,7 @@ class _Snapshot:
         self._request = {"resources": list(resources), "keep_ms": millis(keep)}
         self._cut: Cut | None = None
         self._locals: list[Local] = []
+        self._unawaited = 0
 
     def name(self, resource: str) -> str:
         """The name of the snapshot at a database, as `pg_dump --snapshot` takes it."""
@@ -93,6 +94,9 @@ class _Snapshot:
         finally:
             if cut is not None:
                 await self._release(cut["id"])
+        unawaited, self._unawaited = self._unawaited, 0
+        if error is None and unawaited:
+            raise RuntimeError("`join` was not awaited, so the reads were not of the cut: await it")
         if error is None and not all(stayed):
             raise RuntimeError(
                 "a transaction ended inside the block, so later reads were not of the cut: "
@@ -128,10 +132,16 @@ class Snapshot(_Snapshot):
 class AsyncSnapshot(_Snapshot):
     """A `Snapshot` for asyncio."""
 
-    async def join(self, resource: str, db: D) -> D:
-        """As `Snapshot.join`."""
-        await self._join(resource, db, is_async=True)
-        return db
+    def join(self, resource: str, db: D) -> Coroutine[Any, Any, D]:
+        """As `Snapshot.join`. The block raises if it is not awaited."""
+
+        async def awaited() -> D:
+            self._unawaited -= 1
+            await self._join(resource, db, is_async=True)
+            return db
+
+        self._unawaited += 1
+        return awaited()
 
     async def __aenter__(self) -> AsyncSnapshot:
         await self._enter()

@@ -16,6 +16,7 @@ from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
+from ._django_joins import RequestAtomic, read_body, response_to
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._steps import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
@@ -119,7 +120,7 @@ def _body(request: HttpRequest, limit: int) -> bytes | None:
 def joins(hf: Handfast, database: str = "default") -> Callable[[View], View]:
     """Runs a view in its caller's transaction, which it gets as the keyword `tx`.
 
-    The view is exempt from `ATOMIC_REQUESTS` of `database`, so that it can join that alias.
+    The view can join the alias `database` in spite of `ATOMIC_REQUESTS`, before its first write.
     """
 
     def decorate(view: View) -> View:
@@ -127,11 +128,29 @@ def joins(hf: Handfast, database: str = "default") -> Callable[[View], View]:
 
         @functools.wraps(view)
         def joined(request: HttpRequest, *args: Any, **arguments: Any) -> HttpResponse:
-            async def handle(tx: object) -> HttpResponse:
-                return view(request, *args, tx=tx, **arguments)
+            async def handle(tx: Any) -> HttpResponse:
+                tx._run.before_join = request_atomic.give_way
+                response = view(request, *args, tx=tx, **arguments)
+                read_body(response)
+                return response
 
-            return block(respond(hf, request.headers, handle, _response))
+            def refuse(response: Response) -> HttpResponse:
+                request_atomic.roll_back_all(request)
+                return _response(response)
 
+            def recover(error: Exception) -> HttpResponse | None:
+                # Django makes its page after the rollback, too.
+                request_atomic.__exit__(type(error), error, None)
+                response: HttpResponse | None = response_to(error, request, joined)
+                if response is not None:
+                    request_atomic.roll_back_all(request)
+                return response
+
+            with RequestAtomic(view, database) as request_atomic:
+                return block(respond(hf, request.headers, handle, refuse, recover))
+
+        # `wraps` has shared this set with the view, whose own exemptions must stay known.
+        vars(joined)["_non_atomic_requests"] = set(getattr(view, "_non_atomic_requests", ()))
         return non_atomic_requests(database)(joined)
 
     return decorate

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from fastapi import APIRouter, Depends, FastAPI, Request, Response
+from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Response
 from fastapi.concurrency import run_in_threadpool
 from pydantic import BaseModel
 
-from . import _http
+from . import _http, _streamed_body
 from ._call import Call
 from ._db import is_async_source
+from ._fastapi_joins import Background, mark_error_response, read_body, tasks_of
 from ._http import declared_length, of_asgi
 from ._io import block
 from ._steps import BaseSteps, Work
@@ -23,6 +25,7 @@ from .saga import Saga
 __all__ = ["Steps", "joins"]
 
 Endpoint = Callable[..., Awaitable[Response]]
+_Exchange = tuple[Request, Response, BackgroundTasks]
 
 
 class Steps(BaseSteps):
@@ -111,24 +114,10 @@ def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callab
     def decorate(endpoint: Callable[..., Any]) -> Callable[..., Any]:
         require_kind(endpoint, is_async)
 
-        async def joined(handfast_exchange: tuple[Request, Response], **arguments: Any) -> Any:
-            request, defaults = handfast_exchange
-            values = []
-
-            async def handle(tx: object) -> Response:
-                value = endpoint(tx=tx, **arguments)
-                value = await value if is_async else value
-                if isinstance(value, Response):
-                    return value
-                # FastAPI makes the response later, with the status and headers of `defaults`.
-                values.append(value)
-                route_status = getattr(request.scope.get("route"), "status_code", None)
-                if route_status and not defaults.status_code:
-                    defaults.status_code = route_status
-                return defaults
-
-            response = await respond(hf, request.headers.items(), handle, _response)
-            return values[0] if values and response is defaults else response
+        async def joined(handfast_exchange: _Exchange, **arguments: Any) -> Any:
+            return await _run_joined(
+                hf, functools.partial(endpoint, **arguments), handfast_exchange
+            )
 
         def blocking(**arguments: Any) -> Any:
             return block(joined(**arguments))
@@ -142,9 +131,39 @@ def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callab
     return decorate
 
 
-async def _exchange(request: Request, response: Response) -> tuple[Request, Response]:
+async def _run_joined(
+    hf: Handfast | AsyncHandfast, endpoint: Callable[..., Any], exchange: _Exchange
+) -> Any:
+    request, defaults, tasks = exchange
+    is_async, values = isinstance(hf, AsyncHandfast), []
+
+    async def handle(tx: object) -> Response:
+        value = endpoint(tx=tx)
+        value = await value if is_async else value
+        if isinstance(value, Response):
+            response = value
+            await read_body(response, is_async)
+        else:
+            # FastAPI makes the response later, with the status and headers of `defaults`.
+            response = defaults
+            values.append(_streamed_body.read(value) if inspect.isgenerator(value) else value)
+            route_status = getattr(request.scope.get("route"), "status_code", None)
+            if route_status and not defaults.status_code:
+                defaults.status_code = route_status
+        background = Background(tx, tasks if response is defaults else tasks_of(response, tasks))
+        if (response.status_code or 200) < 400:
+            await background.run_joined(is_async)
+        background.mark_late()
+        return response
+
+    headers = request.headers.items()
+    response = await respond(hf, headers, handle, _response, lambda _: mark_error_response(request))
+    return values[0] if values and response is defaults else response
+
+
+async def _exchange(request: Request, response: Response, tasks: BackgroundTasks) -> _Exchange:
     """A dependency, because FastAPI fills in only one parameter of each of these types."""
-    return request, response
+    return request, response, tasks
 
 
 def _without_tx(endpoint: Callable[..., Any]) -> inspect.Signature:

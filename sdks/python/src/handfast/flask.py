@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import functools
 import io
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager
 from typing import Any
 
 import flask
 from werkzeug.exceptions import RequestEntityTooLarge
 
+from . import _streamed_body
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._steps import BaseSteps, Work
 from .client import Handfast
-from .joining import require_kind, respond
+from .joining import mark_declined, require_kind, respond
 from .saga import Saga
 
 __all__ = ["Steps", "joins"]
@@ -89,14 +90,32 @@ def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Re
 
         @functools.wraps(view)
         def joined(*args: Any, **arguments: Any) -> flask.Response:
-            async def handle(tx: object) -> flask.Response:
-                return flask.make_response(view(*args, tx=tx, **arguments))
+            async def handle(tx: Any) -> flask.Response:
+                response = flask.make_response(view(*args, tx=tx, **arguments))
+                _read_body(response)
+                # The callbacks of `call_on_close` are work after the response.
+                vars(response)["close"] = tx._run.late_work.running()(response.close)
+                return response
 
-            return block(respond(hf, flask.request.headers.items(), handle, _response))
+            def recover(_: Exception) -> None:
+                flask.after_this_request(mark_declined)
+
+            return block(respond(hf, flask.request.headers.items(), handle, _response, recover))
 
         return joined
 
     return decorate
+
+
+def _read_body(response: flask.Response) -> None:
+    """A file writes nothing, so it stays a stream."""
+    body = response.response
+    is_file = response.direct_passthrough and not isinstance(body, Generator)
+    if response.is_streamed and not is_file:
+        try:
+            response.response = _streamed_body.read(body)
+        finally:
+            getattr(body, "close", lambda: None)()
 
 
 def _response(response: Response) -> flask.Response:

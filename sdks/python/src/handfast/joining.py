@@ -10,7 +10,7 @@ from . import json, wire
 from ._called import Called
 from ._http import Response
 from ._io import block
-from ._tickets import JOINED, Headers
+from ._tickets import JOINED, NO_BRANCHES, Headers
 from .branches import Delivers
 from .errors import JoinRefused
 from .transaction import AsyncJoins, Joins
@@ -88,24 +88,44 @@ async def respond(
     headers: Headers,
     handle: Callable[[Joined | AsyncJoined], Awaitable[R]],
     convert: Callable[[Response], R],
+    recover: Callable[[Exception], R | None] = lambda _: None,
 ) -> R:
-    """Serves a request in a block. `R` is a framework's response, with status and headers."""
+    """Serves a request in a block. `R` is a framework's response, with status and headers.
+
+    `recover` gets the exception of a handler that has added nothing. It returns the framework's
+    response to it, or None; then it may see to it that `mark_declined` gets that response.
+    """
     try:
         tx = hf.join(headers)
         await tx._run.enter()
         try:
             response: Any = await handle(tx)
-            has_failed = (response.status_code or 200) >= 400
+            status = response.status_code or 200
         except BaseException as error:
             await tx._run.exit(error)
-            raise
-        await tx._run.exit(_ErrorResponse() if has_failed else None)
+            can_recover = isinstance(error, Exception) and tx._run.is_empty
+            if not can_recover or (recovered := recover(cast(Exception, error))) is None:
+                raise
+            return mark_declined(recovered)
+        await tx._run.exit(_ErrorResponse() if status >= 400 else None)
     except JoinRefused as refusal:
         kind = [("content-type", "application/problem+json")]
         return convert(Response(refusal.status, kind, json.dumps(refusal.problem).encode()))
-    if not has_failed:
-        response.headers[JOINED] = tx.response_headers[JOINED]
-    elif JOINED in response.headers:
-        # The handler has passed on the response of another service.
+    # The handler may have passed on the response of another service.
+    if JOINED in response.headers:
         del response.headers[JOINED]
+    if status >= 400:
+        return cast(R, mark_declined(response) if tx._run.is_empty else response)
+    names = tx.response_headers[JOINED]
+    # A redirect without work says that the work is to be asked for elsewhere.
+    if status < 300 or names != NO_BRANCHES:
+        response.headers[JOINED] = names
     return cast(R, response)
+
+
+def mark_declined(response: R) -> R:
+    """Lets the caller go on after the 4xx of a handler that has added nothing."""
+    marked: Any = response
+    if 400 <= getattr(marked, "status_code", 0) < 500:
+        marked.headers[JOINED] = NO_BRANCHES
+    return response

@@ -30,7 +30,8 @@ class _Calls(Generic[W]):
         """Notes which branches a called service has added, and returns `response`.
 
         It is the response of an HTTP client such as httpx or requests, or the headers of a success.
-        A success without `Handfast-Joined` raises, and the transaction aborts.
+        The block commits only if each call has a response with `Handfast-Joined`.
+        A success without that header raises at once.
         """
         self._run.joined(response)
         return response
@@ -52,10 +53,9 @@ class Joins(_Calls[W]):
 class AsyncJoins(_Calls[W]):
     """`Joins` for asyncio."""
 
-    async def join(self, resource: str, db: D, *, name: str | None = None) -> D:
-        """As `Transaction.join`."""
-        await self._run.join(name or resource, resource, db, is_async=True)
-        return db
+    def join(self, resource: str, db: D, *, name: str | None = None) -> Coroutine[Any, Any, D]:
+        """As `Transaction.join`. If it is not awaited, writes raise and the transaction aborts."""
+        return self._run.join_when_awaited(name or resource, resource, db)
 
 
 class _Block:

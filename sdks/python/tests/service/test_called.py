@@ -162,8 +162,8 @@ def test_postgres_commits_with_the_caller_and_refuses_other_calls(service, gid):
         assert (response.status_code, response.json()) == (201, {"name": gid})
         assert not has(service, gid)
         wrong = {"Handfast-Join": f"{gid}/{'0' * 32}/call1"}
-        refused = [tx.joined(post(service, "other", one)) for one in ({}, wrong, headers)]
-        late = tx.headers()
+        refused = [post(service, "other", one) for one in ({}, wrong, headers)]
+    late = {"Handfast-Join": headers["Handfast-Join"].replace("call1", "call2")}
     refused.append(post(service, "other", late))
     assert [(one.status_code, one.json()["code"]) for one in refused] == [
         (400, "bad_call"),
@@ -171,6 +171,7 @@ def test_postgres_commits_with_the_caller_and_refuses_other_calls(service, gid):
         (409, "repeated_call"),
         (409, "late_call"),
     ]
+    assert not any("handfast-joined" in one.headers for one in refused)
     assert (has(service, gid), has(service, "other")) == (True, False)
 
 

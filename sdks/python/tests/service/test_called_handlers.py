@@ -1,0 +1,279 @@
+"""What a called handler does beside its body: streams, tasks, errors, and ATOMIC_REQUESTS."""
+
+import contextlib
+import queue
+import types
+import urllib.error
+import urllib.request
+import uuid
+
+import django
+import fastapi
+import flask
+import httpx
+import pytest
+import requests
+import sqlalchemy as sa
+from asgiref.sync import sync_to_async
+from django import http
+from django.conf import settings
+from django.core.handlers.wsgi import WSGIHandler
+from django.db import connections
+from django.db.transaction import non_atomic_requests
+from django.test import override_settings
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+from fastapi.responses import JSONResponse, StreamingResponse
+from recorder import ended
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from test_called import has, serve_asgi, serve_wsgi
+
+import handfast.django
+import handfast.fastapi
+import handfast.flask
+from handfast import Aborted, AsyncHandfast, Handfast
+
+pytestmark = pytest.mark.filterwarnings("ignore:StreamingHttpResponse must consume")
+
+# What the work after a response has raised.
+LATE_ERRORS = queue.Queue()
+
+
+class OutOfStock(Exception):
+    pass
+
+
+def insert(session, name):
+    session.execute(sa.text(f"INSERT INTO item VALUES ('{name}')"))
+
+
+def stream(write):
+    yield "a"
+    write()
+    yield "b"
+
+
+def write_late(session, name):
+    try:
+        insert(session, name)
+        session.commit()
+    except RuntimeError as error:
+        LATE_ERRORS.put(error)
+
+
+def flask_service(stack, database, url):
+    app, engine = flask.Flask(__name__), sa.create_engine(database.sqlalchemy())
+    app.errorhandler(OutOfStock)(lambda _: ({}, 409))
+
+    @app.post("/<what>")
+    @handfast.flask.joins(Handfast(url))
+    def handle(what, tx):
+        if what in ("missing", "mapped"):
+            raise OutOfStock if what == "mapped" else flask.abort(404)
+        session = tx.join("db", sa.orm.Session(engine))
+        if what == "stream":
+            return flask.stream_with_context(stream(lambda: insert(session, tx.gid)))
+        response = flask.Response()
+        response.call_on_close(lambda: write_late(session, tx.gid))
+        return response
+
+    return serve_wsgi(stack, app)
+
+
+def fastapi_app():
+    app = fastapi.FastAPI()
+    app.exception_handler(OutOfStock)(lambda *_: JSONResponse({}, 409))
+    return app
+
+
+def fastapi_service(stack, database, url):
+    app, engine, sessions = fastapi_app(), sa.create_engine(database.sqlalchemy()), {}
+
+    @app.post("/{what}")
+    @handfast.fastapi.joins(Handfast(url))
+    def handle(what: str, tx, tasks: fastapi.BackgroundTasks):
+        if what in ("missing", "mapped"):
+            raise OutOfStock if what == "mapped" else fastapi.HTTPException(404)
+        session = sessions[tx.gid] = tx.join("db", sa.orm.Session(engine))
+        if what == "stream":
+            return StreamingResponse(stream(lambda: insert(session, tx.gid)))
+        if what == "task":
+            return tasks.add_task(insert, session, tx.gid)
+        return tasks.add_task(lambda gid: write_late(sessions[gid], gid), tx.gid)
+
+    return serve_asgi(stack, app)
+
+
+def async_fastapi_service(stack, database, url):
+    app, sessions = fastapi_app(), {}
+    engine = create_async_engine(database.sqlalchemy_async(), poolclass=sa.NullPool)
+
+    async def late(gid):
+        async with sessions[gid] as session:
+            await session.run_sync(write_late, gid)
+
+    @app.post("/{what}")
+    @handfast.fastapi.joins(AsyncHandfast(url))
+    async def handle(what: str, tx, tasks: fastapi.BackgroundTasks):
+        if what in ("missing", "mapped"):
+            raise OutOfStock if what == "mapped" else fastapi.HTTPException(404)
+        session = sessions[tx.gid] = await tx.join("db", AsyncSession(engine))
+
+        async def body():
+            yield "a"
+            await session.run_sync(insert, tx.gid)
+            yield "b"
+
+        if what == "stream":
+            return StreamingResponse(body())
+        if what == "task":
+            return tasks.add_task(session.run_sync, insert, tx.gid)
+        return tasks.add_task(late, tx.gid)
+
+    return serve_asgi(stack, app)
+
+
+def django_view(request, what, tx):
+    def write():
+        connections["handlers"].cursor().execute(f"INSERT INTO item VALUES ('{tx.gid}')")
+
+    async def body():
+        yield "a"
+        await sync_to_async(write)()
+        yield "b"
+
+    connections["handlers"].cursor().execute("SELECT count(*) FROM item")
+    if what == "hidden":
+        connections["handlers"].cursor().execute("SELECT add_item(%s)", [tx.gid])
+    elif "stream" not in what:
+        write()
+    if what in ("missing", "fails"):
+        raise http.Http404 if what == "missing" else KeyError
+    if what != "alone":
+        with contextlib.suppress(*[RuntimeError] * (what == "caught")):
+            tx.join("db", "handlers")
+    if "stream" not in what:
+        return http.HttpResponse(status=400 if what == "caught" else 200)
+    return http.StreamingHttpResponse(stream(write) if what == "stream" else body())
+
+
+def django_service(stack, database, url):
+    if not settings.configured:
+        settings.configure()
+        django.setup()
+    entry = {"default": database.django() | {"ATOMIC_REQUESTS": True}}
+    connections.settings["handlers"] = connections.configure_settings(entry)["default"]
+    stack.callback(connections.settings.pop, "handlers")
+    joins = handfast.django.joins(Handfast(url), "handlers")
+    exempt = non_atomic_requests("handlers")(lambda request, tx: django_view(request, "early", tx))
+    urls = types.ModuleType("urls")
+    urls.urlpatterns = [
+        path("exempt", joins(exempt)),
+        path("<what>", csrf_exempt(joins(django_view))),
+    ]
+    stack.enter_context(override_settings(ROOT_URLCONF=urls, ALLOWED_HOSTS=["127.0.0.1"]))
+    return serve_wsgi(stack, WSGIHandler())
+
+
+FASTAPI = [fastapi_service, async_fastapi_service]
+
+
+@pytest.fixture(scope="module")
+def services(worlds):
+    database, node, _ = worlds("postgres")
+    database.run(
+        "CREATE FUNCTION add_item(text) RETURNS void AS 'INSERT INTO item VALUES ($1)' LANGUAGE sql"
+    )
+    with contextlib.ExitStack() as stack, Handfast(node.url) as hf:
+        web = stack.enter_context(httpx.Client(trust_env=False, verify=False, timeout=60))
+        serves = [flask_service, django_service, *FASTAPI]
+        urls = {serve: f"http://127.0.0.1:{serve(stack, database, node.url)}" for serve in serves}
+
+        def call(tx, serve, what):
+            return tx.joined(web.post(f"{urls[serve]}/{what}", headers=tx.headers()))
+
+        yield types.SimpleNamespace(database=database, hf=hf, urls=urls, call=call)
+
+
+@pytest.fixture
+def tx(services):
+    return services.hf.transaction(uuid.uuid4().hex)
+
+
+@pytest.mark.parametrize("commits", [True, False])
+@pytest.mark.parametrize(
+    ("serve", "what"),
+    [
+        *((serve, "stream") for serve in [flask_service, django_service, *FASTAPI]),
+        *((serve, "task") for serve in FASTAPI),
+        (django_service, "async-stream"),
+    ],
+)
+def test_postgres_has_the_writes_of_streams_and_tasks(services, tx, serve, what, commits):
+    with contextlib.suppress(KeyError), tx:
+        assert services.call(tx, serve, what).text == ("null" if what == "task" else "ab")
+        if not commits:
+            raise KeyError
+    assert (ended(services.hf, tx.gid) == "committed", has(services, tx.gid)) == (commits, commits)
+
+
+@pytest.mark.parametrize("serve", [flask_service, *FASTAPI])
+def test_postgres_aborts_for_a_write_after_the_response(services, tx, serve):
+    with pytest.raises(Aborted, match="after the response"), tx:
+        services.call(tx, serve, "late").raise_for_status()
+        assert "has ended" in str(LATE_ERRORS.get(timeout=60))
+        assert ended(services.hf, tx.gid) == "aborted"
+    assert not has(services, tx.gid)
+
+
+@pytest.mark.parametrize(
+    ("serve", "what", "status"),
+    [
+        *((serve, "missing", 404) for serve in [flask_service, django_service, *FASTAPI]),
+        *((serve, "mapped", 409) for serve in [flask_service, *FASTAPI]),
+    ],
+)
+def test_postgres_commits_after_a_handler_has_raised_its_no(services, tx, serve, what, status):
+    with tx:
+        response = services.call(tx, serve, what)
+    assert (response.status_code, response.headers["handfast-joined"]) == (status, "none")
+    assert not has(services, tx.gid)
+
+
+@pytest.mark.parametrize("what", ["early", "hidden", "caught", "fails"])
+def test_postgres_keeps_no_write_of_an_atomic_request_before_its_join(services, tx, what):
+    with pytest.raises(Aborted, match="`call1`"), tx:
+        assert services.call(tx, django_service, what).is_error
+    assert not has(services, tx.gid)
+
+
+@pytest.mark.parametrize("what", ["alone", "exempt"])
+def test_postgres_keeps_the_writes_that_django_would_commit(services, tx, what):
+    with tx:
+        services.call(tx, django_service, what).raise_for_status()
+    assert has(services, tx.gid)
+
+
+def with_requests(url, headers):
+    with requests.Session() as session:
+        session.trust_env = False
+        return session.post(url, headers=headers, allow_redirects=False)
+
+
+def with_urllib(url, headers):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with opener.open(urllib.request.Request(url, b"", headers)) as response:
+            return response
+    except urllib.error.HTTPError as error:
+        with error:
+            return error
+
+
+@pytest.mark.parametrize("post", [with_requests, with_urllib])
+@pytest.mark.parametrize(("second", "commits"), [("missing", True), ("missing/", False)])
+def test_postgres_aborts_for_a_redirect_that_is_not_followed(services, tx, post, second, commits):
+    with contextlib.nullcontext() if commits else pytest.raises(Aborted, match="`call2`"), tx:
+        for what in ("stream", second):
+            tx.joined(post(f"{services.urls[fastapi_service]}/{what}", tx.headers()))
+    assert has(services, tx.gid) == commits
