@@ -1,9 +1,12 @@
 """Each framework's service, as `handfast check service` and a real node see it."""
 
+import contextlib
 import os
 import subprocess
 import sys
+from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import httpx
 import pytest
@@ -118,3 +121,15 @@ def test_a_saga_in_code_is_served_behind_the_signature_check(service, tmp_path):
             hf.run_saga(saga, {"amount": 101})
     unsigned = httpx.post(f"{url}/handfast/sagas/pay/1/charge", trust_env=False, verify=False)
     assert (unsigned.status_code, credit(database)) == (401, before - 5)
+
+
+def test_a_long_body_is_rejected_before_its_signature_is_checked(service):
+    """The rest of the body never comes."""
+    address = urlsplit(service[0])
+    with contextlib.closing(HTTPConnection(address.hostname, address.port, timeout=60)) as http:
+        http.putrequest("POST", "/handfast/sagas/pay/1/charge")
+        http.putheader("content-length", str((2 << 20) + 1))
+        # Django's ASGI handler spools every body to a file before it calls a view.
+        http.endheaders(bytes((2 << 20) + 1) if service[1].kind == "mysql" else None)
+        response = http.getresponse()
+        assert (response.status, response.headers["handfast-answer"]) == (413, "rejected")
