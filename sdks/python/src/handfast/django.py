@@ -110,8 +110,9 @@ def _body(request: HttpRequest, limit: int) -> bytes | None:
     length = declared_length(request.headers)
     try:
         if length is None:
-            body = request.read(limit + 1)
-            return body if len(body) <= limit else None
+            # Middleware may still want `request.body`, which raises after `read` without this.
+            vars(request)["_body"] = request.read(limit + 1)
+            length = len(request.body)
         return request.body if length <= limit else None
     except RequestDataTooBig:
         return None

@@ -101,7 +101,9 @@ async def _body(request: Request, limit: int) -> bytes | None:
         body += chunk
         if len(body) > limit:
             return None
-    return bytes(body)
+    # The work may read the request too, and Starlette has no public way to keep a stream.
+    request._body = bytes(body)
+    return request._body
 
 
 def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
