@@ -155,6 +155,8 @@ async def test_a_write_of_a_task_that_outlives_a_called_block_aborts(app):
         pytest.raises(Aborted, match="after the response"),
         hf.transaction(app.gid) as caller,
     ):
+        # The pool's thread is older than the block.
+        pool.submit(int).result()
         async with entered(app.hf.join(caller.headers())) as tx:
             await done(tx.join("db", app.db))
             task = asyncio.create_task(late()) if is_async else pool.submit(block, late())

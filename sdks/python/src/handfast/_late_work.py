@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import concurrent.futures.thread
 import contextlib
 import threading
 import weakref
@@ -13,7 +14,7 @@ _handler: ContextVar[LateWork | None] = ContextVar("handfast_handler", default=N
 
 
 class LateWork:
-    """The tasks and threads that were started during one block.
+    """The tasks and threads that were started during one block, and the threads of executors.
 
     Other code may use the block's sessions afterwards, such as the next request of a thread.
     """
@@ -21,18 +22,20 @@ class LateWork:
     def __init__(self) -> None:
         self._outer: LateWork | None = None
         self._older_threads: set[threading.Thread] | None = None
+        self._own_threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
         self._threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
 
     def begin_block(self) -> None:
         self._outer, self._older_threads = _handler.get(), set(threading.enumerate())
+        self._own_threads.add(threading.current_thread())
         _handler.set(self)
 
     def end_block(self) -> None:
         # No `reset`: a framework may end the block in another context.
         _handler.set(self._outer)
         if self._older_threads is not None:
-            started = set(threading.enumerate()) - self._older_threads
-            self._threads.update(started - {threading.current_thread()})
+            self._threads.update(set(threading.enumerate()) - self._older_threads)
+        self._own_threads.add(threading.current_thread())
         self._outer = self._older_threads = None
 
     @contextlib.contextmanager
@@ -46,4 +49,8 @@ class LateWork:
 
     def is_running(self) -> bool:
         """Whether the code that asks is such work."""
-        return _handler.get() is self or threading.current_thread() in self._threads
+        thread = threading.current_thread()
+        # An executor passes no context on, and its threads may be older than the block.
+        in_executor = thread in getattr(concurrent.futures.thread, "_threads_queues", ())
+        is_late = (in_executor or thread in self._threads) and thread not in self._own_threads
+        return _handler.get() is self or is_late

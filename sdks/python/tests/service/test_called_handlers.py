@@ -2,6 +2,7 @@
 
 import contextlib
 import queue
+import threading
 import types
 import urllib.error
 import urllib.request
@@ -74,7 +75,12 @@ def flask_service(stack, database, url):
         if what == "stream":
             return flask.stream_with_context(stream(lambda: insert(session, tx.gid)))
         response = flask.Response()
-        response.call_on_close(lambda: write_late(session, tx.gid))
+        if what == "thread":
+            closed = threading.Event()
+            response.call_on_close(closed.set)
+            threading.Thread(target=lambda: closed.wait(60) and write_late(session, tx.gid)).start()
+        else:
+            response.call_on_close(lambda: write_late(session, tx.gid))
         return response
 
     return serve_wsgi(stack, app)
@@ -217,10 +223,13 @@ def test_postgres_has_the_writes_of_streams_and_tasks(services, tx, serve, what,
     assert (ended(services.hf, tx.gid) == "committed", has(services, tx.gid)) == (commits, commits)
 
 
-@pytest.mark.parametrize("serve", [flask_service, *FASTAPI])
-def test_postgres_aborts_for_a_write_after_the_response(services, tx, serve):
+@pytest.mark.parametrize(
+    ("serve", "what"),
+    [*((serve, "late") for serve in [flask_service, *FASTAPI]), (flask_service, "thread")],
+)
+def test_postgres_aborts_for_a_write_after_the_response(services, tx, serve, what):
     with pytest.raises(Aborted, match="after the response"), tx:
-        services.call(tx, serve, "late").raise_for_status()
+        services.call(tx, serve, what).raise_for_status()
         assert "has ended" in str(LATE_ERRORS.get(timeout=60))
         assert ended(services.hf, tx.gid) == "aborted"
     assert not has(services, tx.gid)
