@@ -4,6 +4,7 @@
 //! The called service works in [`Handfast::join`], or with axum behind `JoinLayer`.
 //! `docs/reference/joining.md` has the protocol.
 
+mod account;
 #[cfg(feature = "barrier-axum")]
 mod axum;
 mod callee;
@@ -15,6 +16,7 @@ use hyper::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::account::CallAccount;
 #[cfg(feature = "barrier-axum")]
 pub use self::axum::{JoinLayer, JoinService};
 pub use self::{callee::Callee, calls::NotJoined};
@@ -91,7 +93,8 @@ impl Handfast {
     /// request. The block must [`prepare`](crate::session::Joined::prepare) each session.
     ///
     /// Returns the headers for the response, and the block's value. The outcome is not known yet:
-    /// the caller decides it later.
+    /// the caller decides it later. To let the caller go on after a 4xx of your own, add no
+    /// branch, return `Ok`, and respond with these headers.
     ///
     /// # Errors
     /// Respond with [`Error::status`]. If the block may have added a branch, the transaction is
@@ -137,14 +140,15 @@ impl HandlerRun {
     }
 
     fn judge<T, E>(&self, returned: Result<T, E>) -> Result<(HeaderMap, T), Error<E>> {
-        let progress = self.callee.0.progress.lock();
+        let mut progress = self.callee.0.progress.lock();
+        progress.calls.is_closed = true;
         let value = match progress.refusal {
             Some(CallRefusal::BadTicket) => return Err(Error::BadTicket),
             Some(CallRefusal::Repeated) => return Err(Error::RepeatedCall),
             Some(CallRefusal::Late) => return Err(Error::Late),
             None => returned.map_err(Error::Block)?,
         };
-        if let Some(why) = progress.missing_work() {
+        if let Some(why) = progress.missing_work(&self.callee.0.call_stem()) {
             return Err(Error::Incomplete(why));
         }
         if progress.unprepared_sessions > 0 {

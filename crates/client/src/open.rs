@@ -244,8 +244,11 @@ impl Open {
         }
     }
 
+    /// Ends the calls to other services, and returns why the transaction may not commit.
     fn missing_work(&self) -> Option<String> {
-        self.progress.lock().missing_work()
+        let mut progress = self.progress.lock();
+        progress.calls.is_closed = true;
+        progress.missing_work(&self.call_stem())
     }
 
     /// The name of a branch at the node.

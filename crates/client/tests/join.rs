@@ -67,7 +67,6 @@ async fn the_commit_names_each_reported_branch_once() {
             assert!(!format!("{sent:?}").contains("5ec2e7"));
             tx.joined(StatusCode::OK, &headers(&[("handfast-joined", names)])).unwrap();
         }
-        tx.joined(StatusCode::BAD_GATEWAY, &HeaderMap::new()).unwrap();
     })
     .await;
     assert_eq!((verb.as_str(), &body["ack"]), ("commit", &json!("applied")));
@@ -82,6 +81,46 @@ async fn a_call_without_a_report_aborts() {
     for ((verb, body), cure) in [(unseen, "`joined`"), (ignored, "middleware")] {
         assert!(verb == "abort" && body["reason"].as_str().unwrap().contains(cure), "{body}");
     }
+}
+
+#[tokio::test]
+async fn each_call_needs_its_own_response() {
+    // A status of 0 stands for the headers of a new call, and an empty text for no header.
+    let call = (0, "");
+    for (events, reason) in [
+        (vec![call, call, (200, "call1:a"), (200, "call1:a")], Some("`call2`")),
+        (vec![call, call, (200, "call2.1:a")], Some("`call1`")),
+        (vec![call, (200, "none"), (200, "none"), call], Some("`call2`")),
+        (vec![call, (200, "call1:a"), call, (307, "")], Some("`call2`")),
+        (vec![call, (307, "none")], Some("`call1`")),
+        (vec![call, (422, "call1:a")], Some("422")),
+        (vec![call, (200, "call1:a"), (502, "")], Some("502")),
+        (vec![call, (409, ""), (200, "call1:a")], Some("409")),
+        (vec![call, (503, ""), (200, "call1:a")], None),
+        (vec![call, call, (409, "none"), (200, "none")], None),
+        (vec![call, (303, "call1:a")], None),
+    ] {
+        let (verb, body) = end_of(|tx| {
+            for (status, names) in &events {
+                match StatusCode::from_u16(*status) {
+                    Ok(status) => {
+                        tx.joined(status, &headers(&[("handfast-joined", names)])).unwrap()
+                    }
+                    Err(_) => drop(tx.headers().unwrap()),
+                }
+            }
+        })
+        .await;
+        assert_eq!(verb, if reason.is_some() { "abort" } else { "commit" }, "{events:?}");
+        assert!(reason.is_none_or(|it| body["reason"].as_str().unwrap().contains(it)), "{body}");
+    }
+}
+
+#[tokio::test]
+async fn a_block_that_has_ended_has_no_headers() {
+    let mut kept = None;
+    end_of(|tx| kept = Some(tx.clone())).await;
+    assert!(kept.unwrap().headers().unwrap_err().to_string().contains("has ended"));
 }
 
 #[tokio::test]
@@ -115,8 +154,9 @@ async fn a_called_service_repeats_an_addition_and_reports_nested_branches() {
     let hf = script.client();
     let joined = hf.join(&incoming, async |tx| {
         tell(tx, "mail").await.unwrap();
+        let passed_on = tx.headers();
         tx.joined(StatusCode::OK, &headers(&[("handfast-joined", "call1.1:x")])).unwrap();
-        tx.headers()
+        passed_on
     });
     let (response, passed_on) = joined.await.unwrap();
     assert_eq!(response, headers(&[("handfast-joined", "call1.1:x, call1:mail")]));
@@ -178,16 +218,20 @@ async fn the_name_of_a_call_has_a_limit() {
 }
 
 #[tokio::test]
-async fn the_layer_reports_only_for_a_success_of_its_own() {
+async fn the_layer_reports_only_for_a_success_or_refusal_of_its_handler() {
     let script = Script::new(vec![open(200)]).await;
     let handler = async |_: Callee, status: String| {
         (status.parse::<StatusCode>().unwrap(), [("handfast-joined", "call1.1:stray")])
     };
     let bare = Router::new().route("/", post(handler));
     let layered = bare.clone().layer(JoinLayer::new(script.client()));
+    let elsewhere = Router::new().route("/a", post(handler)).layer(JoinLayer::new(script.client()));
     for (routes, sent, asked, expected) in [
         (&layered, call(), "201", (201, Some("none"))),
-        (&layered, call(), "422", (422, None)),
+        (&layered, call(), "422", (422, Some("none"))),
+        (&layered, call(), "307", (307, None)),
+        (&layered, call(), "500", (500, None)),
+        (&elsewhere, call(), "200", (404, None)),
         (&layered, HeaderMap::new(), "200", (400, None)),
         (&layered, headers(&[("handfast-join", "t-1/5ec2e7")]), "200", (400, None)),
         (&bare, call(), "200", (500, None)),

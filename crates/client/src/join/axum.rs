@@ -1,6 +1,12 @@
 //! The called side in axum: a layer, [`Callee`] as an extractor, and [`Error`] as a response.
 
-use std::task::{Context, Poll};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll},
+};
 
 use axum_core::{
     extract::FromRequestParts,
@@ -14,11 +20,14 @@ use tower_service::Service;
 use super::{Callee, Error, HandlerRun};
 use crate::{
     Handfast,
-    wire::{axum::problem, join::JOINED},
+    wire::{
+        axum::problem,
+        join::{JOINED, NO_BRANCHES},
+    },
 };
 
 /// Runs each request as [`Handfast::join`] does. Handlers take a [`Callee`], and fail with any
-/// status from 400.
+/// status from 400. After a 4xx of a handler that has added no branch, the caller can go on.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct JoinLayer(Handfast);
@@ -59,7 +68,9 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        let reached = HandlerReached::default();
         let started = HandlerRun::start(&self.handfast, request.headers()).map(|run| {
+            request.extensions_mut().insert(reached.clone());
             request.extensions_mut().insert(run.callee.clone());
             (run, self.service.call(request))
         });
@@ -71,10 +82,32 @@ where
             let mut response = responding.await?;
             // A handler may pass on the response of a third service.
             response.headers_mut().remove(JOINED);
-            let returned = if response.status().as_u16() < 400 { Ok } else { Err };
-            Ok(run.finish(returned(response)).await.into_response())
+            Ok(respond(run, response, reached.0.load(Ordering::Relaxed)).await)
         })
     }
+}
+
+/// Whether a handler has taken its [`Callee`]. Otherwise a 4xx may be that of a wrong route.
+#[derive(Clone, Default)]
+struct HandlerReached(Arc<AtomicBool>);
+
+async fn respond(run: HandlerRun, response: Response, is_handler_reached: bool) -> Response {
+    let status = response.status();
+    let is_declined = status.is_client_error() && is_handler_reached && is_empty(&run.callee);
+    let returned = if status.as_u16() < 400 || is_declined { Ok } else { Err };
+    let mut response = run.finish(returned(response)).await.into_response();
+    // A redirect without work says that the work is to be asked for elsewhere.
+    if status.is_redirection() && response.headers().get(JOINED).is_some_and(|it| it == NO_BRANCHES)
+    {
+        response.headers_mut().remove(JOINED);
+    }
+    response
+}
+
+/// Whether nothing of this call is in the transaction, and nothing has failed to join it.
+fn is_empty(Callee(open): &Callee) -> bool {
+    let progress = open.progress.lock();
+    !progress.may_have_joined() && progress.missing_work(&open.call_stem()).is_none()
 }
 
 impl<S: Sync> FromRequestParts<S> for Callee {
@@ -82,6 +115,9 @@ impl<S: Sync> FromRequestParts<S> for Callee {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
         let missing = || Error::Incomplete("the route takes a `Callee`: add `JoinLayer`".into());
+        if let Some(HandlerReached(reached)) = parts.extensions.get() {
+            reached.store(true, Ordering::Relaxed);
+        }
         parts.extensions.get().cloned().ok_or_else(missing)
     }
 }

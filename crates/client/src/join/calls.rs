@@ -24,23 +24,26 @@ impl Open {
     /// call back.
     ///
     /// # Errors
-    /// The transaction is not that of a block, or the calls are nested too deeply.
+    /// The transaction is not that of a running block, or the calls are nested too deeply.
     pub fn headers(&self) -> Result<HeaderMap, Error> {
-        let (ticket, stem) = match &*self.role {
-            Role::Opener { ticket: Some(ticket), .. } => (ticket, "call".into()),
-            Role::Callee(header) => (&header.ticket, format!("{}.", header.call)),
+        let ticket = match &*self.role {
+            Role::Opener { ticket: Some(ticket), .. } => ticket,
+            Role::Callee(header) => &header.ticket,
             Role::Opener { ticket: None, .. } => {
                 let why = "other services can only join a block: use `run_with`, not `open`";
                 return Err(Error::Setup(why.into()));
             }
         };
         let mut progress = self.progress.lock();
-        let call = format!("{stem}{}", progress.calls + 1);
+        if progress.calls.is_closed {
+            return Err(Error::Setup("the block has ended: make each call inside it".into()));
+        }
+        let call = format!("{}{}", self.call_stem(), progress.calls.count + 1);
         let header = JoinHeader::new(ticket.clone(), call).to_string();
         if let Err(bad) = header.parse::<JoinHeader>() {
             return Err(Error::Setup(format!("the calls are nested too deeply: {bad}")));
         }
-        progress.calls += 1;
+        progress.calls.count += 1;
         let mut headers = HeaderMap::new();
         headers.insert(JOIN, secret_value(header));
         for (name, value) in trace(&self.handfast.link.headers) {
@@ -51,22 +54,52 @@ impl Open {
 
     /// Notes the branches that a called service reports in its response. Call it for every
     /// response, also for an error: `tx.joined(response.status(), response.headers())?`.
+    /// The transaction commits only if each call has a response with `Handfast-Joined`.
     ///
     /// # Errors
     /// The status is 2xx, but the service has not joined. Any other status is yours to check.
     pub fn joined(&self, status: StatusCode, headers: &HeaderMap) -> Result<(), NotJoined> {
         let lines = headers.get_all(JOINED).iter().filter_map(|line| line.to_str().ok());
         let names = lines.flat_map(|line| line.split(',')).map(str::trim);
-        let names: Vec<_> = names.filter(|name| !name.is_empty()).collect();
+        let (nones, branches): (Vec<_>, Vec<_>) =
+            names.filter(|name| !name.is_empty()).partition(|name| *name == NO_BRANCHES);
+        // A redirect or a server's error is not the handler's own response.
+        let is_own = !nones.is_empty() && (status.is_success() || status.is_client_error());
         let mut progress = self.progress.lock();
-        progress.has_response = true;
-        if names.is_empty() && status.is_success() {
-            progress.was_ticket_ignored = true;
-            return Err(NotJoined);
+        match branches.first() {
+            Some(branch) if status.as_u16() >= 400 => {
+                progress.calls.fail(format!("the call that has added `{branch}` got {status}"));
+            }
+            Some(_) => {
+                for branch in branches {
+                    if let Some(number) = self.call_number(branch) {
+                        progress.calls.note_branches(number);
+                    }
+                    progress.reported.insert(branch.into());
+                }
+            }
+            None if is_own => progress.calls.note_no_branches(),
+            None => {
+                progress.calls.note_not_joined(status);
+                if status.is_success() {
+                    return Err(NotJoined);
+                }
+            }
         }
-        let branches = names.into_iter().filter(|name| *name != NO_BRANCHES);
-        progress.reported.extend(branches.map(String::from));
         Ok(())
+    }
+
+    /// The name of each call of this block is this text and a number.
+    pub(crate) fn call_stem(&self) -> String {
+        match &*self.role {
+            Role::Opener { .. } => "call".into(),
+            Role::Callee(header) => format!("{}.", header.call),
+        }
+    }
+
+    /// The call through which a branch was added: 2 for `call2:pay` and for `call2.1:pay`.
+    fn call_number(&self, branch: &str) -> Option<u32> {
+        branch.strip_prefix(&self.call_stem())?.split_once([':', '.'])?.0.parse().ok()
     }
 }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::{
     Open,
-    join::{CallRefusal, NotJoined},
+    join::{CallAccount, CallRefusal},
     wire::{BeginTransaction, Branch, Session},
 };
 
@@ -49,10 +49,7 @@ pub(crate) struct Progress {
     /// Whether a session has failed with a serialization failure or a deadlock.
     pub has_conflict: bool,
     /// The calls to other services for which headers were made.
-    pub calls: u32,
-    /// Whether the client has seen the response to one of them.
-    pub has_response: bool,
-    pub was_ticket_ignored: bool,
+    pub calls: CallAccount,
     /// The branches that were added with the ticket: by called services, or by this one.
     pub reported: BTreeSet<String>,
     /// In a called service, the requests that may have added a branch.
@@ -94,14 +91,12 @@ impl Progress {
         self.unconfirmed.retain(|other| other != work);
     }
 
-    /// Why the transaction may not commit.
-    pub fn missing_work(&self) -> Option<String> {
+    /// Why the transaction may not commit. The names of its calls begin with `call_stem`.
+    pub fn missing_work(&self, call_stem: &str) -> Option<String> {
         if !self.unconfirmed.is_empty() {
             Some("the caller failed to add a branch, or to end a savepoint".into())
-        } else if self.was_ticket_ignored {
-            Some(NotJoined.to_string())
-        } else if self.calls > 0 && !self.has_response {
-            Some("`headers` was called, but never `joined`: pass it each call's response".into())
+        } else if let Some(why) = self.calls.missing(call_stem) {
+            Some(why)
         } else {
             let ((name, resource), _) = self.named_sessions.first_key_value()?;
             Some(format!(
