@@ -1,10 +1,13 @@
 // What holds for every ORM, whether the block joins the ORM or only its pool.
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 
-import { AbortedError } from "handfast";
+import { AbortedError, Refusal } from "handfast";
+import { steps } from "handfast/web";
 
+import { sagaCall } from "../dist/test/service/support.js";
 import { because, gate, onEachDatabase, openDrizzle, openPrisma, openTypeorm } from "./support.js";
 
 const fail = () => assert.fail("no credit");
@@ -138,10 +141,22 @@ function suite(stage, open, joins) {
     assert.deepEqual(await stage.ids(), [2]);
   });
 
-  if (joins === "pool") return;
+  test("a write does not overtake a `join` that is not awaited", async () => {
+    const fresh = await open(joins);
+    const failing = stage.run(async (tx) => {
+      void tx.join("db", fresh[joins]);
+      await Promise.all([
+        fresh.put(fresh.orm, 1),
+        fresh.nested(fresh.orm, (db) => fresh.put(db, 2)),
+      ]);
+      fail();
+    });
+    await assert.rejects(failing.finally(fresh.close), /no credit/);
+    assert.deepEqual(await stage.ids(), []);
+  });
 
-  test("a message beside a nested transaction survives its rollback", async () => {
-    const done = await run(async (db, tx) => {
+  test("a message beside a nested transaction survives its rollback, or aborts", async () => {
+    const running = run(async (db, tx) => {
       const [begun, told] = [gate(), gate()];
       const nested = app.nested(db, async () => {
         await app.put(app.orm, 1);
@@ -149,8 +164,32 @@ function suite(stage, open, joins) {
         await told.opened.then(fail);
       });
       await begun.opened.then(() => tell(tx, "beside")).finally(told.open);
-      await assert.rejects(nested, /no credit/);
+      await assert.rejects(nested, because(/no credit|would be lost/));
     });
-    assert.deepEqual([await stage.ids(), branchesOf(done)], [[], ["db", "beside"]]);
+    // With only its pool joined, the SDK does not see the calls of Prisma and Drizzle.
+    const isExact = joins === "orm" || "createQueryRunner" in app.orm;
+    if (isExact) assert.deepEqual(branchesOf(await running), ["db", "beside"]);
+    else await assert.rejects(running, because(/would be lost/));
+    assert.deepEqual(await stage.ids(), []);
+  });
+
+  if (joins === "orm") return;
+
+  test("its writes in a saga's transaction step commit only with the step", async () => {
+    const step = steps({ pool: app.pool.promise?.() ?? app.pool, secret: false, onError() {} });
+    const ends = [fail, () => Promise.reject(new Refusal()), () => undefined];
+    const saga = step.saga("s", { version: 1, resource: "shop" }).transaction("a", {
+      async do({ input }) {
+        await app.put(app.orm, 1);
+        await app.nested(app.orm, (inner) => app.put(inner, 2));
+        await ends[input]();
+      },
+    });
+    const [handler, seen] = [step.mount(saga), []];
+    for (const input of ends.keys()) {
+      const { status } = await handler(sagaCall("s/1/a", { gid: randomUUID(), input }));
+      seen.push(`${status}: ${await stage.ids()}`);
+    }
+    assert.deepEqual(seen, ["500: ", "409: ", "200: 1,2"]);
   });
 }

@@ -9,6 +9,7 @@ import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
 import type { Declaration } from "./declaration.js";
 import { ExternalCall } from "./external.js";
+import { watchOtherPools } from "./other-pools.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
 
@@ -110,6 +111,7 @@ export class Mounted {
       confine(db, async (confined, shared) => {
         shared.onForbidden = shared.onLateWork = (error) => (refusal ??= error);
         block.capture(pool, () => Promise.resolve(shared));
+        watchOtherPools(block, pool);
         // The queries of Prisma and Drizzle start only when they are awaited.
         const value = await block.run(async () => await work({ db: confined }));
         await block.runBeforeCommit();

@@ -1,9 +1,11 @@
 // The results and guards of a saga's functions, called as the node calls them.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { describe, test } from "node:test";
 import axios from "axios";
 import express from "express";
+import mysql2 from "mysql2/promise";
 import pg from "pg";
 import { z } from "zod";
 
@@ -88,6 +90,22 @@ for (const { name, needs, open } of DATABASES) {
       assert.equal(await call("undo"), "425 in-progress");
       undone.open();
       assert.deepEqual([await undo, await late, outputs], ["200 done", "409 refused", [2, 1]]);
+    });
+
+    test("a transaction function that uses another pool on its database warns", async () => {
+      await using db = await prepared(open);
+      const other =
+        name === "MySQL" ? mysql2.createPool(db.url) : new pg.Pool({ connectionString: db.url });
+      const step = steps({ pool: db.pool, ...QUIET });
+      const saga = step
+        .saga("s", SETTINGS)
+        .transaction("a", { do: () => (other as Connection).query(INSERT).then(() => 1) });
+      const [[warning]] = await Promise.all([
+        once(process, "warning"),
+        step.mount(saga)(sagaCall("s/1/a")),
+      ]);
+      await other.end();
+      assert.equal(warning.code, "HANDFAST_OTHER_POOL");
     });
 
     test("a transaction function's statements count although they are not awaited", async () => {

@@ -115,8 +115,12 @@ export const typeorm: Orm = {
   recognizes: (source) => "createQueryRunner" in source && "driver" in source,
 
   poolOf(source) {
-    if ((source as DataSource).isInitialized) return poolOf(source as DataSource);
-    throw new TypeError("the DataSource has no pool yet: await its `initialize()` before `join`");
+    if (!(source as DataSource).isInitialized) {
+      throw new TypeError("the DataSource has no pool yet: await its `initialize()` before `join`");
+    }
+    // At once, because the application may use it without awaiting the `join`.
+    adapt(source as DataSource);
+    return poolOf(source as DataSource);
   },
 
   watchPool({ core }) {
@@ -130,7 +134,6 @@ export const typeorm: Orm = {
 
   async handle(given, block) {
     const source = given as DataSource;
-    adapt(source);
     const runner = source.createQueryRunner();
     await runner.connect();
     Object.assign(runner, { isTransactionActive: true, transactionDepth: 1 });
