@@ -40,6 +40,8 @@ pub struct Definitions {
     transactions: Transactions,
     counts: Arc<counts::Counts>,
     scope: Scope,
+    /// The prefix of the route whose responses the caller's SDK marks.
+    marked_route: Option<String>,
     users: Arc<delete::Users>,
     freshness: Arc<copies::Freshness>,
 }
@@ -57,7 +59,15 @@ impl Definitions {
             users: Arc::default(),
             freshness: Arc::default(),
             scope: Scope::ALL,
+            marked_route: None,
         }
+    }
+
+    /// These sagas, for an SDK that serves their functions below this prefix and marks its
+    /// responses. That holds for the runs that it begins, and all runs of a version that it stores.
+    #[doc(hidden)]
+    pub fn with_marked_route(self, prefix: Option<String>) -> Self {
+        Self { marked_route: prefix, ..self }
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
@@ -115,7 +125,9 @@ impl Definitions {
         }
         let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
         let name = saga.definition.name.clone();
-        self.sagas.keep(saga).map_err(|why| self.not_kept(&name, why))
+        self.sagas
+            .keep_marked(saga, self.marked_route.clone())
+            .map_err(|why| self.not_kept(&name, why))
     }
 
     /// All sagas, sorted by name.
@@ -177,7 +189,8 @@ impl Definitions {
         let forwarded = |mut wanted: wire::RunSaga| {
             let holder = To::holder_of(wanted.gid.get_or_insert_with(|| self.scope.new_gid()));
             let (caused, trace, scope) = (caused.clone(), trace.clone(), self.scope.clone());
-            (holder, RunSaga { name: name.into(), wanted, caused, trace, scope })
+            let marked_route = self.marked_route.clone();
+            (holder, RunSaga { name: name.into(), wanted, caused, trace, scope, marked_route })
         };
         let here = |wanted: wire::RunSaga| async move {
             self.scope.check_saga("name", name)?;

@@ -4,6 +4,7 @@
 //! `service/answer.rs`; an answer that is missing is *unknown*, and never guessed.
 
 mod answer;
+mod marks;
 mod oauth2;
 mod probe;
 mod request;
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 
 use self::{
     answer::Question,
+    marks::Mark,
     oauth2::AccessTokens,
     request::{check_path, headers, is_reserved},
     signature::Signer,
@@ -101,6 +103,8 @@ pub struct CallOptions {
     pub is_poll: bool,
     /// Whether rules look at the response, so that its body is read even if it is no output.
     pub has_rules: bool,
+    /// Whether only a response that the handler has marked is a result.
+    pub needs_mark: bool,
 }
 
 /// The meaning of 404 and 410 as answers to undo and cancel.
@@ -255,7 +259,7 @@ impl Service {
     /// Makes a call.
     ///
     /// # Errors
-    /// There is no response; what that means.
+    /// There is no response, or none from the handler; what that means.
     pub async fn send(
         &self,
         call: ServiceCall,
@@ -300,19 +304,31 @@ impl Service {
         let authorization = request.headers().get(AUTHORIZATION).cloned();
         let reads_all = answer::has_output(verb) || options.has_rules;
         let bytes_max = if reads_all { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
-        let mut answer = match self.caller.send(request, bytes_max, within).await {
-            Ok(answer) => answer,
-            Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
-                return Err(Reply::Unsent(bounded(error.to_string())));
-            }
-            Err(error) => return Err(Reply::Unknown(bounded(error.to_string()))),
+        let is_foreign =
+            |status, headers: &_| options.needs_mark && !marks::is_marked(status, headers);
+        // Behind a balancer of connections, only a new connection can reach another instance.
+        let closes = |status, headers: &_| {
+            is_foreign(status, headers) || Mark::of(headers) == Some(Mark::NotStarted)
         };
+        let mut answer =
+            match self.caller.send_and_close_if(request, bytes_max, within, &closes).await {
+                Ok(answer) => answer,
+                Err(error @ (CallError::NotSent(_) | CallError::Busy)) => {
+                    return Err(Reply::Unsent(bounded(error.to_string())));
+                }
+                Err(error) => return Err(Reply::Unknown(bounded(error.to_string()))),
+            };
         if let Some(sent) = authorization.filter(|_| !answer.status.is_success()) {
             answer::hide_credentials(&mut answer, &sent);
         }
         if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
             answer.body.truncate(OUTPUT_BYTES_MAX);
             answer.is_whole = false;
+        }
+        // The access token may have expired, which the caller handles.
+        let is_for_token = self.tokens.is_some() && answer.status == StatusCode::UNAUTHORIZED;
+        if is_foreign(answer.status, &answer.headers) && !is_for_token {
+            return Err(answer::unmarked(&answer));
         }
         let path = answer.headers.get(LOCATION).and_then(|_| {
             uri.path().strip_prefix(base.path().trim_end_matches('/')).map(String::from)

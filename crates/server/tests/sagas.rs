@@ -1,5 +1,6 @@
 //! Sagas: kept durably, never changed, and run.
 
+mod marks;
 mod runs;
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};

@@ -7,6 +7,7 @@ mod convert;
 mod filling;
 mod growing;
 mod items;
+mod marked_calls;
 mod messages;
 mod records;
 mod replies;
@@ -20,6 +21,7 @@ pub(crate) use self::{
     conditions::{is_over_before_turn, verdict},
     filling::Filling,
     growing::{GROWTHS_MAX, Growing},
+    marked_calls::{needs_mark, require_marks},
     messages::{Values, is_keyless, is_published, is_wanted, messages_of, publishes, users},
     records::{first_run_id, known_from, marked_run, parse_run, replay},
     replies::{SERVICE_REFUSED, fault, refusal, reply_input, unasked, unfilled},

@@ -21,6 +21,8 @@ pub(crate) struct RunSaga {
     pub(super) caused: Caused,
     pub(super) trace: Trace,
     pub(super) scope: Scope,
+    #[serde(default)]
+    pub(super) marked_route: Option<String>,
 }
 
 impl Call for RunSaga {
@@ -32,9 +34,8 @@ impl Call for RunSaga {
 impl RunSaga {
     /// Carries it out at a share.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
-        let Self { name, wanted, caused, trace, scope } = self;
-        encode_response(
-            sagas.within(&scope).run_caused(&name, wanted, &caused, &trace, &Unlimited).await,
-        )
+        let Self { name, wanted, caused, trace, scope, marked_route } = self;
+        let sagas = sagas.within(&scope).with_marked_route(marked_route);
+        encode_response(sagas.run_caused(&name, wanted, &caused, &trace, &Unlimited).await)
     }
 }

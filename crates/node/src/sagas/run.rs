@@ -10,7 +10,7 @@ use handfast_wire as wire;
 use super::{Caused, Definitions, found};
 use crate::{
     context::Permit,
-    coordinator::checks::Trace,
+    coordinator::{checks::Trace, require_marks},
     problem::{Problem, codes},
 };
 
@@ -111,9 +111,16 @@ impl RunRequest<'_> {
         if is_older {
             begin.fingerprint += OLDER_VERSION;
         }
+        let version = saga.saga.definition.version;
         if let Some(terms) = &mut begin.terms {
-            let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
             terms.saga = Some(format!("{name}@{version}"));
+        }
+        // After the fingerprint is made, so that an earlier SDK's repeat finds this run.
+        if let Some(prefix) = saga.marked_route.as_ref().or(definitions.marked_route.as_ref()) {
+            require_marks(
+                &mut begin,
+                &format!("{}/{name}/{version}/", prefix.trim_end_matches('/')),
+            );
         }
         caused.pass_on(&saga.saga.definition, &mut begin);
         definitions.transactions.coordinator().parts().api().check_and_begin(begin, trace).await

@@ -18,7 +18,7 @@ use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
 use handfast_saga::Schema;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
-use handfast_wire::{BeginTransaction, Saga, SagaFinding, SagaLine};
+use handfast_wire::{BeginTransaction, Saga, SagaDefinition, SagaFinding, SagaLine};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
@@ -43,6 +43,8 @@ const TURN: Duration = Duration::from_secs(5);
 pub struct Kept {
     /// The saga, as it was applied.
     pub saga: Saga,
+    /// The prefix of the route whose responses are marked, if an SDK has stored this version.
+    pub(super) marked_route: Option<String>,
     /// The length of its document.
     bytes: usize,
     /// The number of parts of its schema.
@@ -52,9 +54,9 @@ pub struct Kept {
 }
 
 impl Kept {
-    fn new(saga: Saga, bytes: usize) -> Arc<Self> {
+    fn new(saga: Saga, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
         let parts = handfast_saga::parts(&saga.definition);
-        Arc::new(Self { saga, bytes, parts, schema: OnceLock::new() })
+        Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new() })
     }
 
     /// Whether [`Kept::begin`] takes no longer than reading the input.
@@ -98,6 +100,24 @@ impl Kept {
 
 /// The versions of a saga.
 type Versions = BTreeMap<u32, Arc<Kept>>;
+
+/// The document of a version. Earlier releases read it as a [`Saga`].
+#[derive(Serialize, Deserialize)]
+struct VersionDocument {
+    definition: SagaDefinition,
+    #[serde(default)]
+    findings: Vec<SagaFinding>,
+    applied_at_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    marked_route: Option<String>,
+}
+
+impl VersionDocument {
+    fn into_kept(self, bytes: usize) -> Arc<Kept> {
+        let Self { definition, findings, applied_at_ms, marked_route } = self;
+        Kept::new(Saga { definition, findings, applied_at_ms }, marked_route, bytes)
+    }
+}
 
 /// The document of a deleted saga.
 #[derive(Serialize, Deserialize)]
@@ -250,6 +270,15 @@ impl Sagas {
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
     pub fn keep(&self, saga: Saga) -> Result<Arc<Kept>, NotKept> {
+        self.keep_marked(saga, None)
+    }
+
+    /// As [`Sagas::keep`], with the prefix of the route whose responses are marked.
+    pub(super) fn keep_marked(
+        &self,
+        saga: Saga,
+        marked_route: Option<String>,
+    ) -> Result<Arc<Kept>, NotKept> {
         let _adding = self.adding.lock();
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
         if let Some(there) = self.lock().get(&name).and_then(|versions| versions.get(&version)) {
@@ -261,9 +290,11 @@ impl Sagas {
         if self.highest_deleted(&name) >= Some(version) {
             return Err(NotKept::VersionTaken);
         }
-        let text = serde_json::to_string_pretty(&saga).expect("text keys only");
         let document = document_name(&saga);
-        let saga = Kept::new(saga, text.len());
+        let Saga { definition, findings, applied_at_ms } = saga;
+        let content = VersionDocument { definition, findings, applied_at_ms, marked_route };
+        let text = serde_json::to_string_pretty(&content).expect("text keys only");
+        let saga = content.into_kept(text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;
         self.documents.put(&document, text.as_bytes()).map_err(io_error)?;
         self.lock().entry(name).or_default().insert(version, Arc::clone(&saga));
@@ -363,11 +394,12 @@ fn line((name, versions): (&String, &Versions)) -> Option<SagaLine> {
 }
 
 fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<Kept>> {
-    let (saga, bytes) = parse(documents, name)?;
-    if name != document_name(&saga) {
+    let (content, bytes): (VersionDocument, _) = parse(documents, name)?;
+    let kept = content.into_kept(bytes);
+    if name != document_name(&kept.saga) {
         return Err(damaged(name, "it holds another saga or version"));
     }
-    Ok(Kept::new(saga, bytes))
+    Ok(kept)
 }
 
 /// The content of a document, and its length.

@@ -198,13 +198,24 @@ impl Caller {
         body_bytes_max: usize,
         within: Duration,
     ) -> Result<Answer, CallError> {
+        self.send_and_close_if(request, body_bytes_max, within, &|_, _| false).await
+    }
+
+    /// As [`Caller::send`], but does not use the connection again if `closes` says so.
+    pub(crate) async fn send_and_close_if(
+        &self,
+        request: Request<Full<Bytes>>,
+        body_bytes_max: usize,
+        within: Duration,
+        closes: &ResponseTest<'_>,
+    ) -> Result<Answer, CallError> {
         let until = Instant::now() + within;
         let place = timeout_at(until, self.places.acquire()).await;
         let Ok(_place) = place else {
             return Err(CallError::Busy);
         };
         let mut may_be_sent = false;
-        let exchange = self.exchange(request, body_bytes_max, &mut may_be_sent);
+        let exchange = self.exchange(request, body_bytes_max, closes, &mut may_be_sent);
         match timeout_at(until, exchange).await {
             Ok(answer) => answer,
             Err(_) if may_be_sent => Err(CallError::NoAnswer("no answer in time".into())),
@@ -216,12 +227,13 @@ impl Caller {
         &self,
         request: Request<Full<Bytes>>,
         body_bytes_max: usize,
+        closes: &ResponseTest<'_>,
         may_be_sent: &mut bool,
     ) -> Result<Answer, CallError> {
         let (connection, answer) = self.pool.send(request, may_be_sent).await?;
         let (parts, body) = answer.into_parts();
         let (body, is_whole) = read(body, body_bytes_max).await?;
-        if is_whole {
+        if is_whole && !closes(parts.status, &parts.headers) {
             self.pool.give_back(connection);
         }
         let (status, headers) = (parts.status, parts.headers);
@@ -233,6 +245,9 @@ impl Caller {
         Ok(Answer { status, headers, body, is_whole, fault })
     }
 }
+
+/// A test of a response's status and headers.
+type ResponseTest<'a> = dyn Fn(StatusCode, &HeaderMap) -> bool + Sync + 'a;
 
 /// A body, and whether that is all of it: what is beyond the bound is not read.
 async fn read(mut body: Incoming, bytes_max: usize) -> Result<(Bytes, bool), CallError> {

@@ -9,10 +9,14 @@ use handfast_core::{
 };
 use hyper::{
     HeaderMap, StatusCode,
-    header::{CONTENT_TYPE, DATE, HeaderName, LOCATION, RETRY_AFTER},
+    header::{CONTENT_TYPE, DATE, LOCATION, RETRY_AFTER},
 };
 
-use super::{Absent, OMITTED, valid_json};
+use super::{
+    Absent, OMITTED,
+    marks::{self, Mark},
+    valid_json,
+};
 use crate::{
     http::{Answer, content},
     refusal::bounded,
@@ -26,9 +30,6 @@ const CUT: &str = "(the service's answer was longer and is cut here)";
 const ASK_AGAIN_MS: u64 = 500;
 /// The soonest and the latest that a service may have us ask again.
 const ASK_AGAIN_MS_RANGE: (u64, u64) = (100, 300_000);
-/// In this header a service says which of its two meanings a 409 has: `refused` or `in-progress`.
-/// With 425, it may be `not-started`.
-const ANSWER: HeaderName = HeaderName::from_static("handfast-answer");
 
 /// What was asked, as far as the meaning of the answer depends on it.
 #[derive(Clone, Copy)]
@@ -44,7 +45,8 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     use StatusCode as S;
     let Question { verb, absent, .. } = question;
     match answer.status {
-        S::TOO_EARLY if is_not_started(answer) => later(answer, false),
+        status if marks::is_contradicted(status, &answer.headers) => unmarked(answer),
+        S::TOO_EARLY if Mark::of(&answer.headers) == Some(Mark::NotStarted) => later(answer, false),
         S::ACCEPTED | S::TOO_EARLY => in_progress(answer),
         status if status.is_success() => done(verb, answer),
         S::CONFLICT | S::UNPROCESSABLE_ENTITY => refused(question, answer),
@@ -62,9 +64,28 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     }
 }
 
-/// Whether the service has done nothing, as an instance says that lacks the call's handler.
-fn is_not_started(answer: &Answer) -> bool {
-    answer.headers.get(ANSWER).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"not-started"))
+/// Something else has responded in the handler's place, before or after the handler has run.
+pub(super) fn unmarked(answer: &Answer) -> Reply {
+    let cause = match Mark::of(&answer.headers) {
+        None => {
+            "the response lacks `Handfast-Answer`, so it is not the function's: look for a page, \
+             proxy or older SDK that responds for the saga's route"
+        }
+        Some(_) => {
+            "the status does not fit the response's `Handfast-Answer`: look for a middleware or \
+             proxy that changes statuses"
+        }
+    };
+    let detail = bounded(format!("{cause}; {}", said(answer)));
+    match retry_after_ms(&answer.headers) {
+        None => Reply::Unknown(detail),
+        Some(after_ms) => Reply::RetryAfter(RetryAfter {
+            detail,
+            after_ms,
+            may_be_done: true,
+            is_worked_on: false,
+        }),
+    }
 }
 
 pub(super) fn in_progress(answer: &Answer) -> Reply {
@@ -76,12 +97,11 @@ pub(super) fn in_progress(answer: &Answer) -> Reply {
 /// is the second if there was an earlier request. But to `ask`, whether a local transaction
 /// committed, a service answers 409 for good, however often it is asked.
 fn refused(question: Question, answer: &Answer) -> Reply {
-    let says = answer.headers.get(ANSWER).map(|says| says.as_bytes().to_ascii_lowercase());
     let is_conflict = answer.status == StatusCode::CONFLICT;
     let is_repeated = question.is_repeated && question.verb != Verb::Ask;
-    match says.as_deref() {
-        Some(b"refused") => {}
-        Some(b"in-progress") => return in_progress(answer),
+    match Mark::of(&answer.headers) {
+        Some(Mark::Refused) => {}
+        Some(Mark::InProgress) => return in_progress(answer),
         _ if is_conflict && (is_repeated || names_key(answer)) => {
             return Reply::RetryAfter(RetryAfter {
                 detail: said(answer),

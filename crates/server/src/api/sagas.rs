@@ -3,7 +3,7 @@
 use axum::{
     Extension,
     extract::{FromRef, Request, State},
-    http::Method,
+    http::{HeaderMap, Method},
     response::{IntoResponse as _, Response},
 };
 use handfast_client::wire;
@@ -26,6 +26,9 @@ use crate::{
         path_param::PathParam,
     },
 };
+
+/// With this header, an SDK says that it marks the responses of the saga's functions.
+const MARKED_ROUTE: &str = "handfast-marked-route";
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
@@ -66,7 +69,11 @@ struct Which {
 /// If the same definition is sent again, nothing changes. Other content needs another version.
 #[cfg_attr(feature = "openapi", utoipa::path(
     put, path = "/v1/sagas/{name}", tag = "sagas",
-    params(("name" = String, Path, description = "The saga's name, as in the definition.")),
+    params(
+        ("name" = String, Path, description = "The saga's name, as in the definition."),
+        ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
+            code. In all runs of a new version, only marked responses are results there."),
+    ),
     request_body = wire::SagaDefinition,
     responses(
         (status = 200, description = "The saga is stored.", body = wire::Saga),
@@ -83,9 +90,14 @@ async fn apply(
     _: NoQuery,
     request: Request,
 ) -> Result<Json<wire::Saga>, Problem> {
+    let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
     let mut definition: wire::SagaDefinition = body::json(request).await?;
     definition.check_complete(&codes::BAD_SAGA)?;
-    Ok(Json(api.sagas().within(&scope).apply(&name, definition).await?.without_credentials()))
+    Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
+}
+
+fn marked_route(headers: &HeaderMap) -> Option<String> {
+    headers.get(MARKED_ROUTE).map(|prefix| String::from_utf8_lossy(prefix.as_bytes()).into_owned())
 }
 
 /// Selects a dry run.
@@ -176,7 +188,7 @@ async fn tell(
     request: Request,
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
-        Some((name, "run")) => run(&api.sagas().within(&scope), &place, name, request).await,
+        Some((name, "run")) => run(api.sagas().within(&scope), &place, name, request).await,
         Some((name, "compare")) => compare(&api.sagas().within(&scope), name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga accepts `:run` or `:compare`")),
     }
@@ -201,7 +213,11 @@ async fn compare(sagas: &Definitions, name: &str, request: Request) -> Result<Re
 /// Runs a saga. The answer is the transaction, as for `POST /v1/transactions`.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/sagas/{name}:run", tag = "sagas",
-    params(("name" = String, Path, description = "The saga's name.")),
+    params(
+        ("name" = String, Path, description = "The saga's name."),
+        ("Handfast-Marked-Route" = Option<String>, Header, description = "The prefix of a saga in \
+            code. In this run, only marked responses are results there."),
+    ),
     request_body = Option<wire::RunSaga>,
     responses(
         (status = 200, description = "Committed.", body = wire::Transaction),
@@ -213,12 +229,13 @@ async fn compare(sagas: &Definitions, name: &str, request: Request) -> Result<Re
     )
 ))]
 async fn run(
-    sagas: &Definitions,
+    sagas: Definitions,
     place: &Place,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
+    let sagas = sagas.with_marked_route(marked_route(request.headers()));
     let wanted: wire::RunSaga = body::json_or_empty(request).await?;
     let gid = wanted.gid.clone();
     Ok(begun(sagas.run(name, wanted, &trace, place).await, gid))

@@ -22,7 +22,7 @@ use handfast_runtime::stop_point;
 
 use super::{Execution, call_queue::CallQueue, ordered};
 use crate::coordinator::{
-    model::{CallKind, Filling, Received, fault, reply_input, unfilled},
+    model::{CallKind, Filling, Received, fault, needs_mark, reply_input, unfilled},
     resources::Resource,
     telemetry::AttemptSpan,
 };
@@ -232,8 +232,9 @@ impl ReplyOnce<'_> {
                 let has_rules = filling.responses(*verb, *branch).is_some()
                     || resource.responses != plan::Responses::default();
                 let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
-                self.request_to(service, resource, call, CallOptions { later, is_poll, has_rules })
-                    .await
+                let needs_mark = filling.responses(*verb, *branch).is_some_and(needs_mark);
+                let options = CallOptions { later, is_poll, has_rules, needs_mark };
+                self.request_to(service, resource, call, options).await
             }
             (None, None) => (Some(resource.participant.call(call).await), None),
             (None, Some(later)) => (resource.participant.call_or_accept(call, later).await, None),
