@@ -31,5 +31,6 @@ pub mod retry;
 pub mod rules;
 mod tagged;
 pub mod time;
+pub mod tries;
 pub mod vote;
 pub mod work;

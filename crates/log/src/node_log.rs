@@ -117,6 +117,17 @@ pub trait LogReader: Send + Sync {
         Ok(None)
     }
 
+    /// Whether the name of a stream starts with `prefix`. It waits for no write, so it may count a
+    /// stream that is not acknowledged, and miss one that is newer than the last
+    /// [`LogReader::list`] and the last [`Log::prune`].
+    ///
+    /// # Errors
+    /// See the trait.
+    fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {
+        let query = ListQuery { prefix: Some(prefix.into()), limit: 1, ..ListQuery::default() };
+        Ok(!self.list(&query)?.lines.is_empty())
+    }
+
     /// As [`LogReader::list`], but looks at all streams, so only the last page is short. `None` if
     /// the engine does not scan, is busy with other scans, or has more streams than
     /// [`SCAN_MAX`](crate::scan::SCAN_MAX).

@@ -66,6 +66,12 @@ impl<'a> RetriedRuns<'a> {
         Ok(())
     }
 
+    /// Whether a later try may be known. It is much cheaper than [`Self::go_to_known`].
+    pub async fn may_have_later_try(&self) -> Result<bool, Problem> {
+        let api = self.transactions.coordinator().parts().api();
+        Ok(api.may_have_later_try(self.first_gid).await?)
+    }
+
     pub async fn find(&self) -> Result<Option<wire::Transaction>, Problem> {
         match self.transactions.show_with_values(&self.gid()).await {
             Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
@@ -90,7 +96,13 @@ impl<'a> RetriedRuns<'a> {
             match fate(&run) {
                 Fate::Open => self.pauses.wait().await,
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
-                Fate::Again(_) if !self.has_begun => self.number += 1,
+                Fate::Again(_) if !self.has_begun => {
+                    let api = self.transactions.coordinator().parts().api();
+                    match api.is_end_stored(&run.gid).await.map_err(Problem::from)? {
+                        true => self.number += 1,
+                        false => self.pauses.wait().await,
+                    }
+                }
                 fate => return Ok(NextStep::Settled(fate)),
             }
         }

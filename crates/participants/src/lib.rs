@@ -70,6 +70,15 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The answer to a question, or why the participant could not be asked.
 pub type Asked<'a, T> = Pending<'a, Result<T, Unreachable>>;
 
+/// The gids of the tries of one business key.
+#[derive(Clone, Debug)]
+pub struct TryGids {
+    /// The gid of the first try.
+    pub first: String,
+    /// The gid of each later try is one of these, followed by up to four digits.
+    pub prefixes: Vec<String>,
+}
+
 /// A system that takes part in transactions.
 ///
 /// Every call may be repeated, and may arrive after a later one: repeating never changes what
@@ -276,6 +285,15 @@ pub trait Participant: Send + Sync {
     fn marks_of(&self, gid: Arc<str>) -> Asked<'_, Vec<BranchId>> {
         let _ = gid;
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// As [`Participant::marks_of`], for all tries of a key, each branch with its gid. It may add
+    /// the branches of other gids.
+    fn marks_of_tries(&self, gids: TryGids) -> Asked<'_, Vec<(BranchId, String)>> {
+        Box::pin(async move {
+            let marks = self.marks_of(gids.first.as_str().into()).await?;
+            Ok(marks.into_iter().map(|mark| (mark, gids.first.clone())).collect())
+        })
     }
 
     /// The branches of our cluster that began at this time, in ms since 1970, or later, and have

@@ -246,6 +246,10 @@ impl Participant for Mysql {
         Box::pin(self.ask(async move |session: &mut Session| self.marker.of(session, &gid).await))
     }
 
+    fn marks_of_tries(&self, gids: crate::TryGids) -> Asked<'_, Vec<(BranchId, String)>> {
+        Box::pin(self.ask(async move |it: &mut Session| self.marker.of_tries(it, &gids).await))
+    }
+
     fn marks_since(&self, since_ms: u64, limit: usize) -> Asked<'_, Vec<(BranchId, String)>> {
         Box::pin(self.ask(async move |session: &mut Session| {
             self.marker.marks_since(session, since_ms, limit).await

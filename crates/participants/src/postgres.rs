@@ -241,7 +241,12 @@ impl Participant for Postgres {
     }
 
     fn marks_of(&self, gid: Arc<str>) -> Asked<'_, Vec<BranchId>> {
-        Box::pin(self.ask(async move |session: &Session| session.marks_of(&gid).await))
+        let marks = self.ask(async move |session: &Session| session.marks_of(&gid, &[]).await);
+        Box::pin(async { Ok(marks.await?.into_iter().map(|(branch, _)| branch).collect()) })
+    }
+
+    fn marks_of_tries(&self, gids: crate::TryGids) -> Asked<'_, Vec<(BranchId, String)>> {
+        Box::pin(self.ask(async move |it: &Session| it.marks_of(&gids.first, &gids.prefixes).await))
     }
 
     fn marks_since(&self, since_ms: u64, limit: usize) -> Asked<'_, Vec<(BranchId, String)>> {

@@ -5,6 +5,7 @@ mod conflicts;
 mod opening;
 mod refusals;
 mod strays;
+mod tries;
 
 use serde_json::json;
 

@@ -82,6 +82,14 @@ impl Readers {
         question: impl FnOnce(&Reader) -> Result<T, LogError>,
     ) -> Result<T, LogError> {
         self.0.index.complete()?;
+        self.ask_indexed(question)
+    }
+
+    /// As [`Readers::ask`], but the reader may lack what is only in the journal.
+    fn ask_indexed<T>(
+        &self,
+        question: impl FnOnce(&Reader) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
         let idle = self.0.idle.lock().as_mut().and_then(Vec::pop);
         let reader = idle.map_or_else(|| Reader::open(&self.0.dir), Ok)?;
         let answer = question(&reader)?;
@@ -106,6 +114,14 @@ impl Readers {
 impl LogReader for Readers {
     fn list(&self, query: &ListQuery) -> Result<Page, LogError> {
         self.ask(|reader| reader.list(query))
+    }
+
+    fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {
+        self.ask_indexed(|it| {
+            let sql = "SELECT 1 FROM stream WHERE name >= ?1 AND name < ?2";
+            let find = || it.connection.prepare_cached(sql)?.exists([prefix, &beyond(prefix)]);
+            find().map_err(fault("read", &it.file))
+        })
     }
 
     fn scan(&self, query: &ListQuery) -> Result<Option<Page>, LogError> {

@@ -17,6 +17,7 @@ pub(super) mod sessions;
 mod signals;
 mod survey;
 pub(super) mod transactions;
+mod tries;
 mod troubles;
 
 use std::sync::Arc;

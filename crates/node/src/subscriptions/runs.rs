@@ -34,7 +34,7 @@ impl Subscriber {
         // A gid of the user's may be that of many messages, over a long time.
         let is_given = matches!(self.settings.action, Action::Run { gid: Some(_), .. });
         let mut runs = RetriedRuns::new(&self.transactions, first);
-        if is_given {
+        if is_given || runs.may_have_later_try().await? {
             runs.go_to_known((1..=TRIES_MAX).collect()).await?;
         }
         let check = |run: &wire::Transaction, is_new: bool| {

@@ -320,15 +320,29 @@ impl Marker {
         session: &mut Session,
         gid: &str,
     ) -> Result<Vec<BranchId>, Stopped> {
-        if check_name(gid).is_err() {
+        let gids = crate::TryGids { first: gid.into(), prefixes: Vec::new() };
+        Ok(self.of_tries(session, &gids).await?.into_iter().map(|(branch, _)| branch).collect())
+    }
+
+    /// As [`Self::of`], for all tries of a key, each branch with its gid.
+    pub(super) async fn of_tries(
+        &self,
+        session: &mut Session,
+        crate::TryGids { first, prefixes }: &crate::TryGids,
+    ) -> Result<Vec<(BranchId, String)>, Stopped> {
+        if prefixes.iter().chain([first]).any(|name| check_name(name).is_err()) {
             return Ok(Vec::new());
         }
-        let names = match self.select(session, &format!("gid = '{gid}' LIMIT {AT_ONCE}")).await {
-            Err(stopped) if errors::number(&stopped.error) == errors::NO_SUCH_COLUMN => None,
-            found => found?,
-        };
-        let branches = names.iter().flatten().filter_map(|name| BranchId::parse(name));
-        Ok(branches.filter(|branch| branch.cluster == self.cluster).collect())
+        let mut which = format!("{} AND (gid = '{first}'", self.is_ours());
+        for prefix in prefixes {
+            which += &format!(" OR gid BETWEEN '{prefix}0' AND '{prefix}9999'");
+        }
+        match self.with_gids(session, &format!("{which}) LIMIT {AT_ONCE}")).await {
+            Err(stopped) if errors::number(&stopped.error) == errors::NO_SUCH_COLUMN => {
+                Ok(Vec::new())
+            }
+            found => found,
+        }
     }
 
     /// The marks of our cluster from a time on, each with its gid.
@@ -338,11 +352,21 @@ impl Marker {
         since_ms: u64,
         limit: usize,
     ) -> Result<Vec<(BranchId, String)>, Stopped> {
-        let (table, ours, since_s) = (&self.name, self.is_ours(), since_ms / 1_000);
-        let read = format!(
-            "SELECT branch, gid FROM {table} WHERE at >= FROM_UNIXTIME({since_s}) AND {ours} \
-             AND gid IS NOT NULL ORDER BY at LIMIT {limit}"
+        let (ours, since_s) = (self.is_ours(), since_ms / 1_000);
+        let which = format!(
+            "at >= FROM_UNIXTIME({since_s}) AND {ours} AND gid IS NOT NULL \
+             ORDER BY at LIMIT {limit}"
         );
+        self.with_gids(session, &which).await
+    }
+
+    /// Some committed marks, each with its gid.
+    async fn with_gids(
+        &self,
+        session: &mut Session,
+        which: &str,
+    ) -> Result<Vec<(BranchId, String)>, Stopped> {
+        let read = format!("SELECT branch, gid FROM {} WHERE {which}", self.name);
         let mark = |row: Row| {
             let text = |at| row.get_opt::<String, usize>(at)?.ok();
             BranchId::parse(&text(0)?).zip(text(1))

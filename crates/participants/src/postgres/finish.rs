@@ -345,14 +345,29 @@ impl Session {
         Ok(told.collect())
     }
 
-    /// The branches of our cluster that committed under a gid.
-    pub(super) async fn marks_of(&self, gid: &str) -> Result<Vec<BranchId>, Fault> {
+    /// The branches of our cluster that committed under a gid, or under one of the prefixes and a
+    /// number, each with its gid.
+    pub(super) async fn marks_of(
+        &self,
+        gid: &str,
+        prefixes: &[String],
+    ) -> Result<Vec<(BranchId, String)>, Fault> {
         let Ok(table) = &self.table else { return Ok(Vec::new()) };
-        let look = format!("SELECT branch FROM {table} WHERE gid = $1");
+        let mut look = format!("SELECT branch, gid FROM {table} WHERE gid = $1");
+        let mut values: Vec<&(dyn tokio_postgres::types::ToSql + Sync)> = vec![&gid];
+        for prefix in prefixes {
+            values.push(prefix);
+            let at = values.len();
+            // An index of any collation serves the range. Without an index, `strpos` is quicker.
+            look += &format!(
+                " OR strpos(gid, ${at}) = 1 AND gid BETWEEN ${at} || '0' AND ${at} || '9999'"
+            );
+        }
         let mut found = Vec::new();
-        for row in self.client().query(&look, &[&gid]).await? {
+        for row in self.client().query(&look, &values).await? {
             let branch = BranchId::parse(row.try_get(0)?);
-            found.extend(branch.filter(|branch| branch.cluster == self.shared.marks.cluster));
+            let branch = branch.filter(|branch| branch.cluster == self.shared.marks.cluster);
+            found.extend(branch.zip(row.try_get(1)?));
         }
         Ok(found)
     }

@@ -42,6 +42,10 @@ const MARKS: &str = "SELECT array_agg(name), array_agg(coalesce(mark, '')) FROM 
     SELECT name, mark FROM {s}.stream WHERE kind = $1 AND name >= $2 \
     ORDER BY name LIMIT $3) AS page";
 
+/// The first name from a prefix on. The order makes every plan use the index of names.
+const NEXT_NAME: &str =
+    "SELECT name FROM {s}.stream WHERE kind = $1 AND name >= $2 ORDER BY name LIMIT 1";
+
 /// The streams in a page of marks.
 const MARKS_PAGE: u64 = 16_384;
 
@@ -130,6 +134,11 @@ impl LogReader for Lists {
         let lines = named.map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let goes_on = lines.len() == query.limit || lines.len() < rows.len();
         Ok(Page { lines, next: rows.last().filter(|_| goes_on).map(|row| number(row, 5)) })
+    }
+
+    fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {
+        let rows = self.reader.read(NEXT_NAME, &[arg(&self.kind), arg(&prefix.as_bytes())])?;
+        Ok(rows.iter().any(|row| row.get::<_, &[u8]>(0).starts_with(prefix.as_bytes())))
     }
 
     fn scan(&self, query: &ListQuery) -> Result<Option<Page>, LogError> {

@@ -58,7 +58,7 @@ impl Api {
             // A transaction that began when this was possible still has its answer.
             Err(why) => return execution.repeated_view(&gid, &begin.fingerprint).await?.ok_or(why),
         };
-        self.recovery.check_marks(&gid, &begin.branches).await?;
+        self.recovery.check_marks(&begin).await?;
         let taken = self.isolation.take_locks(&begin).await?;
         let waited = self.isolation.wait_for_turn(&gid, &mut begin).await;
         let entry = self.role.unless_handing_over(waited)?;

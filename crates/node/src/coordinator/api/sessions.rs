@@ -37,7 +37,7 @@ pub enum AddedSession {
 }
 
 impl Scoped<'_> {
-    /// Opens a transaction that is joinable or has `sessions`, and hands out what the caller needs
+    /// Opens a transaction that has an `owner` or `sessions`, and hands out what the caller needs
     /// for these.
     pub(super) async fn open(
         self,
@@ -54,9 +54,13 @@ impl Scoped<'_> {
             }
         }
         let owner = wanted.owner.clone().filter(|_| wanted.joinable);
+        let is_try = wanted.owner.is_some();
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
-        let mut opened = self.api.check_and_begin(begin, trace).await?;
+        let mut opened = match is_try {
+            true => self.open_try(begin, trace).await?,
+            false => self.api.check_and_begin(begin, trace).await?,
+        };
         if opened.outcome != wire::Outcome::Unknown {
             return Ok(opened);
         }

@@ -80,7 +80,7 @@ impl Scoped<'_> {
                 ForwardedCommand::Begin { wanted: wanted.into(), trace: trace.clone() }.to(&gid, "")
             };
             let here = |wanted: wire::BeginTransaction| async move {
-                if wanted.joinable || !wanted.sessions.is_empty() {
+                if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
                     return Box::pin(self.open((wanted, is_new), trace, permit)).await;
                 }
                 let mut begin = self.checked_begin(wanted, trace, permit)?;

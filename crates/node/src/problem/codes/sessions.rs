@@ -32,6 +32,25 @@ codes! {
         "A request with the same `Handfast-Join` arrived twice, or the caller used one header for \
          two calls. The first run keeps the call. Nothing was done."
         "Refuse the request, and do not abort. The caller needs new headers for each call.";
+    UNDO_PENDING "undo_pending" 503 "An earlier try is still being undone"
+        "An earlier try of this gid has aborted, and its undos could still revert the work of the \
+         new try. Nothing has happened."
+        "Call the retry helper again with the same gid. If this persists, repair the service that \
+         `handfast tx show` names for the earlier try.";
+    UNDO_STUCK "undo_stuck" 409 "An earlier try could not be undone"
+        "An earlier try of this gid has aborted, but is stuck or mixed, so some of its work may \
+         remain. The new try has not begun."
+        "Finish the earlier try with `handfast tx retry` or `handfast tx resolve`. Then call the \
+         retry helper again with the same gid.";
+    EARLIER_TRY "earlier_try" 409 "An earlier try has not aborted"
+        "A gid that ends in `:try` and a number names a later try of the gid before that. An \
+         earlier try has committed, or still may. The new try has not begun."
+        "Call the retry helper with the gid of the first try, to learn the outcome. Give other \
+         work a gid that does not end so.";
+    TRIES_USED_UP "tries_used_up" 409 "All tries of this gid have aborted"
+        "A gid has at most 9,999 tries within the retention period. None of them has committed."
+        "Fix the cause that `handfast tx show` gives for the last try. Then do the work under a \
+         new gid, and stop every caller that uses the old one.";
     RESOURCE_LOCKED "resource_locked" 409 "The wait for a database's lock timed out"
         "A serializable transaction waited for nine tenths of its `timeout_ms` for the lock of a \
          database. The message names the blocking transaction. Often it has a session or `hold` \
