@@ -1,9 +1,13 @@
 """The retry helper: one business key commits at most once."""
 
 import hashlib
+import json
 
+import httpx
 import pytest
 from harness.program import LANGUAGES, Program
+
+OPENING = ("POST", "/v1/transactions")
 
 
 @pytest.fixture
@@ -37,6 +41,40 @@ def every_language(node):
     yield programs
     for program in programs:
         program.kill()
+
+
+@pytest.fixture
+def end_try(node):
+    """Makes a try that another caller has ended."""
+
+    def end_try(gid, how="abort"):
+        opening = {"gid": gid, "open": True, "owner": "another"}
+        node.http.post("/v1/transactions", json=opening).raise_for_status()
+        node.http.post(f"/v1/transactions/{gid}:{how}").raise_for_status()
+
+    return end_try
+
+
+@pytest.fixture
+def charging(block, service, name):
+    """Makes a block with a step, whose first try conflicts and whose first undo fails so."""
+
+    def charging(failure):
+        failures = [failure]
+
+        def rule(call):
+            return failures.pop() if call.method == "DELETE" and failures else service.forward(call)
+
+        service.rule = rule
+        step = {"name": "pay", "resource": "service", "kind": "step"}
+        step |= {"do": f"PUT /charges/{name}", "undo": f"DELETE /charges/{name}"}
+        return block(1) | {"branches": [step]}
+
+    return charging
+
+
+def shortened(key, digits=24):
+    return f"{key[:33]}-{hashlib.sha256(key.encode()).hexdigest()[:digits]}"
 
 
 def told(ended):
@@ -75,8 +113,50 @@ def test_an_unknown_outcome_opens_no_further_try(program, start, block, tries, l
 def test_a_long_key_is_shortened_alike_in_every_language(program, node, block, name):
     gid = name.ljust(64, "x")
     assert told(program.run("session", **block(1) | {"gid": gid})) == ("committed", 2)
-    short = f"{gid[:33]}-{hashlib.sha256(gid.encode()).hexdigest()[:24]}"
-    assert node.ended(f"{short}:try2")["outcome"] == "committed"
+    assert node.ended(f"{shortened(gid)}:try2")["outcome"] == "committed"
+
+
+def test_a_try_begins_after_the_undos_of_the_one_before(program, service, charging, name):
+    fields = charging(httpx.Response(503, headers={"Retry-After": "1"}))
+    assert told(program.run("session", **fields, timeout_ms=50_000)) == ("committed", 2)
+    methods = [call.method for call in service.requests if call.path == f"/charges/{name}"]
+    assert methods == ["PUT", "DELETE", "DELETE", "PUT"]
+
+
+def test_a_stuck_undo_is_an_error_until_it_is_repaired(program, node, service, charging, name):
+    fields = charging(httpx.Response(400))
+    assert program.run("session", **fields).get("error") == "undo_stuck"
+    assert service.of(f"{name}:try2") == []
+    node.http.post(f"/v1/transactions/{name}:retry", json={}).raise_for_status()
+    node.ended(name)
+    assert told(program.run("session", **fields)) == ("committed", 1)
+
+
+def test_a_commit_counts_when_earlier_tries_are_forgotten(program, block, end_try, ledger, name):
+    end_try(f"{name}:try3", "commit")
+    assert told(program.run("session", **block(attempts=1))) == ("committed", 0)
+    assert ledger.entries(name) == []
+
+
+def test_a_key_outlasts_many_aborts_at_a_small_cost(start, network, block, end_try, name):
+    for gid in [name, *(f"{name}:try{n}" for n in range(2, 41))]:
+        end_try(gid)
+    ended = start(network.url).run("session", **block())
+    assert (*told(ended), ended["gid"]) == ("committed", 1, f"{name}:try41")
+    opened = [one for one in network.requests if (one.method, one.path) == OPENING]
+    assert len({json.loads(one.body)["gid"] for one in opened}) == 9
+
+
+def test_a_long_key_makes_room_for_more_digits(program, block, end_try, name):
+    key = name.ljust(64, "x")
+    end_try(f"{shortened(key)}:try99")
+    ended = program.run("session", **block() | {"gid": key})
+    assert (*told(ended), ended["gid"]) == ("committed", 1, f"{shortened(key, 23)}:try100")
+
+
+def test_the_end_of_the_tries_is_an_error_of_its_own(program, block, end_try, name):
+    end_try(f"{name}:try9999")
+    assert program.run("session", **block()).get("error") == "tries_used_up"
 
 
 def test_callers_in_all_languages_commit_one_key_once(every_language, block, tries, ledger, name):

@@ -72,7 +72,7 @@ async def test_many_callers_commit_one_key_once(world):
 
 
 @pytest.mark.parametrize("kind", ["postgres"])
-def test_the_attempts_and_the_tries_end(world):
+def test_the_attempts_end(world):
     _, _, hf, gid = world
 
     def conflict(tx):
@@ -82,11 +82,7 @@ def test_the_attempts_and_the_tries_end(world):
         hf.retry(gid, conflict, attempts=2)
     assert (raised.value.gid, raised.value.retryable) == (f"{gid}:try2", True)
     assert isinstance(raised.value.__cause__, psycopg.errors.SerializationFailure)
-    for number in range(3, 33):
-        with pytest.raises(KeyError), hf.transaction(f"{gid}:try{number}"):
-            raise KeyError
-    with pytest.raises(Aborted, match="try32"):
-        hf.retry(gid, lambda tx: pytest.fail("it has run"))
+    assert hf.retry(gid, lambda tx: tx.gid) == f"{gid}:try3"
 
 
 def test_work_that_would_not_run_is_refused():
