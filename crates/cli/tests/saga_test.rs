@@ -69,6 +69,28 @@ fn flags_choose_what_happens() {
 }
 
 #[test]
+fn an_output_is_judged_as_a_node_judges_it() {
+    let saga = "name: s\nversion: 1\nbranches:\n\
+        - {name: card, resource: r, kind: step, do: POST /card, undo: DELETE /card, \
+           responses: {done: ['!has(body.error)']}}\n\
+        - {name: label, resource: r, kind: step, do: POST /label, undo: 'DELETE /{{label.id}}', \
+           poll: {responses: {done: [body.state == 1], refused: [body.state == 2]}}}\n\
+        - {name: mail, resource: r, kind: deliver, do: {call: POST /mail, body: '{{card.pdf}}'}}";
+    let long = format!("card={}", json!({ "pdf": "x".repeat(96_000) }));
+    for (output, outcome, words) in [
+        (r#"card={"error": 1}"#, "aborted", "does not hold"),
+        (r#"label={"id": 7, "state": 0}"#, "aborted", "DELETE /7"),
+        (r#"label={"id": 7, "state": 1}"#, "committed", "POST /mail"),
+        (r#"label={"id": 7, "state": 2}"#, "aborted", "service_refused"),
+        (&long, "aborted", "too long to be kept whole"),
+    ] {
+        let (_, out) = test(saga, "", &["--output", output, "--json"]);
+        let report: Value = serde_json::from_str(&out).unwrap();
+        assert!(report["outcome"] == outcome && out.contains(words), "{words}: {out}");
+    }
+}
+
+#[test]
 fn every_failure_finds_an_undo_that_lacks_its_output_and_a_step_without_undo() {
     let (saga, flags) = (block(REFERENCE, "yaml"), ["--every-failure"]);
     let (code, out) = test(saga, "", &flags);

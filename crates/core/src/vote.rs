@@ -23,6 +23,13 @@ pub enum Vote {
 #[serde(transparent)]
 pub struct Proof(pub String);
 
+impl Proof {
+    /// Of an output: whether an object in it has the field that marks it as kept only in part.
+    pub fn is_partial(&self) -> bool {
+        self.0.contains("\"handfast.omitted\"")
+    }
+}
+
 /// Why a branch did not prepare, or an attempt did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Refusal {

@@ -2,7 +2,11 @@
 
 use handfast_wire::{Branch, BranchKind, Defaults, Retry, SagaDefinition};
 
-use crate::{Fault, durations, order::kind, responses::calls_service};
+use crate::{
+    Fault, durations,
+    order::kind,
+    responses::{calls_service, defaults_for},
+};
 
 /// A branch with those defaults that its kind can have.
 pub(crate) fn applied(branch: &Branch, defaults: Option<&Defaults>) -> Branch {
@@ -23,7 +27,7 @@ pub(crate) fn applied(branch: &Branch, defaults: Option<&Defaults>) -> Branch {
             Some(own) => own,
             None => branch.responses.get_or_insert_default(),
         };
-        *own = own.over(default);
+        *own = own.over(&defaults_for(own, branch.poll.is_some(), default));
     }
     branch
 }

@@ -55,6 +55,8 @@ pub struct Expression {
     key_tests: Vec<Read>,
     response_reads: Vec<Read>,
     refusal_reads: Vec<Read>,
+    /// Each `result(step)` that it reads. [`Self::reads`] has these as reads of the step's output.
+    results: Vec<String>,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -134,9 +136,11 @@ impl Expression {
         &self.refusal_reads
     }
 
-    /// Whether it reads the response or the refusal of a step.
+    /// Whether it reads the response, the refusal or the result of a step.
     pub(crate) fn is_about_steps(&self) -> bool {
-        !self.response_reads.is_empty() || !self.refusal_reads.is_empty()
+        !self.response_reads.is_empty()
+            || !self.refusal_reads.is_empty()
+            || !self.results.is_empty()
     }
 
     /// Evaluates it. `input` and the `outputs`, by name of their branch, are JSON. An empty text
@@ -196,7 +200,7 @@ impl Expression {
         }
     }
 
-    fn start<'a>(&self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {
+    fn start<'a>(&'a self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {
         let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
         let is_read = |name: &str| {
             let (reads, root) = match (step_of_response(name), step_of_refusal(name)) {
@@ -207,7 +211,12 @@ impl Expression {
             reads.iter().any(|read| read.root == root)
         };
         let given = [input].into_iter().chain(outputs.iter().copied());
-        let given = given.filter(|(name, _)| is_read(name));
+        let results = self.results.iter().filter_map(|result| {
+            let named = |name: &str| outputs.iter().find(|(other, _)| *other == name);
+            let (_, json) = named(result).or_else(|| named(step_of_result(result)?))?;
+            Some((result.as_str(), *json))
+        });
+        let given = given.filter(|(name, _)| is_read(name)).chain(results);
         Run::new(
             given.map(|(name, json)| (name, PARSED.get(json, Value::of_json))).collect(),
             steps,
@@ -243,6 +252,16 @@ pub fn refusal_name(step: &str) -> String {
 
 fn step_of_refusal(name: &str) -> Option<&str> {
     name.strip_prefix("refusal(")?.strip_suffix(')')
+}
+
+/// The same for the result of a step's job. If it is not given, it is the step's output.
+#[doc(hidden)]
+pub fn result_name(step: &str) -> String {
+    format!("result({step})")
+}
+
+fn step_of_result(name: &str) -> Option<&str> {
+    name.strip_prefix("result(")?.strip_suffix(')')
 }
 
 /// The candidate that was probably meant by a mistyped word.

@@ -37,7 +37,7 @@ pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::expanded;
 #[doc(hidden)]
-pub use expression::{ABSENT_FIELDS, refusal_name, response_name};
+pub use expression::{ABSENT_FIELDS, refusal_name, response_name, result_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 #[doc(hidden)]
 pub use fallbacks::REASON;

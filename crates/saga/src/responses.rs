@@ -3,17 +3,25 @@
 //! The most specific rule wins: a condition, then a status, then a class. A broad rule must not
 //! make a refusal of a response that says nothing about the call. So `4xx`, and conditions that do
 //! not look at `status`, leave such responses alone.
+//!
+//! A `done` condition about successful responses replaces the usual meaning of 2xx: a response that
+//! no rule confirms has an unknown result.
+
+mod polls;
 
 use std::{collections::BTreeMap, panic};
 
 use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
 
+pub use self::polls::{FirstResponse, first_response};
 use crate::{Expression, Fault, fields::calls, order::kind, quoted};
 
 /// The most rules of one call.
 const RULES_MAX: usize = 32;
 /// What a condition can read.
 const ROOTS: [&str; 4] = ["status", "headers", "body", Name::INPUT];
+/// The statuses that usually mean success.
+const SUCCESSES: [u16; 7] = [200, 201, 203, 204, 205, 206, 207];
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -56,6 +64,9 @@ pub enum Match<'a> {
     Rule(Rule<'a>),
     /// This condition has failed for this reason, so the result is unknown.
     Failed(Rule<'a>, String),
+    /// No rule matches a 2xx, though this condition says what success looks like. So the result is
+    /// unknown.
+    Unconfirmed(Rule<'a>),
 }
 
 enum Form {
@@ -74,6 +85,49 @@ impl Rule<'_> {
             _ => Form::Condition,
         }
     }
+
+    /// Whether it is a `done` condition that needs more than the status to judge a 2xx. One such as
+    /// `status == 400 && …` is not: it only adds a case.
+    pub fn defines_success(&self) -> bool {
+        self.meaning == Meaning::Done
+            && matches!(self.form(), Form::Condition)
+            && SUCCESSES.into_iter().any(|status| self.holds_by_status(status).is_none())
+    }
+
+    /// Why a 2xx is no success if this condition does not hold, and the cure.
+    pub fn not_confirmed(&self) -> String {
+        format!("`{self}` does not hold; if this response is a success or a refusal, add a rule")
+    }
+
+    fn may_match_2xx(&self) -> bool {
+        match self.form() {
+            Form::Status(status) => status / 100 == 2,
+            Form::Class(class) => class == 2,
+            Form::Condition => {
+                SUCCESSES.into_iter().chain([202]).any(|it| self.holds_by_status(it) != Some(false))
+            }
+        }
+    }
+
+    /// The value of a condition, if the status alone decides it.
+    fn holds_by_status(&self, status: u16) -> Option<bool> {
+        Expression::compile(self.text)
+            .ok()?
+            .evaluate("", &[("status", status.to_string().as_str())])
+            .ok()
+    }
+}
+
+/// The `defaults` that apply to a call with its `own` rules. If those or a poll say what success
+/// looks like, a default must not make a success of another 2xx.
+pub(crate) fn defaults_for(own: &Responses, has_poll: bool, defaults: &Responses) -> Responses {
+    let mut defaults = defaults.clone();
+    if has_poll || rules_of(own).iter().any(Rule::defines_success) {
+        defaults
+            .done
+            .retain(|it| !Rule { meaning: Meaning::Done, text: it.as_ref() }.may_match_2xx());
+    }
+    defaults
 }
 
 /// For example `refused: 402`.
@@ -125,7 +179,8 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
     match exact.or(class.filter(|_| !is_special)) {
         // The condition that failed might have said that it is not done.
         Some(rule) if rule.meaning != Meaning::Done || failed.is_none() => Some(Match::Rule(*rule)),
-        _ => failed,
+        _ if failed.is_some() || status / 100 != 2 || status == 202 => failed,
+        _ => rules.iter().copied().find(Rule::defines_success).map(Match::Unconfirmed),
     }
 }
 

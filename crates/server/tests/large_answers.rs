@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::{requests::World, service::Service};
+use crate::{requests::World, service::Service, services::ends};
 
 /// Runs a step with a long answer, and a second one. Returns the result, and the service's calls.
 async fn run(second: &str, calls: usize) -> (Json, Vec<String>) {
@@ -38,6 +38,84 @@ async fn a_value_that_is_too_long_is_not_sent_in_part_and_the_step_is_undone() {
     let (done, calls) = run("{{book.rows}}", 2).await;
     assert!(done.to_string().contains("`{{book.rows}}` is missing, or was not kept"), "{done}");
     assert_eq!(calls, ["do POST /book", "undo DELETE /book/7"]);
+}
+
+#[tokio::test]
+async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_it() {
+    let service = Service::start(|heard| {
+        let headers = json!({ "x-long": "x".repeat(9_000) });
+        match &*heard.call {
+            "POST /book" => {
+                (200, json!({ "id": 1, "pdf": "x".repeat(96_000), "list": vec![0; 50_000] }))
+            }
+            _ => (200, json!({ "@headers": headers })),
+        }
+    });
+    let service = service.await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let with = |mut branch: Json, more: Json| {
+        branch.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        branch
+    };
+    let step = |name: &str, more| {
+        let (act, undo) = (format!("POST /{name}"), format!("DELETE /{name}"));
+        with(
+            json!({ "name": name, "resource": "svc", "kind": "step", "do": act, "undo": undo }),
+            more,
+        )
+    };
+    let send = |value: &str| json!({ "call": "POST /send", "body": [format!("{{{{{value}}}}}")] });
+    let mail =
+        |value| json!({ "name": "mail", "resource": "svc", "kind": "deliver", "do": send(value) });
+    let seat = |name: &str, more| {
+        with(
+            json!({ "name": name, "resource": "svc", "try": format!("POST /{name}"),
+            "confirm": "PUT /seat", "cancel": format!("DELETE /{name}") }),
+            more,
+        )
+    };
+    let (book, pdf) = (step("book", json!({})), send("book.pdf"));
+    let point = json!({ "name": "point", "resource": "svc", "kind": "step", "do": "POST /point",
+        "no_return": true });
+    let late = |more| {
+        with(json!({ "name": "late", "resource": "svc", "kind": "step", "do": "POST /late" }), more)
+    };
+    let items = json!({ "for_each": "[1]" });
+    for (gid, branches) in [
+        ("delivery", json!([book, mail("book.pdf")])),
+        ("optional", json!([book, mail("book.pdf?")])),
+        ("expression", json!([book, mail("size(book.pdf)")])),
+        ("response", json!([book, mail("response(book).body.pdf")])),
+        ("header", json!([step("head", json!({})), mail("response(head).headers['x-long']")])),
+        ("if", json!([book, with(mail("book.id"), json!({ "if": "size(book.pdf) > 0" }))])),
+        ("items", json!([step("book", items.clone()), mail("book.map(it, it.pdf)")])),
+        ("try", json!([seat("book", json!({})), mail("book.pdf")])),
+        ("own-confirm", json!([seat("book", json!({ "confirm": pdf }))])),
+        ("item-confirm", json!([seat("book", with(items, json!({ "confirm": pdf })))])),
+        ("undo", json!([book, step("pay", json!({ "undo": pdf }))])),
+        ("confirm", json!([book, seat("seat", json!({ "confirm": pdf }))])),
+        ("cancel", json!([book, seat("seat", json!({ "cancel": pdf }))])),
+        ("late-step", json!([book, point, late(json!({ "do": pdf }))])),
+        ("late-list", json!([book, point, late(json!({ "for_each": "book.list" }))])),
+        ("late-delivery", json!([book, point, mail("book.pdf")])),
+    ] {
+        let before = service.heard().len();
+        let answer =
+            world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;
+        assert_eq!(answer.code(), "missing_output", "{gid}: {}", answer.body["detail"]);
+        assert!(answer.body.to_string().contains("too long to be kept whole"), "{gid}");
+        ends(&world, gid, "aborted").await;
+        let calls = &service.calls()[before..];
+        assert!(calls.len() == 2 && calls[1].contains("DELETE"), "{gid}: {calls:?}");
+    }
+    let unwanted = with(mail("book.pdf"), json!({ "if": "book.id == 2" }));
+    for (gid, branches) in [
+        ("short", json!([seat("book", json!({ "confirm": send("book.id") })), mail("book.id")])),
+        ("unwanted", json!([book, unwanted])),
+    ] {
+        world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;
+        ends(&world, gid, "committed").await;
+    }
 }
 
 #[tokio::test]

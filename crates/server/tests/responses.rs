@@ -1,8 +1,10 @@
 //! Services that were not written for Handfast: rules for their responses.
 
 mod expressions;
+mod jobs;
 mod polls;
 mod resources;
+mod success;
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},

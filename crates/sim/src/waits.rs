@@ -10,6 +10,7 @@ mod choices;
 mod driver;
 mod invariants;
 mod items;
+mod jobs;
 mod node;
 mod operator;
 mod part;
@@ -24,7 +25,7 @@ pub use self::{
     choices::ORDER_NAMES,
     invariants::NAMES,
     part::{Does, List, Part, Timeout},
-    walk::{walk, walk_order},
+    walk::{walk, walk_jobs, walk_order},
 };
 use self::{
     invariants::Seen,
@@ -105,6 +106,8 @@ pub enum Action {
     Flush,
     /// The node dies and starts again.
     Crash,
+    /// The node starts from a backup that was taken before a step's first response.
+    Restore(Index),
     /// The node will die in a turn, after writing so many of its records.
     Tear(u8),
     /// The driver gives its verdict on a branch.
@@ -197,6 +200,7 @@ impl Check {
                 actions.extend([1, 2].map(|data| Action::Signal(at, data)));
             }
             Does::Delayed => actions.push(Action::Cancel(at)),
+            Does::Jobs => actions.extend(self.restore_action(state, at)),
             _ => {}
         }
         if state.checks.contains(&at) {

@@ -1,6 +1,7 @@
 //! Runs that wait and choose in every schedule, in random ones, and with known mistakes. The
 //! numbers are tables in docs/internals/proof.md.
 
+mod jobs;
 mod mistakes;
 mod orders;
 

@@ -31,6 +31,8 @@ pub struct Course {
     pub(super) response: Option<Proof>,
     /// Whether its service has begun the work, so that its result is polled.
     pub(super) is_polled: bool,
+    /// Whether no attempt before the polled one may have taken effect.
+    pub(super) is_only_attempt: bool,
     pub(super) items: Option<Items>,
     /// The code and the message of the refusal after which the run went on.
     pub(super) refusal: Option<(String, String)>,
@@ -299,6 +301,7 @@ impl Known {
                     course.response = Some(response.values.clone());
                     if response.begins_polling {
                         (course.is_polled, *fate) = (true, Fate::Open);
+                        course.is_only_attempt = response.is_only_attempt;
                     }
                 });
             }

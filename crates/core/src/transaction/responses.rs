@@ -4,12 +4,14 @@
 //!   rule has matched or the response is needed later.
 //! * The response that begins polling is forced. From then on the do is never repeated: each
 //!   `Effect::Call` for it is a poll, also after a restart.
-//! * A poll asks about the work itself, and not about one call. So its refusal is certain.
+//! * A poll asks about the job that one attempt has begun. An earlier attempt with an unknown
+//!   result may have begun another job. So a job's refusal is certain only if there was no such
+//!   attempt, and that is recorded with the response.
 
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-use super::{Fate, Index, ItemEnd, Known, Progress, Record, Step, messages::is_empty};
+use super::{Decision, Fate, Index, ItemEnd, Known, Progress, Record, Step, messages::is_empty};
 use crate::{id::RunId, plan::Poll, vote::Proof};
 
 /// A call that must succeed is stuck after it was in progress for this long, in ms, unless its
@@ -31,6 +33,9 @@ pub struct Response {
     /// Whether the result of the step is polled from here on.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub begins_polling: bool,
+    /// With `begins_polling`: whether no earlier attempt may have taken effect. Set by the machine.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_only_attempt: bool,
 }
 
 impl Known {
@@ -67,17 +72,38 @@ impl Known {
         let has_one_key = self.calls(branch).is_some_and(|calls| calls.act.key == 0);
         // Every earlier call was answered, and an operator has said what that answer means.
         let is_explained = progress.has_new_rules && !progress.may_be_late;
-        has_one_key && (is_explained || self.polling(branch).is_some())
+        has_one_key && (is_explained || self.polls_only_attempt(branch))
+    }
+
+    fn polls_only_attempt(&self, branch: Index) -> bool {
+        self.course(branch).is_some_and(|course| course.is_polled && course.is_only_attempt)
+    }
+
+    /// If a job's refusal aborts the run, the undo is for an earlier attempt, whose response never
+    /// came. With the id of the refused job it would succeed, and leave that attempt's effect.
+    pub(super) fn forget_refused_job(&mut self, decision: &Decision) {
+        let Decision::Abort(reason) = decision else { return };
+        let named =
+            (0..).zip(&self.branches).find(|(_, it)| reason.branch.as_ref() == Some(&it.name));
+        if let Some((branch, _)) = named
+            && reason.refusal.code == "service_refused"
+            && self.polling(branch).is_some()
+            && !self.polls_only_attempt(branch)
+        {
+            self.change(branch, |course, _| (course.is_polled, course.response) = (false, None));
+        }
     }
 }
 
 impl Step<'_> {
     /// Records the response to the call that is under way.
-    pub(super) fn responded(&mut self, run: RunId, branch: Index, response: Response) {
+    pub(super) fn responded(&mut self, run: RunId, branch: Index, mut response: Response) {
         let known = self.known.filter(|known| known.run == run && !known.finished);
         if known.is_none() || !self.live.activity(branch).is_called() {
             return;
         }
+        response.is_only_attempt =
+            response.begins_polling && !self.live.progress[usize::from(branch)].may_be_done;
         match is_empty(&response.values) {
             true => self.out.note(Record::Responded { branch, response }),
             false => self.out.force(Record::Responded { branch, response }),

@@ -348,6 +348,7 @@ impl Known {
         match record {
             Record::Decided { decision, case } if self.takes_decision(decision) => {
                 self.decision = Some(decision.clone());
+                self.forget_refused_job(decision);
                 // The records before the decision do not contain the votes.
                 if let Some(case) = case.as_ref().filter(|case| case.run == self.run) {
                     self.take_votes(case);

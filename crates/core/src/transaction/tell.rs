@@ -49,7 +49,8 @@ impl<'a> Step<'a> {
         if let Fate::Rerun(_) = told.fate {
             return self.run_again(known, branch, attempt);
         }
-        let may_come = told.vote != Voted::Yes && (progress.may_be_late || progress.is_worked_on);
+        let may_run = progress.is_worked_on || known.polling(branch).is_some();
+        let may_come = told.vote != Voted::Yes && (progress.may_be_late || may_run);
         let called = known.plan.as_ref().zip(verb(known, branch));
         self.out.effect(match (called, known.commits(branch)) {
             (Some((plan, verb)), _) => {

@@ -85,13 +85,15 @@ impl<'a> Step<'a> {
 
     /// The driver has checked the rules of a branch.
     pub(super) fn checked(&mut self, run: RunId, branch: Index, verdict: Verdict) {
-        let Some(known) = self.ruled().filter(|known| known.run == run) else { return };
+        let Some(known) = self.known.filter(|known| known.run == run) else { return };
+        let is_before_commit = self.is_checked_before_commit(branch);
         let progress = self.live.progress.get_mut(usize::from(branch));
         let Some(progress) = progress.filter(|progress| progress.is_checked) else { return };
-        *progress = Progress::default();
-        if known.decision.is_none() && known.kind(branch) == Kind::Deliver {
+        if is_before_commit {
+            progress.is_checked = false;
             return self.checked_before_commit(known, branch, verdict);
         }
+        *progress = Progress::default();
         // An operator may have resolved a delivery in the meantime.
         if known.decision.is_some() && !known.is_pending(branch) {
             return;

@@ -9,7 +9,7 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_saga::{
-    responses::{self, Match, Meaning, matching},
+    responses::{self, FirstResponse, Match, Meaning, first_response, matching},
     template,
 };
 use handfast_wire::{Branch, Compensation};
@@ -88,19 +88,28 @@ impl Run<'_> {
         };
         let given = self.script.result(target).filter(|_| is_act || verb == Verb::Deliver);
         let (reply, result) = match given {
-            Some(StepResult::Output(body)) => by_rules(filling, (verb, branch), body),
+            Some(StepResult::Output(body)) => by_rules(filling, branch, body),
             _ if is_act || given.is_some() => self.reply(target, given),
             _ => (Reply::Done(Proof::default()), "done".into()),
         };
-        let has_effect =
-            matches!(reply, Reply::Done(_)) || given == Some(&StepResult::LostResponse);
+        let reply = match reply {
+            Reply::Done(answer) => Reply::Done(filling.output(branch, answer)),
+            other => other,
+        };
+        let has_effect = matches!(reply, Reply::Done(_) | Reply::InProgress(_))
+            || given == Some(&StepResult::LostResponse);
         if is_act && has_effect && changes_something(&self.branches()[usize::from(branch)]) {
             self.effects.insert(target);
         } else if matches!(verb, Verb::Undo | Verb::Cancel) {
             self.effects.remove(&target);
         }
-        if let (Reply::Done(Proof(body)), (_, None), true) = (&reply, target, is_act) {
-            self.record_response(branch, body);
+        match (&reply, given) {
+            _ if !is_act || target.1.is_some() || filling.is_polled(branch) => {}
+            (Reply::Done(Proof(body)), _) => self.record_response(branch, body, false),
+            (Reply::InProgress(_), Some(StepResult::Output(body))) => {
+                self.record_response(branch, &body.to_string(), true);
+            }
+            _ => {}
         }
         self.note_call(target, action, Some(shown(&call)), &result);
         let took_ms = if matches!(reply, Reply::Unknown(_)) { within_ms } else { 0 };
@@ -157,12 +166,12 @@ impl Run<'_> {
     }
 
     /// Makes up what the definition uses of `response(step)`.
-    fn record_response(&mut self, branch: Index, body: &str) {
+    fn record_response(&mut self, branch: Index, body: &str, begins_polling: bool) {
         let name = name_of(self.branches(), (branch, None));
         let expressions = Vec::from_iter(self.branches().iter().flat_map(template::expressions));
         let reads = expressions.iter().flat_map(|(_, expression)| expression.response_reads());
         let reads = Vec::from_iter(reads.filter(|read| read.root == name));
-        if reads.is_empty() {
+        if reads.is_empty() && !begins_polling {
             return;
         }
         let headers = reads.iter().filter(|read| read.path[0] == "headers");
@@ -174,6 +183,7 @@ impl Run<'_> {
             json!({ "status": 200, "location": location, "headers": headers, "body": body });
         let mut response = Response::default();
         (response.status, response.values) = (200, Proof(values.to_string()));
+        response.begins_polling = begins_polling;
         self.answer(0, Input::Responded { run: RUN, branch, response: response.into() });
     }
 
@@ -231,17 +241,28 @@ fn refused(body: &Value) -> (Reply, String) {
     (Reply::Refused(Refusal { code, message, cause: Cause::Business }), result)
 }
 
-/// What the `responses` of a call make of 200 with this body.
-fn by_rules(filling: &Filling, (verb, branch): (Verb, Index), body: &Value) -> (Reply, String) {
-    let Some(all) = filling.responses(verb, branch) else { return done(body) };
-    let rules = response_rules(all);
+/// What the `responses` of a call make of 200 with this body. Each poll gets the same response.
+fn by_rules(filling: &Filling, branch: Index, body: &Value) -> (Reply, String) {
+    let Some(calls) = filling.calls(branch) else { return done(body) };
+    let rules = calls.act.responses.as_deref().map(response_rules).unwrap_or_default();
+    let mut found = matching(&rules, &Success(body), filling.input());
+    if let Some(poll) = &calls.poll {
+        let of_poll = poll.call.responses.as_deref().map(response_rules).unwrap_or_default();
+        found = match first_response(found, &rules, &of_poll, &Success(body), filling.input()) {
+            FirstResponse::Other(found) => found,
+            FirstResponse::BeginsPolling => {
+                return (Reply::InProgress(poll.within_ms), "polled, and never done".into());
+            }
+        };
+    }
     let unknown = |why: String| (Reply::Unknown(why.clone()), why);
-    match matching(&rules, &Success(body), filling.input()) {
+    match found {
         None => done(body),
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Done => done(body),
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => refused(body),
         Some(Match::Rule(rule)) => unknown(format!("unknown, by the rule `{rule}`")),
         Some(Match::Failed(rule, why)) => unknown(format!("the rule `{rule}` fails: {why}")),
+        Some(Match::Unconfirmed(rule)) => unknown(rule.not_confirmed()),
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     functions::Function,
     number::{Number, TOO_LONG},
     pattern::Pattern,
-    refusal_name, response_name, step_of_refusal, step_of_response,
+    refusal_name, response_name, result_name, step_of_refusal, step_of_response, step_of_result,
     syntax::place,
     value::Value,
 };
@@ -101,7 +101,7 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
     let root = builder.node(parsed)?;
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
     let Builder { mut reads, key_tests, .. } = builder;
-    let (mut response_reads, mut refusal_reads) = (Vec::new(), Vec::new());
+    let (mut response_reads, mut refusal_reads, mut results) = (Vec::new(), Vec::new(), Vec::new());
     for read in &mut reads {
         if let Some(step) = step_of_response(&read.root).map(String::from) {
             read.root = step;
@@ -112,12 +112,15 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
             check_refusal_read(read)?;
             refusal_reads.push(read.clone());
         } else {
+            if let Some(step) = step_of_result(&read.root).map(String::from) {
+                results.push(std::mem::replace(&mut read.root, step));
+            }
             continue;
         }
         // The step must come before, but nothing of its output is needed.
         (read.path, read.is_test) = (Vec::new(), true);
     }
-    Ok(Expression { root, reads, key_tests, response_reads, refusal_reads, bytes })
+    Ok(Expression { root, reads, key_tests, response_reads, refusal_reads, results, bytes })
 }
 
 fn check_refusal_read(Read { path, place, .. }: &Read) -> Result<(), String> {
@@ -275,6 +278,9 @@ impl<'a> Builder<'a> {
             ("response", [step]) => self.about_step(step, response_name)?.ok_or_else(|| {
                 self.wrong(part, "`response` takes a step: `response(ship).status`")
             }),
+            ("result", [step]) => self
+                .about_step(step, result_name)?
+                .ok_or_else(|| self.wrong(part, "`result` takes a step: `result(label).id`")),
             ("refusal", [step]) => self
                 .about_step(step, refusal_name)?
                 .ok_or_else(|| self.wrong(part, "`refusal` takes a step: `refusal(card).body`")),

@@ -9,7 +9,7 @@ fn job(more: Json) -> Json {
     let mut poll = json!({ "every": "20ms", "responses": {
         "done": ["body.state == 'done'"], "refused": ["body.state == 'failed'"] } });
     poll.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    step("job", json!({ "undo": "DELETE /jobs/{{job.id}}", "poll": poll }))
+    step("job", json!({ "undo": "DELETE /jobs/{{response(job).body.id}}", "poll": poll }))
 }
 
 /// A service whose job is at `location`, and answers polls so.

@@ -34,13 +34,17 @@ impl Check {
             return false;
         }
         let part = self.part(at);
-        // A reply and a poll are about the work itself, and not about one call.
-        let is_in_doubt = !matches!(part.does, Does::Later | Does::Polled)
+        // An accepted call is no cause for doubt, so such a step is judged by its service alone.
+        let is_in_doubt = part.does != Does::Later
+            && !part.is_polled()
             && self.services_of(at).any(|it| state.seen[usize::from(it)].is_in_doubt);
-        let is_refused = self.any_service(state, at, |it| it.did == Some(false));
+        let is_refused = self.any_service(state, at, |it| it.polled_job.or(it.did) == Some(false));
         let is_certain = is_refused && !is_in_doubt && !self.may_be_done(state, at);
         state.require(part.continues_on_refusal && is_certain, FALLBACK, at, "the run goes on");
         self.reach("the run goes on after a refusal");
+        if part.does == Does::Jobs && state.left.crashes < self.case.budget.crashes {
+            self.reach("a job's refusal counts after a restart");
+        }
         true
     }
 

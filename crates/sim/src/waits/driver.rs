@@ -61,6 +61,10 @@ impl Check {
             }
             Action::Flush => self.turn(state, Event::Flush),
             Action::Crash => self.crash(state),
+            Action::Restore(at) => {
+                self.restore(state, at);
+                self.crash(state);
+            }
             Action::Tear(written) => state.tear = Some(written),
             Action::Judge(branch, truth) => self.judge(state, branch, truth),
             Action::Arrive(at, op, agrees) => {
@@ -69,11 +73,7 @@ impl Check {
                 let said = service.arrive(self.part(at), op, agrees);
                 service.put(op, Some(said));
             }
-            Action::Stray(at, op) => {
-                let service = &mut state.services[usize::from(at)];
-                service.strays.remove(&op);
-                service.arrive(self.part(at), op, true);
-            }
+            Action::Stray(at, op) => state.services[usize::from(at)].stray(self.part(at), op),
             Action::Hear(at, op, said) => {
                 state.services[usize::from(at)].take(op, Some(said));
                 self.end(state, at, op, End::Said(said));
@@ -226,7 +226,7 @@ impl Check {
     fn answer(&self, state: &mut State, branch: Index, op: Op, end: End) -> Input {
         let (run, took_ms, part) = (RUN, 0, self.part(branch));
         match (end, op, part.kind()) {
-            (End::Said(Said::Accepted), ..) if self.part(branch).does == Does::Polled => {
+            (End::Said(Said::Accepted), ..) if part.is_polled() => {
                 if op == Op::Do {
                     let mut response = Box::<Response>::default();
                     (response.values, response.begins_polling) = (data(OUTPUT), true);
@@ -324,6 +324,7 @@ impl Check {
                 }
             };
             self.called(state, branch, op, context);
+            self.job_called(state, branch, op);
             state.services[usize::from(branch)].put(op, None);
         }
         // These would change nothing any more.

@@ -59,6 +59,8 @@ pub(super) struct Seen {
     pub is_unsent: bool,
     /// Whether the node has heard that its service has begun the work.
     pub is_polled: bool,
+    /// The number of the node's state when its first do left, if it can be restored.
+    pub backup: Option<usize>,
     /// Whether its undo could not be called, because its output never came.
     pub lacks_output: bool,
     /// Whether an operator has done its work.

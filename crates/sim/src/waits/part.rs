@@ -58,6 +58,8 @@ pub enum Does {
     Later,
     /// A step whose service accepts its do, and is then polled until a rule matches.
     Polled,
+    /// The same at a service that begins another job for a repeated do.
+    Jobs,
     /// A step whose undo needs its output, with `without_output: continue`.
     NeedsOutput,
     /// SQL that prepares, and has an output.
@@ -112,6 +114,10 @@ impl Part {
         }
     }
 
+    pub(super) fn is_polled(&self) -> bool {
+        matches!(self.does, Does::Polled | Does::Jobs)
+    }
+
     pub(super) fn is_wait(&self) -> bool {
         matches!(self.does, Does::Sleep | Does::Until | Does::Signal(_))
     }
@@ -156,8 +162,7 @@ impl Part {
         let has_undo = self.kind() != Kind::Deliver && !self.is_wait() && !self.no_return;
         let calls = Calls {
             undo: has_undo.then(Call::default),
-            poll: (self.does == Does::Polled)
-                .then(|| Poll::new(Call::default(), 1, u64::MAX).into()),
+            poll: self.is_polled().then(|| Poll::new(Call::default(), 1, u64::MAX).into()),
             continues_without_output: self.does == Does::NeedsOutput,
             ..Calls::default()
         };

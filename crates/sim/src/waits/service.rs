@@ -51,6 +51,8 @@ pub(super) struct Service {
     /// Whether an undo has arrived, which bars a later do.
     pub is_undone: bool,
     pub is_committed: bool,
+    /// If each do begins a job: whether the job succeeds that the driver has begun last.
+    pub polled_job: Option<bool>,
     /// How often it has accepted each call. It may reply to these from then on.
     pub accepted: BTreeMap<Op, u8>,
     /// The calls that the driver waits for, each with its answer if it has arrived; sorted.
@@ -61,7 +63,9 @@ pub(super) struct Service {
 
 impl Service {
     pub fn may_refuse(&self, part: &Part) -> bool {
-        self.did.is_none() && !self.is_undone && part.kind() != Kind::Deliver
+        (self.did.is_none() || part.does == Does::Jobs)
+            && !self.is_undone
+            && part.kind() != Kind::Deliver
     }
 
     /// Whether its work is done, or a call that is on its way can still do it.
@@ -86,8 +90,20 @@ impl Service {
         self.strays.extend(said.is_none().then_some(op));
     }
 
+    /// A call arrives whose answer nobody waits for.
+    pub fn stray(&mut self, part: &Part, op: Op) {
+        self.strays.remove(&op);
+        match (part.does, op) {
+            (Does::Jobs, Op::Do) => _ = self.begin_job(true),
+            _ => _ = self.arrive(part, op, true),
+        }
+    }
+
     /// A call arrives. The work is done at once: doing it later is the same as a later arrival.
     pub fn arrive(&mut self, part: &Part, op: Op, agrees: bool) -> Said {
+        if part.does == Does::Jobs {
+            return self.arrive_at_jobs(op, agrees);
+        }
         match op {
             Op::Do => self.did = self.did.or(Some(agrees && !self.is_undone)),
             Op::Undo => self.is_undone = true,

@@ -46,6 +46,20 @@ pub fn walk_order(machine: &'static Functions<Transaction>, seed: u64) -> Walked
     run(case, random)
 }
 
+/// As [`walk`], for a run with a step whose service begins a job for each do.
+///
+/// # Errors
+/// An invariant does not hold, in a run of these branches.
+pub fn walk_jobs(machine: &'static Functions<Transaction>, seed: u64) -> Walked {
+    let mut random = Random::new(seed);
+    let (is_fallback, no_return) = (random.one_in(2), random.one_in(4));
+    let job = Part { continues_on_refusal: is_fallback, no_return, ..Part::of(Does::Jobs) };
+    let next = Part { is_fallback, ..Part::of(*random.pick(&[Does::Step, Does::Jobs])) };
+    let (branches, deadline) = (vec![job, next, Part::of(Does::Deliver)], random.one_in(4));
+    let budget = Budget { cuts: 0, delays: 0, ..Budget::PLENTY };
+    run(Case { branches, deadline, budget, machine }, random)
+}
+
 fn run(case: Case, mut random: Random) -> Walked {
     let check = Check::new(case);
     let (mut state, mut actions) = (check.init().remove(0), Vec::new());
@@ -155,7 +169,10 @@ fn rarity(action: Action) -> usize {
         Action::Tear(_) => 60,
         Action::Reschedule(..) | Action::ResolveAll(_) | Action::Garble(..) => 10,
         Action::Fire(Timer::Deadline(_) | Timer::Votes(_), _) | Action::Cancel(_) => 30,
-        Action::Crash | Action::Signal(..) | Action::Judge(_, Truth::Fails) => 15,
+        Action::Crash
+        | Action::Restore(_)
+        | Action::Signal(..)
+        | Action::Judge(_, Truth::Fails) => 15,
         Action::GiveUp(..) | Action::Unsent(..) | Action::Arrive(_, _, false) => 8,
         Action::Tick | Action::Flush | Action::Stray(..) | Action::Resolve(_) => 4,
         Action::Reply(..) | Action::Retry(_) | Action::Judge(_, Truth::Skips) => 3,

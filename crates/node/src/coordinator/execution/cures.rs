@@ -3,13 +3,14 @@
 use handfast_core::{
     plan::Patience,
     transaction::{Index, Known},
+    work::Work,
 };
 use handfast_saga::span;
 use handfast_wire::{self as wire, BranchState};
 use serde_json::Value;
 
 use super::Execution;
-use crate::coordinator::model::CallKind;
+use crate::coordinator::model::{CallKind, response_rules};
 
 impl Execution {
     /// Adds the last status, the cure and the warning of each branch.
@@ -26,17 +27,26 @@ impl Execution {
             let last = self.runs.table().last_status(known.run, at);
             branch.last_status = last.map(|(_, status)| status);
             let is_stuck = branch.state == BranchState::Stuck;
-            let cure = |(call, status)| cure(known, at, call, status, is_stuck);
+            let cure = |(call, status)| {
+                let is_unconfirmed = self.is_unconfirmed(known, at, (call, status), is_stuck);
+                cure(known, at, (call, status), is_stuck, is_unconfirmed)
+            };
             let command = format!("handfast tx edit {} {}", view.gid, branch.name);
             branch.cure = match last.and_then(cure) {
                 _ if is_stuck && known.is_passed_over(at) => Some(PASSED_OVER.into()),
                 _ if is_stuck && lacks_location(known, at) => Some(NO_LOCATION.into()),
                 Some(Cure::Text(text)) => Some(text.into()),
+                Some(Cure::Condition { field }) => {
+                    let (within, flag) = place(field);
+                    Some(format!(
+                        "No `done` rule matches the response, so the call may not have worked. \
+                         Look at the service. If this response means success, add a `done` rule \
+                         for it{within} in the definition, and here: {command} {flag} \
+                         done='…' --reason '…'"
+                    ))
+                }
                 Some(Cure::Rule { means, field, list, status }) => {
-                    let (within, flag) = match field {
-                        "" => (String::new(), "--response".into()),
-                        field => (format!(" to `{field}`"), format!("--{field}-response")),
-                    };
+                    let (within, flag) = place(field);
                     Some(format!(
                         "If {status} means {means}, add \
                          `responses: {{{list}: [{status}]}}`{within} in the definition, and here: \
@@ -46,6 +56,32 @@ impl Execution {
                 None => None,
             };
         }
+    }
+
+    /// Whether a call got a 2xx, and has a `done` condition that replaces its usual meaning.
+    fn is_unconfirmed(
+        &self,
+        known: &Known,
+        at: Index,
+        (call, status): (CallKind, u16),
+        is_stuck: bool,
+    ) -> bool {
+        let planned = known.plan.as_ref().and_then(|plan| plan.branches.get(usize::from(at)));
+        let work = planned.map(|it| &it.work).filter(|_| status / 100 == 2 && status != 202);
+        let Some(Work::Calls(calls)) = work else { return false };
+        let resource = self.resources.get(&known.branches[usize::from(at)].resource);
+        let (own, shared) = match call {
+            CallKind::Do | CallKind::Try | CallKind::Deliver if known.polling(at).is_none() => {
+                (Some(&calls.act), resource.as_ref().map(|it| &it.responses))
+            }
+            CallKind::Undo | CallKind::Cancel => (calls.undo.as_ref(), None),
+            CallKind::Confirm => (calls.confirm.as_ref(), None),
+            _ => return false,
+        };
+        let all = || own.and_then(|own| own.responses.as_deref()).into_iter().chain(shared);
+        // A call that is in progress needs no cure.
+        (is_stuck || all().all(|rules| rules.in_progress.is_empty()))
+            && all().flat_map(response_rules).any(|rule| rule.defines_success())
     }
 
     fn cut_short(&self, resource: &str, call_ms: u64) -> Option<String> {
@@ -64,7 +100,9 @@ const PASSED_OVER: &str = "The other steps are undone without it. Look at the se
                            has happened, undo it there, and resolve it.";
 const CREDENTIALS: &str = "Check the resource's credentials and rights, then retry.";
 const NO_LOCATION: &str = "Its response had no `Location` below the resource's address. Give it \
-                           `poll.call`, in the definition and here with an edit.";
+                           `poll.call`, in the definition and here with an edit. If that \
+                           response was the result, resolve the step, and add a `done` rule for \
+                           such responses to the definition.";
 const MAY_BE_DONE: &str = "The step may have happened, and has no output for its undo. Look at \
                            the service, undo it there if so, and resolve it.";
 
@@ -77,6 +115,10 @@ fn lacks_location(known: &Known, at: Index) -> bool {
 
 enum Cure {
     Text(&'static str),
+    /// No `done` condition of the call in this `field` holds for a 2xx.
+    Condition {
+        field: &'static str,
+    },
     /// If `status` `means` this, it belongs into that `list` of the call in this `field`.
     Rule {
         means: &'static str,
@@ -86,7 +128,21 @@ enum Cure {
     },
 }
 
-fn cure(known: &Known, at: Index, call: CallKind, status: u16, is_stuck: bool) -> Option<Cure> {
+/// Where the rules of the call in this field are written, and the flag that adds one.
+fn place(field: &str) -> (String, String) {
+    match field {
+        "" => (String::new(), "--response".into()),
+        field => (format!(" to `{field}`"), format!("--{field}-response")),
+    }
+}
+
+fn cure(
+    known: &Known,
+    at: Index,
+    (call, status): (CallKind, u16),
+    is_stuck: bool,
+    is_unconfirmed: bool,
+) -> Option<Cure> {
     let field = match call {
         // The undo could not be called, so the last response is still that to the do.
         CallKind::Do | CallKind::Try | CallKind::Poll if known.decision.is_some() => {
@@ -100,6 +156,7 @@ fn cure(known: &Known, at: Index, call: CallKind, status: u16, is_stuck: bool) -
     };
     let (means, list) = match (status, call) {
         (202, _) if known.polling(at).is_none() => ("that it is accepted", "done"),
+        _ if is_unconfirmed => return Some(Cure::Condition { field }),
         _ if !is_stuck => return None,
         (401 | 403 | 407, _) => return Some(Cure::Text(CREDENTIALS)),
         (..=399 | 408 | 425 | 429 | 500.., _) => return None,

@@ -19,8 +19,11 @@ use crate::problem::codes::{self, Code};
 
 /// What the rules of a branch say at this time.
 pub(crate) fn verdict(filling: &Filling, branch: Index, now_ms: u64) -> Verdict {
+    let go = |()| Verdict::Go { now_ms, until_ms: None };
+    if filling.is_confirm_before_commit(branch) {
+        return filling.check_confirm(branch).map_or_else(Verdict::Refuse, go);
+    }
     if filling.is_delivery_before_commit(branch) {
-        let go = |()| Verdict::Go { now_ms, until_ms: None };
         let checked = filling.check_ahead(branch).and_then(|()| check_list(filling, branch));
         return checked.map_or_else(Verdict::Refuse, go);
     }

@@ -1,7 +1,7 @@
 //! The values for a call: the plan, and the outputs of earlier branches.
 
 mod fallbacks;
-mod null_outputs;
+mod later_calls;
 mod responses;
 
 use std::{sync::Arc, time::Duration};
@@ -18,7 +18,7 @@ use handfast_core::{
 use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 
-pub(crate) use self::responses::{other_values, with_first_response};
+pub(crate) use self::responses::{fill_own_call, first_body, other_values};
 use super::{items, messages, replies::missing_output, trace_id::traceparent};
 use crate::{events::BranchWork, host::Partition, template};
 
@@ -37,6 +37,8 @@ pub(crate) struct Filling {
     names: Vec<String>,
     /// The branches that were skipped, and the waits that ended without a signal.
     null_outputs: Box<[Index]>,
+    /// The branches with an output or a response of which a part was too long to be kept.
+    partial_outputs: Box<[Index]>,
     is_undecided: bool,
     /// The call undoes a SQL step that is recorded as done.
     is_known_done: bool,
@@ -65,11 +67,19 @@ impl Filling {
         let all = || (0..).zip(&plan.branches).map(|(at, _): (Index, _)| at);
         let is_null = |at: &Index| known.is_some_and(|known| known.has_null_output(*at));
         let null_outputs: Box<[_]> = all().filter(is_null).collect();
+        let is_partial = |at: &Index| {
+            known.is_some_and(|known| known.has_partial_output(*at))
+                || outputs.iter().any(|(of, output)| of == at && output.is_partial())
+        };
+        let partial_outputs: Box<[_]> = all().filter(is_partial).collect();
         // The point of no return checks all later branches, with the outputs that they use.
-        if !null_outputs.is_empty() && plan.no_return().is_some() {
+        if null_outputs.len() + partial_outputs.len() > 0 && plan.no_return().is_some() {
+            let output = |at: Index| {
+                let not_kept = || partial_outputs.contains(&at).then(Proof::default);
+                Some((at, known?.output(at).cloned().or_else(not_kept)?))
+            };
             let others = all().filter(|at| outputs.iter().all(|(used, _)| used != at));
-            let others = others.filter_map(|at| Some((at, known?.output(at)?.clone())));
-            let others: Vec<_> = others.collect();
+            let others: Vec<_> = others.filter_map(output).collect();
             outputs.extend(others);
         }
         let named = |(branch, output): (Index, Proof)| {
@@ -86,6 +96,7 @@ impl Filling {
             polled: known.map(responses::polled).unwrap_or_default(),
             names,
             null_outputs,
+            partial_outputs,
             is_undecided,
             is_known_done: false,
             item: None,
@@ -220,7 +231,8 @@ impl Filling {
             let sql = Some(self.sql(*sql, as_texts)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
-        template::render(call, &self.plan.terms.input, &self.outputs_for(branch))
+        let fill = |outputs: &[_]| template::render(call, &self.plan.terms.input, outputs);
+        fill_own_call(verb, self.first_response(branch), &self.outputs, fill)
             .map_err(|error| missing_output(error.into()))
     }
 

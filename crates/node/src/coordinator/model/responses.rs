@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use handfast_core::{
     limits::REASON_BYTES_MAX,
-    plan::{Responses, Verb},
+    plan::{Call, Responses, Verb},
     transaction::{Index, Response},
     vote::{Reply, RetryAfter},
 };
 use handfast_participants::service::ServiceResponse;
-use handfast_saga::responses::{self as rules, Match, Meaning, Rule, rules_in};
+use handfast_saga::responses::{self as rules, FirstResponse, Match, Meaning, Rule, rules_in};
 
 use super::filling::Filling;
 
@@ -48,20 +48,33 @@ pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
     rules_in([&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice))
 }
 
+fn rules_of_call(call: &Call) -> Vec<Rule<'_>> {
+    call.responses.as_deref().map(rules_of).unwrap_or_default()
+}
+
 impl Received<'_> {
     /// `of_resource` are the rules of the branch's resource. `may_reply_later`: 202 is no result,
     /// and the service is not called again.
     pub(crate) fn interpret(&self, of_resource: &Responses, may_reply_later: bool) -> Interpreted {
         let Self { response, branch, filling } = *self;
         let (verb, status) = (response.verb(), response.status());
-        let poll = filling.calls(branch).and_then(|calls| calls.poll.as_deref());
-        let poll = poll.filter(|_| verb == Verb::Do);
+        let calls = filling.calls(branch).filter(|_| verb == Verb::Do);
+        let poll = calls.and_then(|calls| calls.poll.as_deref());
         let is_poll = poll.is_some() && filling.is_polled(branch);
         let mut found = self.matching(of_resource, is_poll);
-        let is_accepted = status == 202 && !is_poll && (poll.is_some() || may_reply_later);
-        if is_accepted {
+        let mut is_accepted = status == 202 && may_reply_later && !is_poll;
+        if is_poll {
+            found.take_if(|it| matches!(it, Match::Unconfirmed(_)));
+        } else if is_accepted {
             // The step itself says that 202 is not the end, whatever a default says.
             found.take_if(|it| !matches!(it, Match::Rule(it) if it.meaning == Meaning::Refused));
+        } else if let Some((calls, poll)) = calls.zip(poll) {
+            let (own, of_poll) = (rules_of_call(&calls.act), rules_of_call(&poll.call));
+            let first = rules::first_response(found, &own, &of_poll, self, filling.input());
+            (found, is_accepted) = match first {
+                FirstResponse::BeginsPolling => (None, true),
+                FirstResponse::Other(found) => (found, false),
+            };
         }
         let usual = || if is_poll { self.unmatched_poll() } else { self.usual() };
         // An error such as 401 lacks the fields of a result. It needs an operator, and not retries.
@@ -115,6 +128,7 @@ impl Received<'_> {
         let is_act = matches!(self.response.verb(), Verb::Do | Verb::Try | Verb::Ask);
         match found {
             Match::Failed(rule, why) => unknown(format!("the rule `{rule}` fails: {why}")),
+            Match::Unconfirmed(rule) => unknown(rule.not_confirmed()),
             Match::Rule(rule) => match rule.meaning {
                 Meaning::Done => self.response.as_done(),
                 Meaning::Refused if is_act => self.response.as_refusal(),

@@ -3,19 +3,21 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use handfast_core::{
-    plan::{Responses, Verb},
+    plan::{Call, Responses, Verb},
     transaction::{Index, Known},
     vote::Proof,
 };
 use handfast_participants::service::ServiceResponse;
-use handfast_saga::{response_name, template::GID};
+use handfast_saga::{ABSENT_FIELDS, response_name, result_name, template::GID};
 use serde_json::{Value, json, value::RawValue};
 
 use super::Filling;
-use crate::template::{Used, may_use_responses};
+use crate::template::{TemplateError, Used, may_use_responses};
 
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
+/// The field that marks an object that is kept in part.
+const MARK: &str = "handfast.omitted";
 
 type Fields<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
@@ -43,29 +45,63 @@ pub(super) fn polled(known: &Known) -> Box<[(Index, String)]> {
     all.filter_map(|at| Some((at, first_body(known, at)?))).collect()
 }
 
-fn first_body(known: &Known, branch: Index) -> Option<String> {
+/// The body of the first response of a step that is polled.
+pub(crate) fn first_body(known: &Known, branch: Index) -> Option<String> {
     let response = known.polling(branch).and(known.response(branch))?;
     let fields: Fields<'_> = serde_json::from_str(&response.0).ok()?;
     Some(fields.get("body").map_or("", |body| body.get()).into())
 }
 
-/// Makes the outputs those that a branch's own calls see.
-pub(crate) fn with_first_response(
-    outputs: &mut Vec<(String, Proof)>,
-    known: &Known,
-    branch: Index,
-) {
-    if let Some(first) = first_body(known, branch) {
-        prefer(outputs, &known.branches[usize::from(branch)].name, &first);
+/// Fills in a call of a step. `first` has the step's name and the body of its first response, if it
+/// is polled.
+///
+/// In the step's own calls, its name stands for the first response until the job has a result. An
+/// undo could then mean either, such as the id of the job or that of what the job has made. A
+/// service may well report success for the wrong id, so nothing is guessed.
+pub(crate) fn fill_own_call(
+    verb: Verb,
+    first: Option<(&str, &str)>,
+    outputs: &[(String, Proof)],
+    fill: impl Fn(&[(String, Proof)]) -> Result<Call, TemplateError>,
+) -> Result<Call, TemplateError> {
+    let Some((name, first)) = first else { return fill(outputs) };
+    let last = outputs.iter().find(|(of, _)| of == name && verb == Verb::Undo);
+    let last = last.map_or("", |(_, output)| &output.0);
+    let fill_with = |own: String| {
+        let own = [(name.into(), Proof(own)), (result_name(name), Proof(last.into()))];
+        let others = outputs.iter().filter(|(of, _)| of != name).cloned();
+        fill(&Vec::from_iter(own.into_iter().chain(others)))
+    };
+    match (fill_with(merged(first, last)), fill_with(merged(last, first))) {
+        (Ok(by_first), Ok(by_last)) if by_first != by_last => Err(TemplateError::Other(format!(
+            "it uses a field of {name} that differs between the first response and the job's \
+             result; edit it to say `response({name}).body.FIELD` for the first response, or \
+             `result({name}).FIELD` for the result"
+        ))),
+        (Ok(call), _) | (Err(_), Ok(call)) => Ok(call),
+        (Err(error), Err(_)) => Err(error),
     }
 }
 
-/// An undo must mean the same whether the work has ended or not, so in a step's own calls the
-/// fields of its first response win.
-fn prefer(outputs: &mut Vec<(String, Proof)>, name: &str, first: &str) {
-    let last = outputs.iter().find(|(of, _)| of == name).map_or("", |(_, output)| &output.0);
-    let output = Proof(merged(first, last));
-    outputs.insert(0, (name.into(), output));
+/// The headers with these names. Those that are too long are left out, as fields of an output are.
+fn kept_headers<'a>(
+    all: &BTreeMap<String, String>,
+    names: impl Iterator<Item = &'a String>,
+) -> Value {
+    let (mut kept, mut absent) = (serde_json::Map::new(), Vec::new());
+    for name in names {
+        match all.get(&name.to_ascii_lowercase()) {
+            Some(value) if value.len() > HEADER_BYTES_MAX => {
+                _ = kept.insert(MARK.into(), true.into())
+            }
+            Some(value) => _ = kept.insert(name.clone(), value.as_str().into()),
+            None => absent.push(name.as_str()),
+        }
+    }
+    if kept.contains_key(MARK) {
+        kept.insert(ABSENT_FIELDS.into(), absent.into());
+    }
+    kept.into()
 }
 
 /// The fields of one object, and those of another that it lacks.
@@ -75,7 +111,7 @@ fn merged(preferred: &str, other: &str) -> String {
         (Ok(preferred), Ok(mut all)) => {
             all.extend(preferred);
             // The mark of an object that is kept in part must stay its first field.
-            let mark = all.remove("handfast.omitted").map(|_| "\"handfast.omitted\":true");
+            let mark = all.remove(MARK).map(|_| "\"handfast.omitted\":true");
             let json = serde_json::to_string(&all).expect("its keys are texts");
             let comma = if mark.is_some() && !all.is_empty() { "," } else { "" };
             ["{", mark.unwrap_or_default(), comma, &json[1..]].concat()
@@ -106,13 +142,10 @@ impl Filling {
         self.template(verb, branch)?.responses.as_deref()
     }
 
-    /// The outputs that a branch's own calls see.
-    pub(super) fn outputs_for(&self, branch: Index) -> Cow<'_, [(String, Proof)]> {
-        let mut outputs = Cow::from(&self.outputs);
-        if let Some((_, first)) = self.polled.iter().find(|(at, _)| *at == branch) {
-            prefer(outputs.to_mut(), &self.names[usize::from(branch)], first);
-        }
-        outputs
+    /// The name of a step that is polled, and the body of its first response.
+    pub(super) fn first_response(&self, branch: Index) -> Option<(&str, &str)> {
+        let (_, first) = self.polled.iter().find(|(at, _)| *at == branch)?;
+        Some((self.names.get(usize::from(branch))?, first))
     }
 
     /// The output of a step whose last poll gave `last`.
@@ -141,14 +174,9 @@ impl Filling {
         if paths.is_empty() && !begins_polling {
             return Proof::default();
         }
-        let all = response.headers();
         let named = paths.iter().filter(|path| path[0] == "headers").filter_map(|path| path.get(1));
-        let headers = named.filter_map(|name| {
-            let value = all.get(&name.to_ascii_lowercase())?;
-            (value.len() <= HEADER_BYTES_MAX).then(|| (name.clone(), Value::from(&**value)))
-        });
+        let headers = kept_headers(&response.headers(), named);
         let (status, location) = (response.status(), response.location());
-        let headers = Value::Object(headers.collect());
         let mut values =
             json!({ "status": status, "location": location, "headers": headers }).to_string();
         if begins_polling || paths.iter().any(|path| path[0] == "body") {

@@ -30,11 +30,14 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
         }
         let mut outputs = outputs(known, live, &planned.uses);
         outputs.extend(filling::other_values(&view.gid, Some(known)));
-        filling::with_first_response(&mut outputs, known, at as Index);
+        let first = filling::first_body(known, at as Index);
+        let first = first.as_deref().map(|body| (known.branches[at].name.as_str(), body));
         let item = shown_item(&mut view.branches[at], known.items(at as Index), &mut outputs);
         for (verb, call) in each_call(planned.kind, calls) {
+            let fill = |outputs: &[_]| filled(plan, call, outputs);
             let sent = match bytes < BODIES_BYTES_MAX {
-                true => filled(plan, call, &outputs).map_err(|it| explained(it, &view.branches)),
+                true => filling::fill_own_call(verb, first, &outputs, fill)
+                    .map_err(|it| explained(it, &view.branches)),
                 false => Err("the earlier calls have reached the display limit of 4 MiB".into()),
             };
             bytes += sent.as_ref().map_or(0, |call| call.body.len() + params_bytes(call));

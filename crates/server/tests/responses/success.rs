@@ -1,0 +1,106 @@
+//! A `done` condition replaces the usual meaning of 2xx.
+
+use serde_json::{Value as Json, json};
+
+use super::{answering, edit, expressions::apply, mail, only, run, step, until, world};
+use crate::{requests::World, service::Service, services::ends};
+
+fn done(rules: Json) -> Json {
+    json!({ "done": rules })
+}
+
+fn call(line: &str) -> Json {
+    json!({ "call": line, "responses": done(json!(["body.ok == true"])) })
+}
+
+fn seat(more: Json) -> Json {
+    let mut seat = json!({ "name": "seat", "resource": "svc", "try": "POST /seat",
+        "confirm": "PUT /seat", "cancel": "DELETE /seat",
+        "retry": { "first": "10ms", "attempts": 2 },
+        "undo_retry": { "first": "10ms", "attempts": 2 } });
+    seat.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    seat
+}
+
+#[tokio::test]
+async fn an_action_that_no_condition_confirms_is_undone() {
+    let service = Service::start(|_| (200, json!({ "ok": false }))).await;
+    let world = world(&service);
+    let card = |rule: &str| step("card", json!({ "responses": done(json!([rule])) }));
+    for (gid, branch, undo) in [
+        ("branch", card("body.ok == true"), "undo DELETE /card"),
+        ("status", card("status == 200 && body.ok"), "undo DELETE /card"),
+        ("either", card("status == 409 || body.ok"), "undo DELETE /card"),
+        ("call", step("card", json!({ "do": call("POST /card") })), "undo DELETE /card"),
+        ("try", seat(json!({ "try": call("POST /seat") })), "cancel DELETE /seat"),
+    ] {
+        let answer = run(&world, gid, &[branch]).await.body;
+        assert!(answer.to_string().contains("does not hold"), "{gid}: {answer}");
+        ends(&world, gid, "aborted").await;
+        assert_eq!(service.calls().last().unwrap(), undo, "{gid}");
+    }
+    for (gid, rules) in
+        [("other", json!(["status == 409 && body.ok"])), ("listed", json!([200, "body.ok"]))]
+    {
+        let answer = run(&world, gid, &[step("card", json!({ "responses": done(rules) }))]).await;
+        assert_eq!(answer.body["outcome"], "committed", "{gid}: {}", answer.body);
+    }
+}
+
+#[tokio::test]
+async fn a_call_after_the_decision_that_no_condition_confirms_is_stuck_with_its_cure() {
+    let service = Service::start(|heard| {
+        (if heard.call == "POST /no" { 422 } else { 200 }, json!({ "ok": false }))
+    });
+    let service = service.await;
+    let world = world(&service);
+    let (few, no) =
+        (json!({ "first": "10ms", "attempts": 2 }), step("no", json!({ "after": ["seat"] })));
+    let card = step("seat", json!({ "undo": call("DELETE /seat"), "undo_retry": few }));
+    for (gid, branches, flag) in [
+        ("undo", vec![card, no.clone()], "--undo-response"),
+        ("cancel", vec![seat(json!({ "cancel": call("DELETE /seat") })), no], "--undo-response"),
+        ("confirm", vec![seat(json!({ "confirm": call("PUT /seat") }))], "--confirm-response"),
+        ("mail", vec![mail(json!({ "do": call("POST /mail"), "retry": few }))], "mail --response"),
+    ] {
+        run(&world, gid, &branches).await;
+        let stuck = until(&world, gid, |it| it["branches"][0]["state"] == "stuck").await;
+        let text = |field: &str| stuck["branches"][0][field].as_str().unwrap_or_default();
+        assert!(text("last_answer").contains("`done: body.ok == true` does not hold"), "{stuck}");
+        assert!(text("cure").contains(flag), "{stuck}");
+    }
+    let rule = json!({ "name": "mail", "resource": "svc", "responses": done(json!([200])) });
+    while edit(&world, "mail", rule.clone()).await.code() == "call_under_way" {}
+    ends(&world, "mail", "committed").await;
+}
+
+#[tokio::test]
+async fn the_condition_of_a_resource_counts_and_does_not_overrule_that_of_a_step() {
+    let service = answering("POST /card", 200, json!({ "ok": false })).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.responses.done", r#"["body.ok == true"]"#),
+    ]);
+    assert_eq!(run(&world, "a", &[step("card", json!({}))]).await.code(), "step_timeout");
+    service.answer(only("POST /card", 200, json!({ "ok": true, "paid": false })));
+    assert_eq!(run(&world, "b", &[step("card", json!({}))]).await.status, 200);
+    let own = step("card", json!({ "responses": done(json!(["body.paid"])) }));
+    assert_eq!(run(&world, "c", &[own]).await.code(), "step_timeout");
+}
+
+#[tokio::test]
+async fn a_default_counts_and_does_not_overrule_the_condition_of_a_step() {
+    let service = Service::start(|_| (200, json!({ "ok": false }))).await;
+    let own = step("card", json!({ "responses": done(json!(["body.ok"])) }));
+    for (default, branch) in [
+        (json!("body.ok"), step("card", json!({}))),
+        (json!("2xx"), own.clone()),
+        (json!("has(body.ok)"), own),
+    ] {
+        let world = world(&service);
+        let defaults = json!({ "responses": done(json!([default])) });
+        apply(&world, json!({ "defaults": defaults, "branches": [branch] })).await;
+        let answer = world.post("/v1/sagas/s:run", json!({})).await;
+        assert_eq!(answer.code(), "step_timeout", "{default}: {}", answer.body);
+    }
+}
