@@ -45,7 +45,10 @@ fn a_node_moves_into_a_store_and_back() {
     let (events, later) = (node.get("events"), node.lock("second"));
     assert!(later > token);
     world.fails(&format!("backup out --move {store}"), 1, "Stop all nodes");
+    let open = json!({ "gid": "block", "open": true, "deadline_ms": 600_000 });
+    node.ok("POST /v1/transactions", &open);
     world.ok(&format!("backup online {}", node.flag()));
+    node.ok("POST /v1/transactions/block:abort", &json!({}));
     world.fails(&format!("restore online {store}"), 1, "is not empty");
     drop(node);
     for _ in 0..2 {
@@ -66,4 +69,9 @@ fn a_node_moves_into_a_store_and_back() {
     let node = serve(&other);
     assert_eq!(node.get("streams/new")["events"][0]["type"], "New");
     world.fails(&format!("loss status {}", node.flag()), 1, "");
+    let command = |name| node.ask(&format!("POST /v1/transactions/block:{name}"), &json!({})).1;
+    assert_eq!(command("retry")["code"], "wrong_state");
+    assert_eq!(command("commit")["outcome"], "unknown");
+    assert_eq!(command("abort")["outcome"], "unknown");
+    assert_eq!(command("retry")["outcome"], "aborted");
 }

@@ -135,9 +135,10 @@ fn a_committed_session_commits_the_rest_of_its_transaction() {
     }
     assert_eq!(bank.site.calls()["half /mail"], 1);
 
-    // Without evidence, it is still open.
-    assert_eq!(bank.site.run(&["tx", "retry", "none"]).0, 0);
+    // Without evidence, only an operator can tell that it has not committed.
+    assert_eq!(bank.command("none", "retry")["code"], "wrong_state");
     assert_eq!(bank.command("none", "abort")["state"], "aborting");
+    assert_eq!(bank.site.run(&["tx", "retry", "none"]).0, 0);
     bank.until_state("none", "aborted");
     assert_eq!((bank.entries("none"), bank.is_prepared(&none)), (0, false));
     assert_eq!(bank.site.api.get("/v1/loss")["held"], json!([]));
@@ -204,5 +205,21 @@ fn branches_that_were_added_after_the_backup_end_with_their_transaction() {
     bank.command("none", "abort");
     until(|| none.iter().all(|id| !bank.is_prepared(id)));
     assert_eq!(bank.entries("none"), 0);
+    bank.remove();
+}
+
+#[test]
+fn a_transaction_that_opens_with_sessions_is_not_taken_for_all_sql() {
+    let Some(mut bank) = Bank::new() else { return };
+    bank.site.backup("backup");
+    bank.site.kill();
+    bank.restore();
+    let sql = json!([{ "name": "a", "resource": "bank", "sql": [[bank.insert("g", "a")]] }]);
+    for (field, value) in [("sessions", json!({ "a": "bank" })), ("branches", sql.clone())] {
+        let open = json!({ "gid": "g", "open": true, field: value });
+        assert_eq!(bank.site.api.begin(&open).1["code"], "on_hold", "{field}");
+    }
+    let closed = json!({ "gid": "g", "ack": "applied", "branches": sql });
+    assert_eq!(bank.site.api.begin(&closed).1["outcome"], "committed");
     bank.remove();
 }

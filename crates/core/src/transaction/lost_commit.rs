@@ -12,6 +12,13 @@ use super::{
 use crate::{machine::Output, plan::Kind, vote::Proof};
 
 impl Known {
+    /// Whether branches can still be added. If that is the state at a loss of the log's end, the
+    /// run may have branches that the log lacks, so the machine must not decide it.
+    pub fn takes_branches(&self) -> bool {
+        let was_open = self.plan.as_ref().is_some_and(|plan| plan.terms.open);
+        was_open && !self.sealed && self.decision.is_none()
+    }
+
     /// Why [`Transaction::recover_commit`] cannot commit this run, if it cannot.
     pub fn why_commit_is_not_recovered(&self) -> Option<&'static str> {
         let open = self.plan.as_ref().filter(|_| !self.finished);

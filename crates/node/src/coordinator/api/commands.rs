@@ -44,6 +44,12 @@ impl Api {
                 return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
             }
         }
+        // The machine would refuse to retry it, though this command has done its job.
+        let retries_all = matches!(command, Command::Retry { branch: None, .. });
+        if retries_all && self.runs.release_finished(gid).await? {
+            tracing::info!(gid, by, command = command.name(), reason, "a command");
+            return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
+        }
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
             self.runs.release(gid, command.branch()).await?;
         }
@@ -205,6 +211,12 @@ impl Api {
     ) -> Result<(bool, wire::Transaction), Rejected> {
         let name = branch.name.clone();
         self.resources.check_known(std::slice::from_ref(&branch))?;
+        // The new branch could get the id of one that was added in the lost period.
+        if self.runs.held(gid).await?.is_some() {
+            let why = "the node's log has lost its end since this transaction began, so it takes \
+                       no more branches: abort it, and see `handfast loss status`";
+            return Err(Rejected::WrongState(why.into()));
+        }
         let waiting = self.runs.callers().wait(ResponseDetail::WithBranches);
         let request = waiting.request;
         let input = match rules {

@@ -9,7 +9,7 @@ use handfast_wire::{self as wire, join::JoinHeader};
 use super::{scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand};
 use crate::{
     context::Permit,
-    coordinator::model::{Present, Rejected, checks},
+    coordinator::model::{Present, Rejected, checks, view},
     problem::{Problem, codes},
     scope::Scope,
 };
@@ -84,6 +84,10 @@ impl Joined<'_> {
         wanted: wire::AbortTransaction,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
+        // Unlike the owner, a service cannot know that it has not committed in the lost period.
+        if self.unscoped.api.runs.held(&self.present.gid).await?.is_some() {
+            return Ok(self.own_part(view::recorded(&self.present.gid)));
+        }
         let command = OperatorCommand::AbortWith(wanted);
         match self.scope.hidden(self.unscoped.command(&self.present.gid, command, by).await) {
             Ok(known) => Ok(self.own_part(known)),
@@ -104,7 +108,7 @@ impl Joined<'_> {
             (reason.branch, reason.body) = (None, None);
             reason.message = "the transaction is aborted; its owner can see why".into();
         }
-        let bare = crate::coordinator::model::view::unknown(&gid);
+        let bare = view::unknown(&gid);
         wire::Transaction { outcome, state, reason, branches, joinable: true, ..bare }
     }
 }

@@ -231,6 +231,14 @@ impl Runs {
         Ok(())
     }
 
+    /// The transaction, if it waits for an operator because of the loss.
+    pub(crate) async fn held(&self, gid: &str) -> Result<Option<Known>, Rejected> {
+        if !self.loss.holds_gid(gid) {
+            return Ok(None);
+        }
+        Ok(self.known(gid).await?.filter(|known| self.loss.holds(gid, known.run)))
+    }
+
     /// Lets a transaction from before the loss continue, because of an operator command. A command
     /// about a branch that does not exist changes nothing here; it is refused later.
     pub(crate) async fn release(&self, gid: &str, branch: Option<&str>) -> Result<(), Rejected> {
@@ -266,16 +274,11 @@ impl Runs {
         Ok(())
     }
 
-    /// Lets go of a held transaction that an operator has resolved to its end.
-    pub(crate) async fn release_finished(&self, gid: &str) -> Result<(), Rejected> {
-        if !self.loss.lock().contains_key(gid) {
-            return Ok(());
-        }
-        let name = gid.to_owned();
-        let known = self.ask(move |partition| partition.look(&name).ok().flatten()?.0.known);
-        match known.await? {
-            Some(known) if known.finished => self.release(gid, None).await,
-            _ => Ok(()),
+    /// Lets go of a held transaction that has nothing left to do. Returns whether it did.
+    pub(crate) async fn release_finished(&self, gid: &str) -> Result<bool, Rejected> {
+        match self.held(gid).await? {
+            Some(known) if known.finished => self.release(gid, None).await.map(|()| true),
+            _ => Ok(false),
         }
     }
 

@@ -1,8 +1,11 @@
 //! Transactions that were unfinished at the loss: what their resources show of the lost period.
 //!
 //! A committed branch proves that the run was decided to commit. Such a run must never abort, and
-//! the operator's `retry` commits the rest of it. An open run may also have got branches that the
-//! log lacks, and must not commit without them.
+//! the operator's `retry` commits the rest of it.
+//!
+//! A run that was open may have got branches that the log lacks, and may have committed without
+//! leaving a mark. So it never continues: a commit could leave out a branch, and the abort at its
+//! deadline could undo a commit. Without evidence, only an operator's declaration ends it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,7 +13,7 @@ use handfast_core::{
     id::{BranchId, RunId},
     machine::Output,
     plan::Kind,
-    transaction::{Command, Decision, Fate, Index, Known, Live, Record, Saved, Transaction},
+    transaction::{Command, Decision, Fate, Index, Known, Live, Record, Saved, Transaction, Voted},
     vote::Ack,
 };
 use handfast_log::{Entry, ListQuery};
@@ -23,7 +26,7 @@ use super::{
     listed, marked_at, preparing,
 };
 use crate::coordinator::{
-    model::{Rejected, marked_run},
+    model::{Rejected, known_from, marked_run},
     recovery::Recovery,
     resources::Resource,
     runs::LISTED_MAX,
@@ -34,6 +37,10 @@ use crate::host::Partition;
 const ASKED_MAX: usize = 100;
 /// Most pages of open transactions in which it looks for them.
 const PAGES_MAX: usize = 20;
+/// What no resource can tell about a run that was open at the loss.
+const UNLISTED: &str = "it was open at the loss, so it may have steps and deliveries that the log \
+                        lacks: after an abort undo those steps by hand, and after a commit send \
+                        those deliveries by hand";
 
 /// What becomes of a command.
 pub(crate) enum HeldCommandVerdict {
@@ -46,8 +53,10 @@ pub(crate) enum HeldCommandVerdict {
 /// The evidence that a run has committed.
 pub(crate) struct LostCommit {
     run: RunId,
-    /// A committed branch, and where.
+    /// A committed branch, and where or who says so.
     evidence: String,
+    /// Whether the log may lack some of its branches.
+    was_open: bool,
     /// The branches in the log that have committed.
     committed: Vec<Index>,
     /// Prepared branches that the log lacks.
@@ -60,8 +69,9 @@ impl HeldCommandVerdict {
         match self {
             Self::AsUsual => None,
             Self::Withhold => Some("It changes nothing: see `handfast loss status`.".into()),
-            Self::Commit(found) => {
-                Some(format!("It COMMITS the transaction, since {} has committed.", found.evidence))
+            Self::Commit(LostCommit { evidence, was_open, .. }) => {
+                let but = if *was_open { format!(" But {UNLISTED}.") } else { String::new() };
+                Some(format!("It COMMITS the transaction, since {evidence} has committed.{but}"))
             }
         }
     }
@@ -93,33 +103,34 @@ impl Recovery {
         gid: &str,
         command: &Command,
     ) -> Result<HeldCommandVerdict, Rejected> {
+        self.check_later_tries(gid, command).await?;
         let Some(known) = self.held_undecided(gid, command).await? else {
             return Ok(HeldCommandVerdict::AsUsual);
         };
-        let findings = Findings::of(self, &known).await;
+        let was_open = known.takes_branches();
         if command.is_commit() {
-            let is_clear = findings.is_ok_and(|it| it.committed.is_empty() && it.added.is_empty());
+            let is_clear = !was_open
+                && Findings::of(self, &known).await.is_ok_and(|it| it.committed.is_empty());
             return Ok(if is_clear {
                 HeldCommandVerdict::AsUsual
             } else {
                 HeldCommandVerdict::Withhold
             });
         }
-        let Findings { mut committed, added } = findings?;
+        let Findings { mut committed, added } = Findings::of(self, &known).await?;
         let was_aborted = known.decision.is_some() && self.was_decided_before_loss(gid).await?;
         // An operator has seen such a branch, and has undone it or lets it stand against the abort.
         committed.retain(|(_, id)| match fate(&known, id) {
             Some(Fate::Resolved { committed, .. }) => *committed && !was_aborted,
             _ => true,
         });
-        let Some((resource, first)) = committed.first() else {
-            let added = added.first().filter(|_| known.decision.is_none());
-            return match added.filter(|_| !command.is_abort()) {
-                Some((resource, id)) => Err(incomplete(&at(id, &resource.name))),
-                None => Ok(HeldCommandVerdict::AsUsual),
-            };
+        let declared = declared_committed(&known, command);
+        let evidence = match (committed.first(), declared) {
+            (Some((resource, first)), _) => at(first, &resource.name),
+            (None, Some(name)) => format!("`{name}`, by the operator's declaration,"),
+            (None, None) if was_open && !command.is_abort() => return Err(cannot_continue(&known)),
+            (None, None) => return Ok(HeldCommandVerdict::AsUsual),
         };
-        let evidence = at(first, &resource.name);
         let aborted = was_aborted.then_some("its abort was recorded before the loss");
         if let Some(why) = aborted.or_else(|| known.why_commit_is_not_recovered()) {
             return Err(Rejected::WrongState(format!(
@@ -127,7 +138,7 @@ impl Recovery {
                  loss end`, then `:resolve` each branch"
             )));
         }
-        if !matches!(command, Command::Retry { fresh_key: false, .. }) {
+        if declared.is_none() && !matches!(command, Command::Retry { fresh_key: false, .. }) {
             return Err(Rejected::WrongState(format!(
                 "{evidence} has committed in the lost period: first commit the rest with a plain \
                  `:retry`"
@@ -135,7 +146,8 @@ impl Recovery {
         }
         committed.retain(|(_, id)| fate(&known, id).is_some());
         let committed = committed.iter().map(|(_, id)| id.index).collect();
-        Ok(HeldCommandVerdict::Commit(LostCommit { run: known.run, evidence, committed, added }))
+        let found = LostCommit { run: known.run, evidence, was_open, committed, added };
+        Ok(HeldCommandVerdict::Commit(found))
     }
 
     /// The transaction, if it is held, may have committed without the log's knowledge, and the
@@ -145,20 +157,16 @@ impl Recovery {
         gid: &str,
         command: &Command,
     ) -> Result<Option<Known>, Rejected> {
-        let (loss, decides) = (self.runs.loss(), command.is_commit() || command.is_abort());
+        let decides = command.is_commit() || command.is_abort();
         let continues = matches!(command, Command::Retry { .. } | Command::Edit { .. });
-        if !(decides || continues) || !loss.holds_gid(gid) {
-            return Ok(None);
-        }
-        let known = self.runs.known(gid).await?;
-        Ok(known.filter(|known| {
+        Ok(self.runs.held(gid).await?.filter(|known| {
             let is_there = |name| known.branches.iter().any(|branch| branch.name == name);
             // Without a plan, the log has the decision, or the participants tell it.
             known.plan.is_some()
                 && !known.finished
                 && known.decision != Some(Decision::Commit)
-                && loss.holds(gid, known.run)
-                && command.branch().is_none_or(is_there)
+                && ((decides || continues) && command.branch().is_none_or(is_there)
+                    || declared_committed(known, command).is_some())
         }))
     }
 
@@ -183,6 +191,9 @@ impl Recovery {
     ) -> Result<(), Rejected> {
         let _one = self.runs.loss().ending.lock().await;
         tracing::warn!(gid, evidence = found.evidence, by, "a lost commit is recorded again");
+        if found.was_open {
+            tracing::warn!(gid, "{UNLISTED}");
+        }
         // These come first: once the run is over, they would be rolled back as orphans.
         for (resource, id) in &found.added {
             let ack = end(resource, id.clone(), true).await;
@@ -250,12 +261,43 @@ fn fate<'a>(known: &'a Known, id: &BranchId) -> Option<&'a Fate> {
     branch.filter(|_| known.kind(id.index) == Kind::Prepare).map(|branch| &branch.fate)
 }
 
-fn incomplete(branch: &str) -> Rejected {
+/// The branch by which an operator declares that an open run has committed; the log may lack it.
+/// The declaration about a step without a result is only about that step.
+fn declared_committed<'a>(known: &Known, command: &'a Command) -> Option<&'a str> {
+    let Command::Resolve { branch, committed: true, anyway: true } = command else { return None };
+    let is_pending_step = (0..).zip(&known.branches).any(|(at, it)| {
+        it.name == *branch && known.kind(at) == Kind::Step && it.vote != Voted::Yes
+    });
+    (known.takes_branches() && !is_pending_step).then_some(branch)
+}
+
+fn cannot_continue(known: &Known) -> Rejected {
+    let source = match known.plan.as_ref().is_some_and(|plan| plan.terms.ask.is_some()) {
+        true => "its caller's local transaction has committed",
+        false => "it has committed, at its caller and its participants",
+    };
     Rejected::WrongState(format!(
-        "{branch} was added and prepared in the lost period, and no branch has committed: `:abort` \
-         the transaction first; or, if its caller was told `committed`, commit its branches with \
-         `handfast loss end`"
+        "the transaction cannot continue: {UNLISTED}. Find out whether {source}. If not, `:abort` \
+         it, then `:retry`. If so, `:resolve` one of its branches as `committed` with `anyway`, \
+         which commits all of them"
     ))
+}
+
+/// A warning for each of these held transactions that was open at the loss.
+pub(super) async fn open_at_loss(
+    recovery: &Recovery,
+    gids: Vec<String>,
+) -> Result<Vec<String>, Rejected> {
+    let loss = recovery.runs.loss().position();
+    let warnings = recovery.runs.read(move |reader| {
+        let was_open = |gid: &&String| {
+            let mut entries = reader.stream(gid).unwrap_or_default();
+            entries.retain(|entry| Some(entry.position) <= loss);
+            known_from(&entries).is_some_and(|known| known.takes_branches())
+        };
+        Ok(gids.iter().filter(was_open).map(|gid| format!("`{gid}`: {UNLISTED}")).collect())
+    });
+    warnings.await
 }
 
 /// The committed branches of held transactions whose commit the log lacks.
