@@ -79,3 +79,48 @@ async fn the_copy_in_an_open_transaction_is_erased_when_that_ends() {
     assert_eq!(cancelled.status, 200, "{}", cancelled.body);
     leaves_the_disk(&world, "private-a").await;
 }
+
+#[tokio::test]
+async fn the_copy_in_a_branch_that_was_added_with_rules_is_erased() {
+    let (world, _service) = over(well).await;
+    world.post("/v1/transactions", json!({ "gid": "g", "open": true })).await;
+    let mut note = append("user-7", "private-a");
+    note["if"] = json!("1 == 1");
+    assert_eq!(world.post("/v1/transactions/g/branches", note).await.status, 200);
+    world.post("/v1/transactions/g:commit", json!({})).await;
+    ends(&world, "g", "committed").await;
+    delete(&world, "user-7").await;
+    leaves_the_disk(&world, "private-a").await;
+}
+
+/// Each item is a record, so these transactions move in the list while it is searched.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copies_in_transactions_that_are_busy_with_items_are_erased() {
+    let (world, _service) = over(well).await;
+    let later = json!({ "name": "later", "resource": "svc", "kind": "deliver",
+        "do": "POST /later", "delay_ms": 3_600_000 });
+    for (gid, last) in [("done", step("pay")), ("waits", later)] {
+        let branches = [step("book"), append("user-7", &format!("private-{gid}")), last];
+        let body = json!({ "gid": gid, "branches": branches });
+        assert_eq!(world.post("/v1/transactions", body).await.body["outcome"], "committed");
+    }
+    let each = json!({ "name": "each", "resource": "svc", "kind": "step",
+        "for_each": "input.items", "do": "POST /items/{{item}}" });
+    let gids = Vec::from_iter((0..8).map(|number| format!("busy-{number}")));
+    for gid in &gids {
+        let body = json!({ "gid": gid, "wait": "none", "hold": true, "timeout_ms": 60_000,
+            "input": { "items": Vec::from_iter(0..2_000) },
+            "branches": [each, append("user-7", "private-busy")] });
+        let begun = world.post("/v1/transactions", body).await;
+        assert_eq!(begun.status, 202, "{}", begun.body);
+    }
+    delete(&world, "user-7").await;
+    // These two copies go in the first search, and in a later one.
+    leaves_the_disk(&world, "private-done").await;
+    world.post("/v1/transactions/waits:cancel", json!({ "branch": "later" })).await;
+    leaves_the_disk(&world, "private-waits").await;
+    for gid in &gids {
+        world.post(&format!("/v1/transactions/{gid}:abort"), json!({})).await;
+    }
+    leaves_the_disk(&world, "private-busy").await;
+}

@@ -2,11 +2,15 @@
 //!
 //! A transaction with a plan records its events, so that it can append them after a restart. Once
 //! it has finished, nothing needs that copy.
+//!
+//! A search walks down the list of transactions, page by page, and misses those that move to its
+//! top meanwhile. So a second search follows. It first reads the open ones among them in a single
+//! page, which none can leave; the others have finished, and no longer move.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use handfast_core::{transaction::Record, work::Work};
-use handfast_log::{Entry, LogError, LogReader, Position, sqlite::ListQuery};
+use handfast_log::{Entry, Line, LogError, LogReader, Position, sqlite::ListQuery};
 use handfast_runtime::NotTaken;
 use tokio::{sync::mpsc, time::sleep};
 
@@ -74,27 +78,36 @@ impl Runs {
 
     /// Searches the transactions that have changed since the last search, the newest first.
     async fn search_and_erase(&self, mut erasure: Erasure) -> Result<Erasure, ErasureError> {
+        let is_second = erasure.searched_to > 0 && !erasure.streams.is_empty();
+        if is_second {
+            (erasure, ()) = self.search(erasure, Erasure::search_open).await?;
+        }
         let head = self.driver.ask(|it| (it.log().can_overwrite(), it.log().last_position()));
         let (true, last) = head.await? else { return Ok(Erasure::default()) };
         let mut before = Some(last + 1);
         while before.is_some() {
-            let reader = Arc::clone(&self.reader);
-            let read = self.role.tasks().blocking(move || {
-                let page = erasure.search_page(&*reader, before);
-                (erasure, page)
-            });
-            let (searched, page) = read.await.ok_or(NotTaken::Stopped)?;
-            let (records, next) = page?;
-            (erasure, before) = (searched, next);
+            let page = self.search(erasure, move |it, reader| it.search_page(reader, before));
+            let records;
+            (erasure, (records, before)) = page.await?;
             if !records.is_empty() {
                 self.overwrite(records.into()).await?;
             }
         }
-        // A transaction that changed during the first search has escaped it, but not the second.
-        if erasure.searched_to > 0 || last == 0 {
+        if is_second || last == 0 {
             erasure.streams.clear();
         }
         Ok(Erasure { searched_to: last, ..erasure })
+    }
+
+    /// Runs a part of a search on a thread that may block.
+    async fn search<T: Send + 'static>(
+        &self,
+        mut erasure: Erasure,
+        part: impl FnOnce(&mut Erasure, &dyn LogReader) -> Result<T, LogError> + Send + 'static,
+    ) -> Result<(Erasure, T), ErasureError> {
+        let reader = Arc::clone(&self.reader);
+        let read = move || part(&mut erasure, &*reader).map(|found| (erasure, found));
+        Ok(self.role.tasks().blocking(read).await.ok_or(NotTaken::Stopped)??)
     }
 
     async fn overwrite(&self, records: Arc<[Entry]>) -> Result<(), ErasureError> {
@@ -111,6 +124,19 @@ impl Runs {
 }
 
 impl Erasure {
+    /// Searches the open transactions that have changed since the last search. Blocks.
+    fn search_open(&mut self, reader: &dyn LogReader) -> Result<(), LogError> {
+        let label = Some(EVENTS.into());
+        let mut query =
+            ListQuery { label, open_only: true, limit: PAGE_SIZE, ..Default::default() };
+        let mut page = reader.list(&query)?;
+        while page.next.is_some_and(|next| next > self.searched_to) {
+            query.limit *= 2;
+            page = reader.list(&query)?;
+        }
+        self.search_lines(reader, &page.lines).map(drop)
+    }
+
     /// Returns the records to overwrite, and where the next page begins. Blocks.
     fn search_page(
         &mut self,
@@ -120,8 +146,18 @@ impl Erasure {
         let label = Some(EVENTS.into());
         let page =
             reader.list(&ListQuery { label, before, limit: PAGE_SIZE, ..Default::default() })?;
+        let records = self.search_lines(reader, &page.lines)?;
+        Ok((records, page.next.filter(|next| *next > self.searched_to)))
+    }
+
+    /// Notes the open transactions with a copy, and returns the others' records to overwrite.
+    fn search_lines(
+        &mut self,
+        reader: &dyn LogReader,
+        lines: &[Line],
+    ) -> Result<Vec<Entry>, LogError> {
         let mut records = Vec::new();
-        for line in page.lines.iter().filter(|line| line.last_position > self.searched_to) {
+        for line in lines.iter().filter(|line| line.last_position > self.searched_to) {
             let is_known = self.open.remove(&line.name);
             if !is_known && self.streams.is_empty() {
                 continue;
@@ -137,7 +173,7 @@ impl Erasure {
                 _ => records.extend(erased),
             }
         }
-        Ok((records, page.next.filter(|next| *next > self.searched_to)))
+        Ok(records)
     }
 
     /// The name of a stream in a plan may be a template.
@@ -158,7 +194,7 @@ fn erased(entry: Entry, is_deleted: &dyn Fn(&str) -> bool) -> Option<Entry> {
         Record::Begun { plan: Some(plan), .. } => {
             Arc::make_mut(plan).branches.iter_mut().map(|branch| &mut branch.work).collect()
         }
-        Record::Added(branch) => vec![&mut branch.planned.work],
+        Record::Added(branch) | Record::AddedWith { branch, .. } => vec![&mut branch.planned.work],
         Record::Edited { work, .. } => vec![work],
         _ => return None,
     };
