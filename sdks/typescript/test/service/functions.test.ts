@@ -10,7 +10,7 @@ import pg from "pg";
 import { z } from "zod";
 
 import * as forExpress from "../../src/express.js";
-import { BadCall, type Connection, Refusal, barrier } from "../../src/index.js";
+import { BadCall, type Connection, barrier } from "../../src/index.js";
 import { steps } from "../../src/web.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "../support/databases.js";
 import { serve } from "../support/http.js";
