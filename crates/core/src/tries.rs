@@ -26,7 +26,7 @@ pub enum TryState {
 
 impl TryState {
     /// The state of a transaction. The rollback of a prepared branch need not be awaited, because
-    /// the branch's locks protect later tries. Neither need a delayed delivery, which may take days.
+    /// the branch's locks protect later tries. Nor need a delayed delivery, which may take days.
     pub fn of(known: &Known) -> Self {
         let is_delayed =
             |at| known.is_on_abort(at) && known.rules(at).is_some_and(|it| it.time.is_some());
