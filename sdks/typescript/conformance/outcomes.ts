@@ -1,6 +1,6 @@
 // Outcomes, as the suite reads them.
 
-import { AbortedError, type Handfast, type Outcome, UnknownError } from "handfast";
+import { AbortedError, type Handfast, type Outcome, ProblemError, UnknownError } from "handfast";
 
 export function shown(seen: Outcome): object {
   const { outcome, gid } = seen;
@@ -22,6 +22,8 @@ export async function outcomeOf(
     return shown(await running);
   } catch (error) {
     if (error instanceof AbortedError || error instanceof UnknownError) return shown(error);
+    // The next try was refused, so this is not the error of the last block.
+    if (error instanceof ProblemError && error.code === "undo_stuck") throw error;
     const gid = begun();
     const seen = gid === undefined ? undefined : await hf.wait(gid, { timeoutMs: 0 });
     if (seen?.outcome === "aborted") return shown(seen);
