@@ -8,6 +8,7 @@ use handfast_client::{Message, session, template};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Executor, raw_sql};
+use tokio::sync::Notify;
 
 use crate::{
     Result,
@@ -39,11 +40,19 @@ pub struct Action {
     data: Value,
     templates: BTreeMap<String, (String, String)>,
     actions: Vec<Action>,
+    beside: Vec<Action>,
     fail: bool,
     url: String,
     body: Value,
     times: Option<u32>,
     report: Option<bool>,
+}
+
+/// Runs deliveries and calls whose errors are in no report.
+pub async fn run_unreported(actions: &[Action], tx: Tx<'_>) {
+    for action in actions {
+        action.run_alone(tx, &mut Report::default()).await;
+    }
 }
 
 impl Action {
@@ -62,13 +71,26 @@ impl Action {
             let result = match self.verb.as_str() {
                 "deliver" | "call" => return self.run_alone(tx, report).await,
                 "savepoint" => {
+                    let (opened, beside_done) = (Notify::new(), Notify::new());
                     let block = async |db: &mut C| -> Result<()> {
                         for action in &self.actions {
                             action.run(tx, db, report).await;
                         }
+                        opened.notify_one();
+                        beside_done.notified().await;
                         if self.fail { Err("the savepoint fails".into()) } else { Ok(()) }
                     };
-                    on_either_side!(tx, tx => tx.savepoint(db, block).await)
+                    let savepoint = async {
+                        let result = on_either_side!(tx, tx => tx.savepoint(db, block).await);
+                        opened.notify_one();
+                        result
+                    };
+                    let beside = async {
+                        opened.notified().await;
+                        run_unreported(&self.beside, tx).await;
+                        beside_done.notify_one();
+                    };
+                    tokio::join!(savepoint, beside).0
                 }
                 // A joined connection has no methods to commit or roll back.
                 verb => {

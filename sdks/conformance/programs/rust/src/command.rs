@@ -35,6 +35,7 @@ pub struct Command {
     pub cancel: bool,
     pub literal: bool,
     pub actions: Vec<Action>,
+    pub streamed: Vec<Action>,
     pub database: String,
     pub sql: Vec<String>,
     pub ask: Ask,

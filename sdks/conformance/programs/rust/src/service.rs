@@ -1,15 +1,16 @@
 //! A service with signatures, the barrier, joins and idempotency keys.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, convert::Infallible, sync::Arc};
 
 use axum::{
     Extension, Json, Router,
-    body::Bytes,
+    body::{self, Bytes},
     extract::Path,
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use futures_util::{StreamExt as _, stream};
 use handfast_client::{
     Handfast,
     barrier::{self, Accepted, Call, Settled, Verdict},
@@ -24,7 +25,9 @@ use serde_json::{Value, json};
 use tokio::{net::TcpListener, runtime::Handle};
 
 use crate::{
-    Failure, Result, blocks,
+    Failure, Result,
+    actions::run_unreported,
+    blocks::{self, Tx},
     command::Command,
     database::{Pool, Pools, either, execute},
 };
@@ -126,12 +129,21 @@ async fn joined(
     tx: Callee,
     Extension(pools): Extension<Pools>,
     headers: HeaderMap,
-    Json(command): Json<Command>,
-) -> Result<(StatusCode, Json<Value>), Failed> {
+    Json(mut command): Json<Command>,
+) -> Result<Response, Failed> {
+    let (streamed, late_tx) = (std::mem::take(&mut command.streamed), tx.clone());
     // The future of the actions cannot be sent to another thread.
     let run = move || Handle::current().block_on(blocks::joined(&tx, &pools, (&headers, &command)));
     let (status, body) = tokio::task::spawn_blocking(run).await?.map_err(Failed)?;
-    Ok((status, Json(body)))
+    if streamed.is_empty() {
+        return Ok((status, Json(body)).into_response());
+    }
+    let rest = async move {
+        run_unreported(&streamed, Tx::Callee(&late_tx)).await;
+        body.to_string()
+    };
+    let chunks = stream::iter([" ".to_owned()]).chain(stream::once(rest));
+    Ok((status, body::Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response())
 }
 
 async fn keyed(
