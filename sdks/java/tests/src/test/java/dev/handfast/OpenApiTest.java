@@ -90,6 +90,7 @@ class OpenApiTest {
     List<JsonObject> responses =
         Stream.of(
                 "Transaction",
+                "TransactionPage",
                 "BranchView",
                 "AbortReason",
                 "Waiting",
