@@ -40,40 +40,46 @@ async fn a_value_that_is_too_long_is_not_sent_in_part_and_the_step_is_undone() {
     assert_eq!(calls, ["do POST /book", "undo DELETE /book/7"]);
 }
 
-#[tokio::test]
-async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_it() {
-    let service = Service::start(|heard| {
-        let headers = json!({ "x-long": "x".repeat(9_000) });
-        match &*heard.call {
-            "POST /book" => {
-                (200, json!({ "id": 1, "pdf": "x".repeat(96_000), "list": vec![0; 50_000] }))
-            }
-            _ => (200, json!({ "@headers": headers })),
+/// `POST /book` gets a long body, and any other call a long header.
+async fn long_answers() -> (Service, World) {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /book" => {
+            (200, json!({ "id": 1, "pdf": "x".repeat(96_000), "list": vec![0; 50_000] }))
         }
+        _ => (200, json!({ "@headers": { "x-long": "x".repeat(9_000) } })),
     });
     let service = service.await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
-    let with = |mut branch: Json, more: Json| {
-        branch.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        branch
-    };
-    let step = |name: &str, more| {
-        let (act, undo) = (format!("POST /{name}"), format!("DELETE /{name}"));
-        with(
-            json!({ "name": name, "resource": "svc", "kind": "step", "do": act, "undo": undo }),
-            more,
-        )
-    };
-    let send = |value: &str| json!({ "call": "POST /send", "body": [format!("{{{{{value}}}}}")] });
-    let mail =
-        |value| json!({ "name": "mail", "resource": "svc", "kind": "deliver", "do": send(value) });
-    let seat = |name: &str, more| {
-        with(
-            json!({ "name": name, "resource": "svc", "try": format!("POST /{name}"),
-            "confirm": "PUT /seat", "cancel": format!("DELETE /{name}") }),
-            more,
-        )
-    };
+    (service, world)
+}
+
+fn with(mut branch: Json, more: Json) -> Json {
+    branch.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    branch
+}
+
+fn step(name: &str, more: Json) -> Json {
+    let (act, undo) = (format!("POST /{name}"), format!("DELETE /{name}"));
+    with(json!({ "name": name, "resource": "svc", "kind": "step", "do": act, "undo": undo }), more)
+}
+
+fn seat(name: &str, more: Json) -> Json {
+    let seat = json!({ "name": name, "resource": "svc", "try": format!("POST /{name}"),
+        "confirm": "PUT /seat", "cancel": format!("DELETE /{name}") });
+    with(seat, more)
+}
+
+fn send(value: &str) -> Json {
+    json!({ "call": "POST /send", "body": [format!("{{{{{value}}}}}")] })
+}
+
+fn mail(value: &str) -> Json {
+    json!({ "name": "mail", "resource": "svc", "kind": "deliver", "do": send(value) })
+}
+
+#[tokio::test]
+async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_it() {
+    let (service, world) = long_answers().await;
     let (book, pdf) = (step("book", json!({})), send("book.pdf"));
     let point = json!({ "name": "point", "resource": "svc", "kind": "step", "do": "POST /point",
         "no_return": true });
@@ -108,6 +114,12 @@ async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_i
         let calls = &service.calls()[before..];
         assert!(calls.len() == 2 && calls[1].contains("DELETE"), "{gid}: {calls:?}");
     }
+}
+
+#[tokio::test]
+async fn a_value_that_is_not_kept_does_not_matter_unless_a_call_needs_it() {
+    let (_service, world) = long_answers().await;
+    let book = step("book", json!({}));
     let unwanted = with(mail("book.pdf"), json!({ "if": "book.id == 2" }));
     for (gid, branches) in [
         ("short", json!([seat("book", json!({ "confirm": send("book.id") })), mail("book.id")])),

@@ -86,6 +86,15 @@ async fn the_condition_of_a_resource_counts_and_does_not_overrule_that_of_a_step
     assert_eq!(run(&world, "b", &[step("card", json!({}))]).await.status, 200);
     let own = step("card", json!({ "responses": done(json!(["body.paid"])) }));
     assert_eq!(run(&world, "c", &[own]).await.code(), "step_timeout");
+    // The undos have no body, so the condition says nothing about them.
+    ends(&world, "a", "aborted").await;
+    ends(&world, "c", "aborted").await;
+
+    service.answer(|_| (200, json!({ "ok": false })));
+    let few = json!({ "undo_retry": { "first": "10ms", "attempts": 2 } });
+    run(&world, "d", &[step("card", few)]).await;
+    let stuck = until(&world, "d", |it| it["branches"][0]["state"] == "stuck").await;
+    assert!(stuck["branches"][0]["cure"].to_string().contains("--undo-response"), "{stuck}");
 }
 
 #[tokio::test]

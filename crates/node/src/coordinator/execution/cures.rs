@@ -70,12 +70,13 @@ impl Execution {
         let work = planned.map(|it| &it.work).filter(|_| status / 100 == 2 && status != 202);
         let Some(Work::Calls(calls)) = work else { return false };
         let resource = self.resources.get(&known.branches[usize::from(at)].resource);
-        let (own, shared) = match call {
+        let shared = resource.as_ref().map(|it| &it.responses);
+        let own = match call {
             CallKind::Do | CallKind::Try | CallKind::Deliver if known.polling(at).is_none() => {
-                (Some(&calls.act), resource.as_ref().map(|it| &it.responses))
+                Some(&calls.act)
             }
-            CallKind::Undo | CallKind::Cancel => (calls.undo.as_ref(), None),
-            CallKind::Confirm => (calls.confirm.as_ref(), None),
+            CallKind::Undo | CallKind::Cancel => calls.undo.as_ref(),
+            CallKind::Confirm => calls.confirm.as_ref(),
             _ => return false,
         };
         let all = || own.and_then(|own| own.responses.as_deref()).into_iter().chain(shared);

@@ -107,13 +107,18 @@ impl Received<'_> {
             return own;
         }
         let mut shared = rules_of(of_resource);
-        // What means success for a do, such as 409 for "exists already", may not for an undo.
+        // What means success for a do, such as 409 for "exists already", may not for an undo. But a
+        // condition that is false, as for `{"ok": false}`, leaves any call in doubt.
         let is_act = matches!(verb, Verb::Do | Verb::Try | Verb::Deliver);
-        shared.retain(|rule| is_act || rule.meaning != Meaning::Done);
+        let of_acts =
+            Vec::from_iter(shared.extract_if(.., |it| !is_act && it.meaning == Meaning::Done));
+        let unconfirmed = || {
+            rules::matching(&of_acts, self, input).filter(|it| matches!(it, Match::Unconfirmed(_)))
+        };
         let shared = (!shared.is_empty()).then(|| rules::matching(&shared, self, input)).flatten();
         match shared {
             Some(Match::Rule(rule)) if rule.meaning != Meaning::Done => shared,
-            _ => own.or(shared),
+            _ => own.or(shared).or_else(unconfirmed),
         }
     }
 
