@@ -130,7 +130,8 @@ async fn after_a_loss_the_marks_of_all_tries_count() {
         for gid in [short.0, "k:try2".into(), long.0] {
             assert_eq!(open(&world, &gid, &[]).await.code(), "ran_before_loss", "{gid}");
         }
-        assert_eq!(open(&world, "k:try", &[]).await.code(), "on_hold");
+        // Another key has no mark there, so it waits for `bank`, which never responds.
+        assert_eq!(open(&world, "k:try", &[]).await.code(), "not_ready");
         // Its undo would remove the charge of the second try.
         let refused = world.post("/v1/transactions/held:retry", "").await;
         assert_eq!(refused.code(), "wrong_state", "{}", refused.body);

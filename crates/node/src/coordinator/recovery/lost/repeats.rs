@@ -81,17 +81,19 @@ impl Recovery {
         if !continues || !self.runs.loss().holds_gid(gid) {
             return Ok(());
         }
-        let may_act = |known: Known| {
+        let may_act = |known: &Known| {
             let mut branches = (0..).take(known.branches.len());
             known.decision.is_none()
                 || branches.any(|at| known.is_called(at) && known.is_pending(at))
         };
-        if !self.runs.known(gid).await?.is_some_and(may_act) {
-            return Ok(());
-        }
-        // A database that is down must not keep every held transaction from continuing.
-        let marks = self.marks_of_tries(gid, Some(split(gid).1), |_| true).await;
-        marks.ok().flatten().map_or(Ok(()), |marks| {
+        let Some(known) = self.runs.known(gid).await?.filter(may_act) else { return Ok(()) };
+        let is_block = known.plan.is_some_and(|plan| plan.terms.is_joinable());
+        let marks = match self.marks_of_tries(gid, Some(split(gid).1), |_| true).await {
+            // A database that is down must not keep every held saga from continuing.
+            Err(_) if !is_block => None,
+            marks => marks?,
+        };
+        marks.map_or(Ok(()), |marks| {
             Err(Rejected::WrongState(format!(
                 "it was undone in the lost period, because another try has committed ({marks}): \
                  `:abort` it, and `:resolve` each branch as aborted"
