@@ -3,6 +3,7 @@
 mod branches;
 mod held;
 mod load;
+mod open;
 mod site;
 
 use std::fs;

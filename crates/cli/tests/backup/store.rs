@@ -69,6 +69,10 @@ fn a_node_moves_into_a_store_and_back() {
     let node = serve(&other);
     assert_eq!(node.get("streams/new")["events"][0]["type"], "New");
     world.fails(&format!("loss status {}", node.flag()), 1, "");
+    check_that_the_open_block_can_only_abort(&node);
+}
+
+fn check_that_the_open_block_can_only_abort(node: &Server) {
     let command = |name| node.ask(&format!("POST /v1/transactions/block:{name}"), &json!({})).1;
     assert_eq!(command("retry")["code"], "wrong_state");
     assert_eq!(command("commit")["outcome"], "unknown");

@@ -192,11 +192,22 @@ impl Site {
 impl Api {
     /// The status and the body; `None` if the node is dead.
     pub fn send(&self, method: &str, path: &str, body: &str) -> Option<(u16, Json)> {
+        self.send_with(method, path, "", body)
+    }
+
+    /// The same with further lines of headers.
+    pub fn send_with(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &str,
+    ) -> Option<(u16, Json)> {
         let (mut socket, mut answer) = (TcpStream::connect(&self.0).ok()?, String::new());
         let (host, length) = (&self.0, body.len());
         let request = format!(
             "{method} {path} HTTP/1.0\r\nhost: {host}\r\ncontent-type: application/json\r\n\
-             content-length: {length}\r\n\r\n{body}"
+             {headers}content-length: {length}\r\n\r\n{body}"
         );
         socket
             .write_all(request.as_bytes())
