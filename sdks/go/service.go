@@ -148,7 +148,7 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 		} else if err != nil {
 			// The node stores and shows the body, so the error's text stays here.
 			logFailure(s.logger(), call, err)
-			reject(500, "step_failed", "The handler has failed.", seeLog).writeMarked(w)
+			reject(500, "handler_failed", "The handler has failed.", seeLog).writeMarked(w)
 		} else {
 			result.write(w)
 		}

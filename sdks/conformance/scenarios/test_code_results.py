@@ -57,7 +57,7 @@ def test_the_framework_s_error_handler_answers_for_no_function(app, functions, r
     assert functions.order() == ["do a", "do b", "do b", "undo b", "undo a", "undo a"]
     done, failed = (200, "done"), (500, "failed")
     assert [*map(answer, responses)] == [done, failed, failed, done, failed, done]
-    assert (responses[1].json()["code"], app.entries()) == ("step_failed", [-1, 1])
+    assert (responses[1].json()["code"], app.entries()) == ("handler_failed", [-1, 1])
 
 
 @pytest.mark.parametrize(("status", "sdk"), [(200, "starts"), (409, "stores"), (422, "starts")])

@@ -65,7 +65,7 @@ def test_an_error_with_a_status_is_no_refusal(node, service, served, database, n
     submit(node, f"{name}-2", step(name, fail=True, status=422))
     failed = service.of(f"{name}-2")[0].send(served)
     assert (failed.status_code, failed.headers["handfast-answer"]) == (500, "failed")
-    assert (failed.json()["code"], database.entries(name)) == ("step_failed", [])
+    assert (failed.json()["code"], database.entries(name)) == ("handler_failed", [])
 
 
 def test_a_call_that_is_not_signed_as_sent_does_nothing(node, service, served, database, name):

@@ -83,7 +83,7 @@ function failure(error: unknown): Response {
   const name = error instanceof Error ? error.name : "an error";
   return problem({
     status: 500,
-    code: "step_failed",
+    code: "handler_failed",
     title: "The call has failed.",
     detail: isOwn ? error.message : `it has thrown ${name}`,
     cure: "Read the stack in the service's log. To refuse a call, throw `Refusal`.",

@@ -200,7 +200,7 @@ public final class Service {
                   headers.apply("Handfast-Attempt"));
       LOG.log(Level.ERROR, failure, e);
       // The node stores and shows the body, so the exception's text stays here.
-      return Responses.failed(500, "step_failed", "See the service's log.");
+      return Responses.failed(500, "handler_failed", "See the service's log.");
     }
   }
 
