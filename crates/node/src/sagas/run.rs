@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use handfast_wire as wire;
 
-use super::{Caused, Definitions, found};
+use super::{Caused, Definitions, Kept, found};
 use crate::{
     context::Permit,
-    coordinator::{checks::Trace, require_marks},
+    coordinator::{Begin, checks::Trace, require_marks},
     problem::{Problem, codes},
 };
 
@@ -66,7 +66,7 @@ impl RunRequest<'_> {
         wire::RunSaga { mut gid, input, version, wait, ack }: wire::RunSaga,
         is_older: bool,
     ) -> Result<wire::Transaction, Problem> {
-        let Self { definitions, name, caused, trace, permit } = *self;
+        let Self { definitions, name, trace, permit, .. } = *self;
         let saga = match definitions.find(name, version) {
             Ok(saga) => saga,
             Err(missing) => {
@@ -111,18 +111,20 @@ impl RunRequest<'_> {
         if is_older {
             begin.fingerprint += OLDER_VERSION;
         }
-        let version = saga.saga.definition.version;
+        self.add_context(&saga, &mut begin);
+        definitions.transactions.coordinator().parts().api().check_and_begin(begin, trace).await
+    }
+
+    /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.
+    fn add_context(&self, saga: &Kept, begin: &mut Begin) {
+        let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
         }
-        // After the fingerprint is made, so that an earlier SDK's repeat finds this run.
-        if let Some(prefix) = saga.marked_route.as_ref().or(definitions.marked_route.as_ref()) {
-            require_marks(
-                &mut begin,
-                &format!("{}/{name}/{version}/", prefix.trim_end_matches('/')),
-            );
+        let prefix = saga.marked_route.as_ref().or(self.definitions.marked_route.as_ref());
+        if let Some(prefix) = prefix.map(|prefix| prefix.trim_end_matches('/')) {
+            require_marks(begin, &format!("{prefix}/{name}/{version}/"));
         }
-        caused.pass_on(&saga.saga.definition, &mut begin);
-        definitions.transactions.coordinator().parts().api().check_and_begin(begin, trace).await
+        self.caused.pass_on(&saga.saga.definition, begin);
     }
 }
