@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 
 use super::not_null;
 
-/// What the responses to a call mean. A response that no rule matches has its usual meaning.
+/// What the responses to a call mean. A response that no rule matches has its usual meaning, but a
+/// 2xx is unknown if a condition of `done` is about such responses.
 ///
 /// ```
 /// # use handfast_wire::Responses;
@@ -22,7 +23,8 @@ use super::not_null;
 #[cfg_attr(
     feature = "openapi",
     schema(description = "What the responses to a call mean. A \
-    response that no rule matches has its usual meaning.")
+    response that no rule matches has its usual meaning, but a 2xx is unknown if a condition of \
+    `done` is about such responses.")
 )]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
