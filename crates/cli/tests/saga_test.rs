@@ -80,6 +80,7 @@ fn an_output_is_judged_as_a_node_judges_it() {
     for (output, outcome, words) in [
         (r#"card={"error": 1}"#, "aborted", "does not hold"),
         (r#"label={"id": 7, "state": 0}"#, "aborted", "DELETE /7"),
+        (r#"label={"id": 7}"#, "committed", "POST /mail"),
         (r#"label={"id": 7, "state": 1}"#, "committed", "POST /mail"),
         (r#"label={"id": 7, "state": 2}"#, "aborted", "service_refused"),
         (&long, "aborted", "too long to be kept whole"),

@@ -12,9 +12,10 @@ mod polls;
 use std::{collections::BTreeMap, panic};
 
 use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
+use serde_json::Value;
 
 pub use self::polls::{FirstResponse, first_response};
-use crate::{Expression, Fault, fields::calls, order::kind, quoted};
+use crate::{Expression, Fault, Read, fields::calls, order::kind, quoted};
 
 /// The most rules of one call.
 const RULES_MAX: usize = 32;
@@ -89,9 +90,13 @@ impl Rule<'_> {
     /// Whether it is a `done` condition that needs more than the status to judge a 2xx. One such as
     /// `status == 400 && …` is not: it only adds a case.
     pub fn defines_success(&self) -> bool {
+        SUCCESSES.into_iter().any(|status| self.defines_success_of(status))
+    }
+
+    fn defines_success_of(&self, status: u16) -> bool {
         self.meaning == Meaning::Done
             && matches!(self.form(), Form::Condition)
-            && SUCCESSES.into_iter().any(|status| self.holds_by_status(status).is_none())
+            && self.holds_by_status(status).is_none()
     }
 
     /// Why a 2xx is no success if this condition does not hold, and the cure.
@@ -180,8 +185,28 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
         // The condition that failed might have said that it is not done.
         Some(rule) if rule.meaning != Meaning::Done || failed.is_none() => Some(Match::Rule(*rule)),
         _ if failed.is_some() || status / 100 != 2 || status == 202 => failed,
-        _ => rules.iter().copied().find(Rule::defines_success).map(Match::Unconfirmed),
+        _ => rules.iter().copied().find(|it| it.defines_success_of(status)).map(Match::Unconfirmed),
     }
+}
+
+/// Whether a response has a field or header that one of these conditions reads. If not, it is
+/// another kind of response than they were written for.
+pub fn has_field_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
+    let (body, headers) = (serde_json::from_str::<Value>(&response.body()), response.headers());
+    let is_there = |Read { root, path, .. }: &Read| match root.as_str() {
+        "body" => body.as_ref().is_ok_and(|body| has_path(body, path)),
+        "headers" => path.first().is_none_or(|it| headers.contains_key(&it.to_ascii_lowercase())),
+        _ => false,
+    };
+    let conditions = rules.iter().filter(|rule| matches!(rule.form(), Form::Condition));
+    let mut expressions = conditions.filter_map(|rule| Expression::compile(rule.text).ok());
+    expressions.any(|expression| expression.reads().iter().any(is_there))
+}
+
+fn has_path(value: &Value, path: &[String]) -> bool {
+    let Some((first, rest)) = path.split_first() else { return true };
+    let inner = value.get(first.as_str()).or_else(|| value.get(first.parse::<usize>().ok()?));
+    inner.is_some_and(|inner| has_path(inner, rest))
 }
 
 fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, String> {

@@ -121,9 +121,11 @@ async fn a_value_that_is_not_kept_does_not_matter_unless_a_call_needs_it() {
     let (_service, world) = long_answers().await;
     let book = step("book", json!({}));
     let unwanted = with(mail("book.pdf"), json!({ "if": "book.id == 2" }));
+    let no_items = json!({ "for_each": "[2].filter(it, it == book.id)" });
     for (gid, branches) in [
         ("short", json!([seat("book", json!({ "confirm": send("book.id") })), mail("book.id")])),
         ("unwanted", json!([book, unwanted])),
+        ("no-items", json!([book, with(mail("book.pdf"), no_items)])),
     ] {
         world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;
         ends(&world, gid, "committed").await;

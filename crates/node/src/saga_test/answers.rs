@@ -9,7 +9,7 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_saga::{
-    responses::{self, FirstResponse, Match, Meaning, first_response, matching},
+    responses::{self, FirstResponse, Match, Meaning, first_response, has_field_of, matching},
     template,
 };
 use handfast_wire::{Branch, Compensation};
@@ -248,8 +248,11 @@ fn by_rules(filling: &Filling, branch: Index, body: &Value) -> (Reply, String) {
     let mut found = matching(&rules, &Success(body), filling.input());
     if let Some(poll) = &calls.poll {
         let of_poll = poll.call.responses.as_deref().map(response_rules).unwrap_or_default();
-        found = match first_response(found, &rules, &of_poll, &Success(body), filling.input()) {
+        let polling = (of_poll.as_slice(), &*poll.call.path);
+        found = match first_response(found, &rules, polling, &Success(body), filling.input()) {
             FirstResponse::Other(found) => found,
+            // The output says nothing about the job's state, so the poll succeeds as without one.
+            FirstResponse::BeginsPolling if !has_field_of(&of_poll, &Success(body)) => None,
             FirstResponse::BeginsPolling => {
                 return (Reply::InProgress(poll.within_ms), "polled, and never done".into());
             }

@@ -1,7 +1,7 @@
 //! What the response to the do of a step with `poll` means. A 2xx says only that the service has
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
-use super::{Match, Meaning, Response, Rule, matching};
+use super::{Match, Meaning, Response, Rule, has_field_of, matching};
 
 /// The meaning of the response to a do.
 #[derive(Debug)]
@@ -12,23 +12,30 @@ pub enum FirstResponse<'a> {
     Other(Option<Match<'a>>),
 }
 
-/// `found` is what the do's `own` rules and those of its resource say. `input` is JSON.
+/// `found` is what the do's `own` rules and those of its resource say. `poll_path` is the template
+/// of the poll's path, and `input` is JSON.
 pub fn first_response<'a>(
     found: Option<Match<'a>>,
     own: &[Rule<'a>],
-    of_poll: &[Rule<'a>],
+    (of_poll, poll_path): (&[Rule<'a>], &str),
     response: &dyn Response,
     input: &str,
 ) -> FirstResponse<'a> {
     use FirstResponse::{BeginsPolling, Other};
     let (is_accepted, is_2xx) = (response.status() == 202, response.status() / 100 == 2);
+    let by_poll = matching(of_poll, response, input);
+    let poll_says = |meaning| matches!(&by_poll, Some(Match::Rule(it)) if it.meaning == meaning);
+    let (is_done, is_refused) = (poll_says(Meaning::Done), poll_says(Meaning::Refused));
+    let can_poll = !poll_path.contains(".location") || response.headers().contains_key("location");
     match &found {
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => return Other(found),
+        // A rule such as `status != 200` is meant for polls, and would leave the job running.
+        _ if is_accepted && is_refused && !can_poll => return Other(by_poll),
         // The step itself says that 202 is not the end, whatever a default says.
-        _ if is_accepted => {}
+        _ if is_accepted => return BeginsPolling,
         // Such as 409 for "exists already": the job of an earlier attempt may still fail.
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Done && !is_2xx => {
-            return BeginsPolling;
+            return if is_done { Other(found) } else { BeginsPolling };
         }
         Some(Match::Rule(rule) | Match::Failed(rule, _)) if rule.meaning != Meaning::Done => {
             return Other(found);
@@ -36,18 +43,16 @@ pub fn first_response<'a>(
         _ if !is_2xx => return Other(found),
         _ => {}
     }
-    let is_own_rule = matches!(&found, Some(Match::Rule(rule)) if own.contains(rule));
-    match matching(of_poll, response, input) {
-        Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => {
-            Other(Some(Match::Rule(rule)))
-        }
-        _ if is_accepted => BeginsPolling,
-        Some(Match::Rule(rule)) if rule.meaning == Meaning::Done => match found {
-            Some(Match::Failed(..) | Match::Unconfirmed(_)) => Other(found),
-            Some(Match::Rule(_)) | None => Other(Some(Match::Rule(rule))),
-        },
+    // A condition such as `body.ok` also holds for a job that is only taken.
+    let is_result = matches!(&found, Some(Match::Rule(rule))
+        if own.contains(rule) && !(can_poll && rule.defines_success()));
+    let is_in_doubt = matches!(found, Some(Match::Failed(..) | Match::Unconfirmed(_)));
+    match by_poll {
+        _ if is_done && is_in_doubt => Other(found),
+        _ if is_done || is_refused => Other(by_poll),
+        Some(Match::Rule(_)) => BeginsPolling,
         // The response does not describe a job, and the step says that it is a result.
-        Some(Match::Failed(..)) | None if is_own_rule => Other(found),
+        _ if is_result && !has_field_of(of_poll, response) => Other(found),
         _ => BeginsPolling,
     }
 }

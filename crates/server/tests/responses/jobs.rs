@@ -47,11 +47,15 @@ async fn the_rules_of_the_poll_judge_the_first_response() {
     let world = world(&service);
     let (posted, polled) = (&["POST /label"][..], &["POST /label", "GET /jobs/J1"][..]);
     let no_job = (201, json!({ "@headers": { "location": "/jobs/J1" } }));
+    let taken = (201, json!({ "ok": true, "@headers": { "location": "/jobs/J1" } }));
     for (gid, first, done, outcome, wanted) in [
         ("queued", job(201, "queued"), json!([]), "aborted", polled),
         ("no-state", no_job, json!([]), "aborted", polled),
         ("failed", job(200, "failed"), json!([]), "aborted", posted),
-        ("failed-202", job(202, "failed"), json!([]), "aborted", posted),
+        ("failed-202", job(202, "failed"), json!([]), "aborted", polled),
+        ("no-job-202", (202, json!({ "state": "failed" })), json!([]), "aborted", posted),
+        ("ok", taken, json!(["body.ok"]), "aborted", polled),
+        ("exists-ready", job(409, "ready"), json!([409]), "committed", posted),
         ("ready", job(200, "ready"), json!([]), "committed", posted),
         ("taken", job(201, "queued"), json!([201]), "aborted", polled),
         ("exists", job(409, "queued"), json!([409]), "aborted", polled),
@@ -65,6 +69,27 @@ async fn the_rules_of_the_poll_judge_the_first_response() {
     service.answer(courier(vec![(200, json!({ "state": "queued" }))], "ready"));
     run(&world, "nowhere", &[label(json!({}))]).await;
     assert!(stuck(&world, "nowhere").await["cure"].to_string().contains("`poll.call`"));
+}
+
+#[tokio::test]
+async fn a_rule_that_is_meant_for_polls_does_not_end_a_job_that_has_only_begun() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = world(&service);
+    let (posted, polled) = (&["POST /label"][..], &["POST /label", "GET /jobs/J1"][..]);
+    let (ready, if_any) = ("body.state == 'ready'", "has(body.state) && body.state == 'ready'");
+    for (gid, first, done, refused, wanted) in [
+        ("status", job(202, "queued"), ready, "status != 200", polled),
+        ("any-other", job(202, "taken"), ready, "!(body.state in ['running', 'ready'])", polled),
+        ("no-error", job(201, "queued"), ready, "body.error.code == 1", polled),
+        ("at-once", (201, json!({ "id": "L9" })), if_any, "has(body.error)", posted),
+    ] {
+        service.answer(courier(vec![first], "ready"));
+        let mut label = label(json!({ "responses": { "done": [201] } }));
+        label["poll"]["responses"] = json!({ "done": [done], "refused": [refused] });
+        run(&world, gid, &[label]).await;
+        ends(&world, gid, "committed").await;
+        assert_eq!(calls(&service, gid), wanted, "{gid}");
+    }
 }
 
 #[tokio::test]

@@ -39,9 +39,11 @@ async fn an_action_that_no_condition_confirms_is_undone() {
         ends(&world, gid, "aborted").await;
         assert_eq!(service.calls().last().unwrap(), undo, "{gid}");
     }
-    for (gid, rules) in
-        [("other", json!(["status == 409 && body.ok"])), ("listed", json!([200, "body.ok"]))]
-    {
+    for (gid, rules) in [
+        ("other", json!(["status == 409 && body.ok"])),
+        ("other-2xx", json!(["status == 201 && body.ok"])),
+        ("listed", json!([200, "body.ok"])),
+    ] {
         let answer = run(&world, gid, &[step("card", json!({ "responses": done(rules) }))]).await;
         assert_eq!(answer.body["outcome"], "committed", "{gid}: {}", answer.body);
     }
@@ -95,6 +97,21 @@ async fn the_condition_of_a_resource_counts_and_does_not_overrule_that_of_a_step
     run(&world, "d", &[step("card", few)]).await;
     let stuck = until(&world, "d", |it| it["branches"][0]["state"] == "stuck").await;
     assert!(stuck["branches"][0]["cure"].to_string().contains("--undo-response"), "{stuck}");
+}
+
+#[tokio::test]
+async fn the_condition_of_a_resource_says_nothing_about_an_undo_without_its_fields() {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /card" => (200, json!({ "ok": false })),
+        _ => (200, json!({ "id": 7 })),
+    });
+    let service = service.await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.responses.done", r#"["has(body.ok) && body.ok"]"#),
+    ]);
+    assert_eq!(run(&world, "a", &[step("card", json!({}))]).await.code(), "step_timeout");
+    ends(&world, "a", "aborted").await;
 }
 
 #[tokio::test]

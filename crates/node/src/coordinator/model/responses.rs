@@ -70,7 +70,8 @@ impl Received<'_> {
             found.take_if(|it| !matches!(it, Match::Rule(it) if it.meaning == Meaning::Refused));
         } else if let Some((calls, poll)) = calls.zip(poll) {
             let (own, of_poll) = (rules_of_call(&calls.act), rules_of_call(&poll.call));
-            let first = rules::first_response(found, &own, &of_poll, self, filling.input());
+            let polling = (of_poll.as_slice(), &*poll.call.path);
+            let first = rules::first_response(found, &own, polling, self, filling.input());
             (found, is_accepted) = match first {
                 FirstResponse::BeginsPolling => (None, true),
                 FirstResponse::Other(found) => (found, false),
@@ -113,7 +114,10 @@ impl Received<'_> {
         let of_acts =
             Vec::from_iter(shared.extract_if(.., |it| !is_act && it.meaning == Meaning::Done));
         let unconfirmed = || {
-            rules::matching(&of_acts, self, input).filter(|it| matches!(it, Match::Unconfirmed(_)))
+            let found = rules::matching(&of_acts, self, input);
+            found.filter(|it| {
+                matches!(it, Match::Unconfirmed(_)) && rules::has_field_of(&of_acts, self)
+            })
         };
         let shared = (!shared.is_empty()).then(|| rules::matching(&shared, self, input)).flatten();
         match shared {

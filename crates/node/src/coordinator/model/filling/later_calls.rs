@@ -115,7 +115,8 @@ impl Filling {
             if self.plan.no_return().is_some() {
                 self.check_partial_list(branch)?;
             }
-            let calls = self.calls(branch).filter(|_| !self.plan.is_wait(branch));
+            let is_empty = matches!(self.items(branch), Ok(Some(items)) if items.is_empty());
+            let calls = self.calls(branch).filter(|_| !self.plan.is_wait(branch) && !is_empty);
             calls.map_or(Ok(()), |calls| self.check_call(branch, "call", &calls.act))
         };
         checked().map_err(|unusable| self.refusal(branch, unusable))
