@@ -1,6 +1,8 @@
 //! The `defaults` of a definition.
 
-use handfast_wire::{Branch, BranchKind, Defaults, Retry, SagaDefinition};
+use handfast_wire::{
+    BeginTransaction, Branch, BranchKind, Defaults, Responses, Retry, SagaDefinition,
+};
 
 use crate::{
     Fault, durations,
@@ -22,14 +24,40 @@ pub(crate) fn applied(branch: &Branch, defaults: Option<&Defaults>) -> Branch {
         branch.undo_retry = over(branch.undo_retry, defaults.undo_retry);
     }
     if let Some(default) = defaults.responses.as_ref().filter(|_| calls_service(&branch)) {
-        let call = branch.act.as_mut().or(branch.attempt.as_mut());
-        let own = match call.and_then(|call| call.responses.as_deref_mut()) {
-            Some(own) => own,
-            None => branch.responses.get_or_insert_default(),
-        };
-        *own = own.over(&defaults_for(own, branch.poll.is_some(), default));
+        let has_poll = branch.poll.is_some();
+        let own = own_rules(&mut branch);
+        *own = own.over(&defaults_for(own, has_poll, default));
     }
     branch
+}
+
+/// The rules for the responses to a branch's `do`, `try` or `message`.
+fn own_rules(branch: &mut Branch) -> &mut Responses {
+    let call = branch.act.as_mut().or(branch.attempt.as_mut());
+    match call.and_then(|call| call.responses.as_deref_mut()) {
+        Some(own) => own,
+        None => branch.responses.get_or_insert_default(),
+    }
+}
+
+/// The `request` of a run, with those default rules too that do not apply to its branches; `None`
+/// if all apply. They are part of the run's fingerprint, since an earlier release applied them.
+#[doc(hidden)]
+pub fn with_all_default_rules(
+    definition: &SagaDefinition,
+    request: &BeginTransaction,
+) -> Option<BeginTransaction> {
+    let default = definition.defaults.as_ref()?.responses.as_ref()?;
+    let mut complete: Option<BeginTransaction> = None;
+    let branches = definition.branches.iter().enumerate();
+    for (at, branch) in branches.filter(|(_, it)| !it.wait && calls_service(it)) {
+        let own = own_rules(&mut branch.clone()).clone();
+        if defaults_for(&own, branch.poll.is_some(), default).done.len() < default.done.len() {
+            let complete = complete.get_or_insert_with(|| request.clone());
+            *own_rules(complete.branches.get_mut(at)?) = own.over(default);
+        }
+    }
+    complete
 }
 
 /// A definition as its runs see it: the branches have the defaults, and durations are in their

@@ -35,7 +35,7 @@ pub use begin::{begin, begin_as_sent};
 pub use check::{known, validate, without_kind};
 pub use conditions::foresee;
 #[doc(hidden)]
-pub use defaults::expanded;
+pub use defaults::{expanded, with_all_default_rules};
 #[doc(hidden)]
 pub use expression::{ABSENT_FIELDS, refusal_name, response_name, result_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use handfast_saga::with_all_default_rules;
 use handfast_wire as wire;
 
 use super::{Caused, Definitions, Kept, found};
@@ -89,7 +90,9 @@ impl RunRequest<'_> {
             })?;
             let sent = sent.filter(|sent| Some(sent) != wanted.input.as_ref());
             let as_sent = sent.and_then(|sent| for_check.begin_as_sent(wanted.gid.clone(), sent));
-            Ok((wanted, as_sent))
+            let request = as_sent.as_ref().unwrap_or(&wanted);
+            let with_rules = with_all_default_rules(&for_check.saga.definition, request);
+            Ok((wanted, with_rules.or(as_sent)))
         };
         let checked: Result<_, Problem> = match is_quick {
             true => check(),
@@ -103,7 +106,7 @@ impl RunRequest<'_> {
         let wanted = wire::BeginTransaction { wait, ack, ..wanted };
         let mut begin = definitions.transactions.unscoped().checked_begin(wanted, trace, permit)?;
         begin.is_new = is_new;
-        // A run that a release without defaults has begun must still be found by its repeat.
+        // A run that a release with other defaults has begun must still be found by its repeat.
         let rules = definitions.transactions.rules();
         if let Some(Ok(as_sent)) = as_sent.map(|request| rules.begin(request, trace, 0)) {
             begin.fingerprint = as_sent.fingerprint;

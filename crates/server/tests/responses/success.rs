@@ -130,3 +130,17 @@ async fn a_default_counts_and_does_not_overrule_the_condition_of_a_step() {
         assert_eq!(answer.code(), "step_timeout", "{default}: {}", answer.body);
     }
 }
+
+#[tokio::test]
+async fn a_run_that_an_earlier_release_began_with_all_default_rules_is_found_by_its_repeat() {
+    let service = Service::start(|_| (200, json!({ "ok": true }))).await;
+    let world = world(&service);
+    let card = |rules: Json| step("card", json!({ "responses": done(rules) }));
+    let begun = json!({ "gid": "a", "input": {}, "branches": [card(json!(["body.ok", 202]))] });
+    assert_eq!(world.post("/v1/transactions", begun).await.status, 200);
+    let defaults = json!({ "responses": done(json!([202])) });
+    apply(&world, json!({ "defaults": defaults, "branches": [card(json!(["body.ok"]))] })).await;
+    let answer = world.post("/v1/sagas/s:run", json!({ "gid": "a" })).await;
+    assert_eq!(answer.body["outcome"], "committed", "{}", answer.body);
+    assert_eq!(service.calls(), ["do POST /card"]);
+}
