@@ -113,3 +113,40 @@ async fn a_status_that_contradicts_its_mark_is_unknown_at_any_service() {
         assert_eq!(calls_of_debit(&service, gid), ["do", "do", "undo"], "{gid}");
     }
 }
+
+#[tokio::test]
+async fn the_rules_of_a_resource_do_not_change_a_marked_failure_or_refusal() {
+    let service = Service::start(by_gid).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.responses.refused", "500"),
+        ("resources.svc.responses.done", "[409]"),
+    ]);
+    assert_eq!(send(&world, ("PUT", "/v1/sagas/order"), order(), true).await.status, 200);
+    for (gid, calls) in [("500.failed", vec!["do", "do", "undo"]), ("409.refused", vec!["do"])] {
+        run(&world, gid, false).await;
+        ends(&world, gid, "aborted").await;
+        assert_eq!(calls_of_debit(&service, gid), calls, "{gid}");
+    }
+}
+
+#[tokio::test]
+async fn an_edited_call_needs_the_mark_only_if_it_goes_to_a_function() {
+    let (world, service) = world(true).await;
+    service.answer(|_| (200, json!("Back soon")));
+    run(&world, "page", false).await;
+    let with_rules = json!({ "call": DEBIT, "responses": { "done": [404] } });
+    for undo in [with_rules, json!("POST /refunds")] {
+        shows(&world, "page", |run| run["stuck"] == true).await;
+        let branch = json!({ "name": "debit", "resource": "svc", "kind": "step", "do": DEBIT,
+            "undo": undo });
+        let edit = json!({ "branch": branch, "reason": "the function is away" });
+        let mut edited = world.post("/v1/transactions/page:edit", &edit).await;
+        while edited.code() == "call_under_way" {
+            edited = world.post("/v1/transactions/page:edit", &edit).await;
+        }
+        assert!(edited.status.is_success(), "{}", edited.body);
+    }
+    ends(&world, "page", "aborted").await;
+    assert!(service.calls().contains(&"undo POST /refunds".into()));
+}

@@ -266,7 +266,12 @@ impl ReplyOnce<'_> {
             _ => resource.pace.taken(now),
         }
         let received = Received { response: &response, branch, filling };
-        let meant = received.interpret(&resource.responses, options.later.is_some());
+        // The resource's rules for errors are about its other routes: they must not make a refusal
+        // of a function's failure, or a success of its refusal.
+        let no_rules = plan::Responses::default();
+        let is_marked_error = options.needs_mark && status >= 300;
+        let of_resource = if is_marked_error { &no_rules } else { &resource.responses };
+        let meant = received.interpret(of_resource, options.later.is_some());
         if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }

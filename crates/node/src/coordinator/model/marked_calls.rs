@@ -26,3 +26,19 @@ pub(crate) fn require_marks(begin: &mut Begin, route: &str) {
 pub(crate) fn needs_mark(rules: &Responses) -> bool {
     rules.retry.iter().any(|rule| rule == UNMARKED)
 }
+
+/// A call that an edit has replaced needs the mark if it still goes to a function of the same saga.
+/// New rules must not drop the mark, and any other route cannot give one.
+pub(super) fn keep_mark(new: &mut Call, old: &Call) {
+    if !old.responses.as_deref().is_some_and(needs_mark) {
+        return;
+    }
+    // The old path is `PREFIX/SAGA/VERSION/STEP`.
+    let saga = old.path.rsplitn(3, '/').last().unwrap_or_default();
+    let rules = new.responses.get_or_insert_default();
+    rules.retry.retain(|rule| rule != UNMARKED);
+    if new.path.strip_prefix(saga).is_some_and(|rest| rest.starts_with('/')) {
+        rules.retry.push(UNMARKED.into());
+    }
+    new.responses.take_if(|rules| **rules == Responses::default());
+}

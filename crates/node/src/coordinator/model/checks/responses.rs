@@ -8,6 +8,7 @@ use handfast_wire::{self as wire, Fence, ResponseRule, WithoutOutput};
 
 use super::{Rules, retry::checked_ms, rules};
 use crate::{
+    coordinator::model::marked_calls::keep_mark,
     problem::{Problem, codes},
     template::PUBLISH,
 };
@@ -130,6 +131,7 @@ pub(super) fn keep(edited: &mut Work, edit: &wire::Branch, before: &Calls) {
     let others = others.into_iter().filter_map(|(new, old)| new.as_mut().zip(old.as_ref()));
     for (new, old) in others.chain([(&mut calls.act, &before.act)]) {
         new.responses = new.responses.take().or_else(|| old.responses.clone());
+        keep_mark(new, old);
     }
     calls.poll = calls.poll.take().or_else(|| before.poll.clone());
     if let Some(poll) = &mut calls.poll {
