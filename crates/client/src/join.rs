@@ -31,6 +31,9 @@ use crate::{
     },
 };
 
+/// The response header that says to which call a `Handfast-Joined: none` belongs.
+const JOINED_CALL: &str = "handfast-joined-call";
+
 /// Why a called service has not done its part. Nothing of this run can commit.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -117,6 +117,20 @@ async fn each_call_needs_its_own_response() {
 }
 
 #[tokio::test]
+async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
+    for (named, expected) in [("call2", "abort"), ("call2.1", "abort"), ("call1", "commit")] {
+        let (verb, _) = end_of(|tx| {
+            drop([tx.headers().unwrap(), tx.headers().unwrap()]);
+            let busy = headers(&[("handfast-joined", "none"), ("handfast-joined-call", named)]);
+            tx.joined(StatusCode::TOO_MANY_REQUESTS, &busy).unwrap();
+            tx.joined(StatusCode::OK, &headers(&[("handfast-joined", "call2:a")])).unwrap();
+        })
+        .await;
+        assert_eq!(verb, expected, "{named}");
+    }
+}
+
+#[tokio::test]
 async fn a_block_that_has_ended_has_no_headers() {
     let mut kept = None;
     end_of(|tx| kept = Some(tx.clone())).await;
@@ -241,6 +255,8 @@ async fn the_layer_reports_only_for_a_success_or_refusal_of_its_handler() {
         let response = routes.clone().oneshot(request).await.unwrap();
         let joined = response.headers().get("handfast-joined").map(|it| it.to_str().unwrap());
         assert_eq!((response.status().as_u16(), joined), expected);
+        let named = response.headers().get("handfast-joined-call").map(|it| it.to_str().unwrap());
+        assert_eq!(named, joined.map(|_| "call1"));
     }
     assert!(script.heard().is_empty());
 }

@@ -8,7 +8,7 @@ use super::NotJoined;
 
 /// The calls of one block, by their numbers from 1.
 ///
-/// The branches of a response name its call. A response without branches names none, so it counts
+/// A response names its call in its branches, or in `Handfast-Joined-Call`. With neither, it counts
 /// for any one call that was made before it.
 #[derive(Default)]
 pub(crate) struct CallAccount {
@@ -17,19 +17,19 @@ pub(crate) struct CallAccount {
     /// Whether the block has ended, so that a further call would be left out.
     pub is_closed: bool,
     joined: BTreeSet<u32>,
-    /// For each `none`, the number of calls when it came.
+    /// For each `none` that names no call, the number of calls when it came.
     unnamed: Vec<u32>,
     failure: Option<String>,
 }
 
 impl CallAccount {
-    /// Notes a response that reports branches of this call.
-    pub fn note_branches(&mut self, number: u32) {
+    /// Notes a response that names this call.
+    pub fn note_joined(&mut self, number: u32) {
         self.joined.insert(number);
     }
 
-    /// Notes a response with `none`.
-    pub fn note_no_branches(&mut self) {
+    /// Notes a response with `none` that names no call.
+    pub fn note_unnamed(&mut self) {
         self.unnamed.push(self.count);
     }
 

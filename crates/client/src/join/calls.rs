@@ -2,7 +2,7 @@
 
 use hyper::{HeaderMap, StatusCode, header::HeaderValue};
 
-use super::secret_value;
+use super::{JOINED_CALL, secret_value};
 use crate::{
     Error, Open,
     open::Role,
@@ -73,12 +73,18 @@ impl Open {
             Some(_) => {
                 for branch in branches {
                     if let Some(number) = self.call_number(branch) {
-                        progress.calls.note_branches(number);
+                        progress.calls.note_joined(number);
                     }
                     progress.reported.insert(branch.into());
                 }
             }
-            None if is_own => progress.calls.note_no_branches(),
+            None if is_own => {
+                let named = headers.get(JOINED_CALL).and_then(|it| it.to_str().ok());
+                match named.and_then(|call| self.call_number(call)) {
+                    Some(number) => progress.calls.note_joined(number),
+                    None => progress.calls.note_unnamed(),
+                }
+            }
             None => {
                 progress.calls.note_not_joined(status);
                 if status.is_success() {
@@ -97,9 +103,9 @@ impl Open {
         }
     }
 
-    /// The call through which a branch was added: 2 for `call2:pay` and for `call2.1:pay`.
-    fn call_number(&self, branch: &str) -> Option<u32> {
-        branch.strip_prefix(&self.call_stem())?.split_once([':', '.'])?.0.parse().ok()
+    /// The call to which a name belongs: 2 for `call2`, `call2:pay` and `call2.1:pay`.
+    fn call_number(&self, name: &str) -> Option<u32> {
+        name.strip_prefix(&self.call_stem())?.split([':', '.']).next()?.parse().ok()
     }
 }
 
