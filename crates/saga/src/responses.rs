@@ -192,21 +192,34 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
 /// Whether a response has a field or header that one of these conditions reads. If not, it is
 /// another kind of response than they were written for.
 pub fn has_field_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
-    let (body, headers) = (serde_json::from_str::<Value>(&response.body()), response.headers());
-    let is_there = |Read { root, path, .. }: &Read| match root.as_str() {
-        "body" => body.as_ref().is_ok_and(|body| has_path(body, path)),
-        "headers" => path.first().is_none_or(|it| headers.contains_key(&it.to_ascii_lowercase())),
-        _ => false,
-    };
-    let conditions = rules.iter().filter(|rule| matches!(rule.form(), Form::Condition));
-    let mut expressions = conditions.filter_map(|rule| Expression::compile(rule.text).ok());
-    expressions.any(|expression| expression.reads().iter().any(is_there))
+    !fields_read(rules, response).is_empty()
 }
 
-fn has_path(value: &Value, path: &[String]) -> bool {
-    let Some((first, rest)) = path.split_first() else { return true };
-    let inner = value.get(first.as_str()).or_else(|| value.get(first.parse::<usize>().ok()?));
-    inner.is_some_and(|inner| has_path(inner, rest))
+/// Whether one of these conditions reads a field that is `false`, as in `{"ok": false}`. Unlike a
+/// name of a state, such a flag means the same in the response to any call.
+pub fn has_false_flag_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
+    fields_read(rules, response).contains(&Value::Bool(false))
+}
+
+/// The values of the response's fields and headers that these conditions read.
+fn fields_read(rules: &[Rule<'_>], response: &dyn Response) -> Vec<Value> {
+    let body = serde_json::from_str::<Value>(&response.body()).ok();
+    let headers = response.headers();
+    let value = |Read { root, path, .. }: &Read| match (root.as_str(), path.first()) {
+        ("body", _) => value_at(body.as_ref()?, path).cloned(),
+        ("headers", Some(name)) => Some(headers.get(&name.to_ascii_lowercase())?.as_str().into()),
+        ("headers", None) => Some(Value::Null),
+        _ => None,
+    };
+    let conditions = rules.iter().filter(|rule| matches!(rule.form(), Form::Condition));
+    let expressions = conditions.filter_map(|rule| Expression::compile(rule.text).ok());
+    expressions.flat_map(|it| Vec::from_iter(it.reads().iter().filter_map(value))).collect()
+}
+
+fn value_at<'v>(value: &'v Value, path: &[String]) -> Option<&'v Value> {
+    path.iter().try_fold(value, |value, key| {
+        value.get(key.as_str()).or_else(|| value.get(key.parse::<usize>().ok()?))
+    })
 }
 
 fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, String> {

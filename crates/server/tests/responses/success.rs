@@ -100,16 +100,15 @@ async fn the_condition_of_a_resource_counts_and_does_not_overrule_that_of_a_step
 }
 
 #[tokio::test]
-async fn the_condition_of_a_resource_says_nothing_about_an_undo_without_its_fields() {
+async fn the_condition_of_a_resource_says_nothing_about_an_undo_without_a_false_flag() {
     let service = Service::start(|heard| match &*heard.call {
         "POST /card" => (200, json!({ "ok": false })),
-        _ => (200, json!({ "id": 7 })),
+        _ => (200, json!({ "state": "refunded" })),
     });
     let service = service.await;
-    let world = World::new(&[
-        ("resources.svc.url", &service.url),
-        ("resources.svc.responses.done", r#"["has(body.ok) && body.ok"]"#),
-    ]);
+    let done = r#"["has(body.ok) && body.ok", "has(body.state) && body.state == 'paid'"]"#;
+    let world =
+        World::new(&[("resources.svc.url", &service.url), ("resources.svc.responses.done", done)]);
     assert_eq!(run(&world, "a", &[step("card", json!({}))]).await.code(), "step_timeout");
     ends(&world, "a", "aborted").await;
 }

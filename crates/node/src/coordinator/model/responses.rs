@@ -109,14 +109,14 @@ impl Received<'_> {
         }
         let mut shared = rules_of(of_resource);
         // What means success for a do, such as 409 for "exists already", may not for an undo. But a
-        // condition that is false, as for `{"ok": false}`, leaves any call in doubt.
+        // flag that is false, as in `{"ok": false}`, leaves any call in doubt.
         let is_act = matches!(verb, Verb::Do | Verb::Try | Verb::Deliver);
         let of_acts =
             Vec::from_iter(shared.extract_if(.., |it| !is_act && it.meaning == Meaning::Done));
         let unconfirmed = || {
             let found = rules::matching(&of_acts, self, input);
             found.filter(|it| {
-                matches!(it, Match::Unconfirmed(_)) && rules::has_field_of(&of_acts, self)
+                matches!(it, Match::Unconfirmed(_)) && rules::has_false_flag_of(&of_acts, self)
             })
         };
         let shared = (!shared.is_empty()).then(|| rules::matching(&shared, self, input)).flatten();
