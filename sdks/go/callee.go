@@ -52,6 +52,9 @@ func (c *Client) Joining(next http.Handler) http.Handler {
 		if held.header.Del(headerJoined); report != "" {
 			held.header.Set(headerJoined, report)
 		}
+		if report == noBranches {
+			held.header.Set(headerJoinedCall, called.call)
+		}
 		switch {
 		case called.refusal != nil:
 			called.refusal.write(w)

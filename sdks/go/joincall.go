@@ -12,7 +12,9 @@ import (
 const (
 	headerJoin   = "Handfast-Join"
 	headerJoined = "Handfast-Joined"
-	noBranches   = "none"
+	// It says to which call a `none` belongs, for callers that are given only the response.
+	headerJoinedCall = "Handfast-Joined-Call"
+	noBranches       = "none"
 )
 
 // joinCall is a call to another service that has got a ticket. The mutex of its Tx guards it.
@@ -20,6 +22,8 @@ type joinCall struct {
 	ticket string
 	// The method and address, for people. The query and the user may hold secrets.
 	label string
+	// The query as it was sent. The application may change its request, and send it again.
+	query string
 	// The last request with this ticket, and its response. That is nil while the request runs.
 	request  *http.Request
 	response *http.Response
@@ -45,7 +49,7 @@ func (c *joinCall) isContinuedBy(request *http.Request) bool {
 	hasSameHeader := reflect.ValueOf(request.Header).UnsafePointer() ==
 		reflect.ValueOf(c.request.Header).UnsafePointer()
 	return request.URL == c.request.URL && hasSameHeader && labelOf(request) == c.label &&
-		request.ContentLength == c.request.ContentLength
+		request.URL.RawQuery == c.query && request.ContentLength == c.request.ContentLength
 }
 
 func labelOf(request *http.Request) string {
@@ -72,6 +76,7 @@ func (tx *Tx) beginCall(request *http.Request) (*joinCall, error) {
 	}
 	call := tx.calls[at]
 	call.label, call.request, call.response = labelOf(request), request, nil
+	call.query = request.URL.RawQuery
 	return call, nil
 }
 

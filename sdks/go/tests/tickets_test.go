@@ -104,6 +104,21 @@ func TestOnlyTheSameRequestMakesUpForAGatewaysError(t *testing.T) {
 		send(client, r)
 		send(client, must(http.NewRequestWithContext(r.Context(), "POST", gateway, nil)))
 	})
+	status.Store(503)
+	expectWhole(t, false, gateway, func(r *http.Request) {
+		send(client, r)
+		r.URL.RawQuery = "item=2"
+		send(client, r)
+	})
+}
+
+func TestAResponseWithoutBranchesNamesItsCall(t *testing.T) {
+	_, err := withRequest(t, serve(hf.Joining(http.NotFoundHandler())), func(r *http.Request) {
+		response := must(joiningClient().Do(r))
+		_ = response.Body.Close()
+		check(t, response.Header.Get("Handfast-Joined-Call") == "call1", response.Header)
+	})
+	check(t, err == nil, err)
 }
 
 func TestACallThatIsStillRunningAborts(t *testing.T) {

@@ -5,7 +5,8 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
 import { isRefusal } from "./joining/calls.js";
-import { JOINED_NONE, buffered, respondJoined } from "./joining/join.js";
+import { joinedNone } from "./joining/headers.js";
+import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
 import { collectEndListeners } from "./node/end-listeners.js";
 import { incoming, pathOf } from "./node/request.js";
@@ -17,6 +18,8 @@ import type { CalledTransaction } from "./transaction.js";
 export { LATER, Refusal } from "./answers.js";
 export { runOf } from "./keys/keys.js";
 export { keepBody } from "./node/request.js";
+
+const LATE_STATUS = "the handler has set an error status after its response had begun";
 
 /** A request of Express. */
 export type Request = IncomingMessage & { params?: Record<string, string | string[]> };
@@ -67,14 +70,16 @@ export function joining<R extends IncomingMessage, S extends ServerResponse>(
         .then((whole) => (runEndListeners(), whole));
       // Both, because a handler may go on working after its response, or respond in a callback.
       const running = (async () => await handler(tx, request, response))();
-      return (await Promise.all([written, running]))[0];
+      const [whole] = await Promise.all([written, running]);
+      if (whole.status < 400 && response.statusCode >= 400) throw new Error(LATE_STATUS);
+      return whole;
     };
     let isUntouched = false;
     respondJoined(hf.transport, request.headers, work, () => (isUntouched = true))
       .then((answered) => outgoing.send(answered))
       .catch((error: unknown) => {
         outgoing.discard();
-        if (isUntouched) reportNoBranches(response);
+        if (isUntouched) reportNoBranches(request, response);
         // Express would take a falsy value for success.
         next(error || new Error("the handler has failed"));
       });
@@ -82,9 +87,11 @@ export function joining<R extends IncomingMessage, S extends ServerResponse>(
 }
 
 /** A handler can also say no by throwing, and then an error handler chooses the status. */
-function reportNoBranches(response: ServerResponse): void {
+function reportNoBranches(request: IncomingMessage, response: ServerResponse): void {
   replaceMethod(response, "writeHead", (writeHead, args) => {
-    if (isRefusal(Number(args[0]))) response.setHeader(...JOINED_NONE);
+    if (isRefusal(Number(args[0]))) {
+      for (const header of joinedNone(request.headers)) response.setHeader(...header);
+    }
     return writeHead(...args);
   });
 }

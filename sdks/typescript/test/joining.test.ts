@@ -183,6 +183,42 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
     assert.deepEqual(await stored(id), [1, 0]);
   });
 
+  test("a refusal counts neither for a lost call nor for its own lost repeat", async () => {
+    const [busy, id] = [route(() => Promise.resolve(429)), newId()];
+    const hidesCall = async (tx: Transaction) => {
+      const [, second] = [tx.headers(), tx.headers()];
+      for (const url of [busy, route(debit(id))]) tx.joined(await post(url, second));
+    };
+    const hidesRepeat = async (tx: Transaction) => {
+      const headers = tx.headers();
+      tx.joined(await post(busy, headers));
+      await post(`${servers.express.url}/hang-up`, headers).catch(() => null);
+    };
+    app.post("/hang-up", (request) => void request.socket.destroy());
+    for (const block of [hidesCall, hidesRepeat]) {
+      await assert.rejects(order(id, block), { name: "AbortedError", message: /`call1`/ });
+      assert.deepEqual(await stored(id), [0, 0]);
+    }
+  });
+
+  test("in Express, an error status after the first bytes aborts", async () => {
+    const id = newId();
+    app.post(
+      "/breaks/:how",
+      joining(hf, async (tx, request: express.Request, response: express.Response) => {
+        response.write("a");
+        await debit(id)(tx);
+        response[request.params.how as "status" | "writeHead"](422).end();
+      }),
+    );
+    for (const how of ["status", "writeHead"]) {
+      const url = `${servers.express.url}/breaks/${how}`;
+      const failing = order(id, async (tx) => tx.joined(await post(url, tx.headers())));
+      await assert.rejects(failing, { name: "AbortedError" });
+      assert.deepEqual(await stored(id), [0, 0]);
+    }
+  });
+
   test("in Express, work after the response counts, and so does its error", async () => {
     app.post(
       "/early/:id",

@@ -24,6 +24,10 @@ _LATE = (
     "the block of this call has ended, so this work cannot be part of its transaction: "
     "do it before the handler returns, or in a new session that commits by itself"
 )
+_ALONE = (
+    "a hook or dependency writes through a joined session after the handler has returned, so the "
+    "write stays even if `%s` aborts: move it into the handler, or use a new session for it"
+)
 
 
 class Called(Work):
@@ -33,7 +37,7 @@ class Called(Work):
         received = by_name(headers)
         join = JoinHeader.parse(received.get("handfast-join"))
         super().__init__(link, join.gid)
-        self._prefix = f"{join.call}:"
+        self.call, self._prefix = join.call, f"{join.call}:"
         self._calls = Calls(join.ticket, f"{join.call}.")
         # The owner tells a repeat of a request from another run of the same call.
         self._credentials = {
@@ -44,7 +48,7 @@ class Called(Work):
         self._added: set[str] = set()
         self._may_have_added = self._is_prepared = False
         self._refusal: JoinRefused | None = None
-        self._has_late_work = self._can_caller_commit = False
+        self._has_late_work = self._can_caller_commit = self._has_warned = False
         self._loop: asyncio.AbstractEventLoop | None = None
         self.late_work = LateWork()
 
@@ -82,11 +86,15 @@ class Called(Work):
     def _seal(self) -> None:
         for local in self._locals.values():
             if not is_pooled(local.db):
-                Seal(local.db, self._refuse_late_write)
+                Seal(local.db, self._check_late_write)
 
-    def _refuse_late_write(self) -> None:
+    def _check_late_write(self) -> None:
         if self.late_work.is_running():
             raise self._abort_for_late_work()
+        # The hooks of a whole application may write what should stay, such as an access log.
+        if self._is_prepared and not self._has_warned and self.late_work.is_same_request():
+            self._has_warned = True
+            log.warning(_ALONE, self.gid)
 
     def _require_open(self) -> None:
         if self._was_entered and not self._is_open:

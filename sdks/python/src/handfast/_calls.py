@@ -7,20 +7,21 @@ import re
 import threading
 from typing import Any
 
-from ._tickets import CALL_BYTES_MAX, JOIN, JOINED, NO_BRANCHES, by_name
+from ._tickets import CALL_BYTES_MAX, JOIN, JOINED, JOINED_CALL, NO_BRANCHES, by_name
 
 
 class Calls:
     """The calls of one block, and the branches that they have reported.
 
     The branches of a response name its call. Without them, the request does if the response keeps
-    it, as in httpx, requests and aiohttp. Otherwise `none` counts for any one earlier call.
+    it, as in httpx, requests and aiohttp, or else `Handfast-Joined-Call`. With none of these, the
+    response counts for any one earlier call.
     """
 
     def __init__(self, ticket: str, prefix: str) -> None:
         self.reported: set[str] = set()
         self._ticket, self._prefix = ticket, prefix
-        self._call_of_branch = re.compile(f"{re.escape(prefix)}[0-9]+(?=[:.])")
+        self._call_of_branch = re.compile(f"{re.escape(prefix)}[0-9]+(?=[:.]|$)")
         self._lock = threading.Lock()
         self._names: list[str] = []
         self._joined: set[str] = set()
@@ -51,7 +52,8 @@ class Calls:
             kind = type(response).__name__
             raise TypeError(f"`tx.joined` takes a response or its headers, but got a {kind}")
         status = getattr(response, "status_code", None) or getattr(response, "status", 200)
-        value = by_name(headers).get(JOINED.lower(), "")
+        received = by_name(headers)
+        value = received.get(JOINED.lower(), "")
         names = {name.strip() for name in value.split(",")} - {""}
         if not names and 200 <= status < 300:
             raise RuntimeError(
@@ -70,6 +72,8 @@ class Calls:
                 self._note_not_joined(status, call)
             elif call:
                 self._joined.add(call)
+            elif named := self._call_of_branch.match(received.get(JOINED_CALL.lower(), "")):
+                self._joined.add(named[0])
             else:
                 self._unnamed.append(len(self._names))
         return None

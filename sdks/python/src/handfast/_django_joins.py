@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable
 from typing import Any
 
 from asgiref.sync import async_to_sync
-from django.conf import settings
-from django.core.exceptions import BadRequest, PermissionDenied
-from django.core.handlers.exception import response_for_exception
+from django.core.handlers import exception
 from django.db import connections, transaction
-from django.http import Http404, HttpRequest
-from django.utils.module_loading import import_string
+from django.http import HttpRequest
 
 from . import _streamed_body
 from ._local.writes import may_write
+
+_DECLINED = "_handfast_declined"
 
 
 class RequestAtomic:
@@ -102,14 +102,21 @@ def read_body(response: Any) -> None:
             response.streaming_content = _streamed_body.read(response.streaming_content)
 
 
-def response_to(error: Exception, request: HttpRequest, view: object) -> Any:
-    """Django's 4xx for the error. None if code of the application might handle it otherwise."""
-    if not isinstance(error, (Http404, PermissionDenied, BadRequest)):
-        return None
-    outer = getattr(request.resolver_match, "func", None)
-    while getattr(outer, "__globals__", {}).get("__name__", "").startswith("django."):
-        outer = getattr(outer, "__wrapped__", None)
-    middleware = (import_string(path) for path in settings.MIDDLEWARE)
-    if outer is not view or any(hasattr(one, "process_exception") for one in middleware):
-        return None
-    return response_for_exception(request, error)
+def mark_error_response(request: Any, mark: Callable[[Any], Any]) -> None:
+    """The exception must pass the view's decorators and the middleware, which may handle it.
+
+    Django has no signal for the response that it then makes, so its function is wrapped.
+    """
+    # Django REST framework wraps the request, and has a view object for each one.
+    vars(getattr(request, "_request", request))[_DECLINED] = mark
+    if rest_view := getattr(request, "parser_context", {}).get("view"):
+        handle = rest_view.handle_exception
+        rest_view.handle_exception = lambda error: mark(handle(error))
+    convert = exception.response_for_exception
+    if getattr(convert, "func", None) is not _marking:
+        vars(exception)["response_for_exception"] = functools.partial(_marking, convert)
+
+
+def _marking(convert: Callable[..., Any], request: HttpRequest, exc: Exception) -> Any:
+    response, mark = convert(request, exc), vars(request).get(_DECLINED)
+    return mark(response) if mark else response

@@ -15,7 +15,6 @@ from starlette.requests import Request
 
 from . import _streamed_body
 from ._called import Called
-from .joining import mark_declined
 
 _DECLINED = "handfast.declined"
 
@@ -89,9 +88,9 @@ def _values_in(call: functools.partial[Any]) -> list[object]:
     return values + [one for value in values for one in getattr(value, "__dict__", {}).values()]
 
 
-def mark_error_response(request: Request) -> None:
+def mark_error_response(request: Request, mark: Callable[[Any], Any]) -> None:
     """The exception must pass the endpoint's dependencies, so its handler marks the response."""
-    request.scope[_DECLINED] = True
+    request.scope[_DECLINED] = mark
     for handlers in request.scope.get("starlette.exception_handlers", ()):
         for key, handler in list(handlers.items()):
             if getattr(handler, "func", None) is not _marking:
@@ -104,4 +103,5 @@ async def _marking(handler: Callable[..., Any], request: Request, error: Excepti
     else:
         response = await run_in_threadpool(handler, request, error)
     response = await response if inspect.isawaitable(response) else response
-    return mark_declined(response) if request.scope.get(_DECLINED) else response
+    mark = request.scope.get(_DECLINED)
+    return mark(response) if mark else response

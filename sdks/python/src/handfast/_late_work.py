@@ -6,7 +6,7 @@ import concurrent.futures.thread
 import contextlib
 import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 
 # A task inherits it from the code that starts it.
@@ -24,6 +24,10 @@ class LateWork:
         self._older_threads: set[threading.Thread] | None = None
         self._own_threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
         self._threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
+        self.is_same_request: Callable[[], bool] = lambda: False
+        """Whether the code that asks serves the request of the block."""
+        self.runs_callbacks = False
+        """Whether the framework is running the callbacks that the handler has given it."""
 
     def begin_block(self) -> None:
         self._outer, self._older_threads = _handler.get(), set(threading.enumerate())
@@ -49,6 +53,8 @@ class LateWork:
 
     def is_running(self) -> bool:
         """Whether the code that asks is such work."""
+        if self.runs_callbacks and self.is_same_request():
+            return True
         thread = threading.current_thread()
         # An executor passes no context on, and its threads may be older than the block.
         in_executor = thread in getattr(concurrent.futures.thread, "_threads_queues", ())

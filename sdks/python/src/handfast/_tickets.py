@@ -14,6 +14,7 @@ Headers = Mapping[str, str] | Iterable[tuple[str, str]] | Iterable[tuple[bytes, 
 
 JOIN = "Handfast-Join"
 JOINED = "Handfast-Joined"
+JOINED_CALL = "Handfast-Joined-Call"
 NO_BRANCHES = "none"
 CALL_BYTES_MAX = 32
 

@@ -16,7 +16,7 @@ from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
-from ._django_joins import RequestAtomic, read_body, response_to
+from ._django_joins import RequestAtomic, mark_error_response, read_body
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._steps import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
@@ -139,16 +139,9 @@ def joins(hf: Handfast, database: str = "default") -> Callable[[View], View]:
                 request_atomic.roll_back_all(request)
                 return _response(response)
 
-            def recover(error: Exception) -> HttpResponse | None:
-                # Django makes its page after the rollback, too.
-                request_atomic.__exit__(type(error), error, None)
-                response: HttpResponse | None = response_to(error, request, joined)
-                if response is not None:
-                    request_atomic.roll_back_all(request)
-                return response
-
+            mark_later = functools.partial(mark_error_response, request)
             with RequestAtomic(view, database) as request_atomic:
-                return block(respond(hf, request.headers, handle, refuse, recover))
+                return block(respond(hf, request.headers, handle, refuse, mark_later))
 
         # `wraps` has shared this set with the view, whose own exemptions must stay known.
         vars(joined)["_non_atomic_requests"] = set(getattr(view, "_non_atomic_requests", ()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from typing import Any
 
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Response
@@ -26,6 +27,9 @@ __all__ = ["Steps", "joins"]
 
 Endpoint = Callable[..., Awaitable[Response]]
 _Exchange = tuple[Request, Response, BackgroundTasks]
+
+# The dependencies of an endpoint inherit it, also when they go on after their `yield`.
+_serving: ContextVar[object] = ContextVar("handfast_request", default=None)
 
 
 class Steps(BaseSteps):
@@ -139,7 +143,9 @@ async def _run_joined(
     request, defaults, tasks = exchange
     is_async, values = isinstance(hf, AsyncHandfast), []
 
-    async def handle(tx: object) -> Response:
+    async def handle(tx: Any) -> Response:
+        serving = _serving.get()
+        tx._run.late_work.is_same_request = lambda: _serving.get() is serving
         value = endpoint(tx=tx)
         value = await value if is_async else value
         if isinstance(value, Response):
@@ -158,13 +164,14 @@ async def _run_joined(
         background.mark_late()
         return response
 
-    headers = request.headers.items()
-    response = await respond(hf, headers, handle, _response, lambda _: mark_error_response(request))
+    mark_later = functools.partial(mark_error_response, request)
+    response = await respond(hf, request.headers.items(), handle, _response, mark_later)
     return values[0] if values and response is defaults else response
 
 
 async def _exchange(request: Request, response: Response, tasks: BackgroundTasks) -> _Exchange:
     """A dependency, because FastAPI fills in only one parameter of each of these types."""
+    _serving.set(object())
     return request, response, tasks
 
 

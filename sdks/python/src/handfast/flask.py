@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import io
-from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 import flask
@@ -14,12 +14,15 @@ from werkzeug.exceptions import RequestEntityTooLarge
 from . import _streamed_body
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
+from ._late_work import LateWork
 from ._steps import BaseSteps, Work
 from .client import Handfast
-from .joining import mark_declined, require_kind, respond
+from .joining import require_kind, respond
 from .saga import Saga
 
 __all__ = ["Steps", "joins"]
+
+_LATE_WORK = "handfast.late_work"
 
 
 class Steps(BaseSteps):
@@ -91,20 +94,40 @@ def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Re
         @functools.wraps(view)
         def joined(*args: Any, **arguments: Any) -> flask.Response:
             async def handle(tx: Any) -> flask.Response:
-                response = flask.make_response(view(*args, tx=tx, **arguments))
-                _read_body(response)
+                with _watching_callbacks(tx._run.late_work):
+                    response = flask.make_response(view(*args, tx=tx, **arguments))
+                    _read_body(response)
                 # The callbacks of `call_on_close` are work after the response.
                 vars(response)["close"] = tx._run.late_work.running()(response.close)
                 return response
 
-            def recover(_: Exception) -> None:
-                flask.after_this_request(mark_declined)
-
-            return block(respond(hf, flask.request.headers.items(), handle, _response, recover))
+            headers = flask.request.headers.items()
+            return block(respond(hf, headers, handle, _response, flask.after_this_request))
 
         return joined
 
     return decorate
+
+
+@contextmanager
+def _watching_callbacks(late_work: LateWork) -> Iterator[None]:
+    """What the view gives to `after_this_request` is late work, unless its response is an error."""
+
+    def note(is_running: bool, response: Any) -> Any:
+        # After a callback has raised, Flask runs them all again for its 500.
+        is_guarded = late_work.runs_callbacks or response.status_code < 400
+        late_work.runs_callbacks = is_running and is_guarded
+        return response
+
+    flask.request.environ[_LATE_WORK] = late_work
+    late_work.is_same_request = lambda: (
+        flask.has_request_context() and flask.request.environ.get(_LATE_WORK) is late_work
+    )
+    flask.after_this_request(functools.partial(note, True))
+    try:
+        yield
+    finally:
+        flask.after_this_request(functools.partial(note, False))
 
 
 def _read_body(response: flask.Response) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -10,7 +11,7 @@ from . import json, wire
 from ._called import Called
 from ._http import Response
 from ._io import block
-from ._tickets import JOINED, NO_BRANCHES, Headers
+from ._tickets import JOINED, JOINED_CALL, NO_BRANCHES, Headers
 from .branches import Delivers
 from .errors import JoinRefused
 from .transaction import AsyncJoins, Joins
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["AsyncJoined", "Joined"]
 
 R = TypeVar("R")
+_Mark = Callable[[Any], Any]
 
 
 class _Block:
@@ -88,25 +90,25 @@ async def respond(
     headers: Headers,
     handle: Callable[[Joined | AsyncJoined], Awaitable[R]],
     convert: Callable[[Response], R],
-    recover: Callable[[Exception], R | None] = lambda _: None,
+    mark_later: Callable[[_Mark], object],
 ) -> R:
     """Serves a request in a block. `R` is a framework's response, with status and headers.
 
-    `recover` gets the exception of a handler that has added nothing. It returns the framework's
-    response to it, or None; then it may see to it that `mark_declined` gets that response.
+    If a handler that has added nothing raises, `mark_later` gets a function, and sees to it that
+    the framework's response to the exception passes through that.
     """
     try:
         tx = hf.join(headers)
+        mark = functools.partial(_mark_declined, tx._run.call)
         await tx._run.enter()
         try:
             response: Any = await handle(tx)
             status = response.status_code or 200
         except BaseException as error:
             await tx._run.exit(error)
-            can_recover = isinstance(error, Exception) and tx._run.is_empty
-            if not can_recover or (recovered := recover(cast(Exception, error))) is None:
-                raise
-            return mark_declined(recovered)
+            if isinstance(error, Exception) and tx._run.is_empty:
+                mark_later(mark)
+            raise
         await tx._run.exit(_ErrorResponse() if status >= 400 else None)
     except JoinRefused as refusal:
         kind = [("content-type", "application/problem+json")]
@@ -115,17 +117,22 @@ async def respond(
     if JOINED in response.headers:
         del response.headers[JOINED]
     if status >= 400:
-        return cast(R, mark_declined(response) if tx._run.is_empty else response)
+        return cast(R, mark(response) if tx._run.is_empty else response)
     names = tx.response_headers[JOINED]
-    # A redirect without work says that the work is to be asked for elsewhere.
-    if status < 300 or names != NO_BRANCHES:
+    if names != NO_BRANCHES:
         response.headers[JOINED] = names
+    # A redirect without work says that the work is to be asked for elsewhere.
+    elif status < 300:
+        _mark_empty(tx._run.call, response)
     return cast(R, response)
 
 
-def mark_declined(response: R) -> R:
+def _mark_declined(call: str, response: Any) -> Any:
     """Lets the caller go on after the 4xx of a handler that has added nothing."""
-    marked: Any = response
-    if 400 <= getattr(marked, "status_code", 0) < 500:
-        marked.headers[JOINED] = NO_BRANCHES
+    if 400 <= getattr(response, "status_code", 0) < 500:
+        _mark_empty(call, response)
     return response
+
+
+def _mark_empty(call: str, response: Any) -> None:
+    response.headers[JOINED], response.headers[JOINED_CALL] = NO_BRANCHES, call

@@ -7,6 +7,7 @@ import types
 import urllib.error
 import urllib.request
 import uuid
+from typing import Annotated
 
 import django
 import fastapi
@@ -23,6 +24,8 @@ from django.db import connections
 from django.db.transaction import non_atomic_requests
 from django.test import override_settings
 from django.urls import path
+from django.utils.decorators import method_decorator
+from django.views import View
 from django.views.decorators.csrf import csrf_exempt
 from fastapi.responses import JSONResponse, StreamingResponse
 from recorder import ended
@@ -66,6 +69,12 @@ def flask_service(stack, database, url):
     app, engine = flask.Flask(__name__), sa.create_engine(database.sqlalchemy())
     app.errorhandler(OutOfStock)(lambda _: ({}, 409))
 
+    @app.after_request
+    def hook(response):
+        if "session" in flask.g:
+            write_late(flask.g.session, flask.g.gid)
+        return response
+
     @app.post("/<what>")
     @handfast.flask.joins(Handfast(url))
     def handle(what, tx):
@@ -75,7 +84,11 @@ def flask_service(stack, database, url):
         if what == "stream":
             return flask.stream_with_context(stream(lambda: insert(session, tx.gid)))
         response = flask.Response()
-        if what == "thread":
+        if what == "callback":
+            flask.after_this_request(lambda _: insert(session, tx.gid) or response)
+        elif what == "hook":
+            flask.g.session, flask.g.gid = session, tx.gid
+        elif what == "thread":
             closed = threading.Event()
             response.call_on_close(closed.set)
             threading.Thread(target=lambda: closed.wait(60) and write_late(session, tx.gid)).start()
@@ -94,6 +107,16 @@ def fastapi_app():
 
 def fastapi_service(stack, database, url):
     app, engine, sessions = fastapi_app(), sa.create_engine(database.sqlalchemy()), {}
+
+    def hook():
+        with sa.orm.Session(engine) as session:
+            yield session
+            write_late(session, session.info["gid"])
+
+    @app.post("/hook")
+    @handfast.fastapi.joins(Handfast(url))
+    def hooked(tx, session: Annotated[object, fastapi.Depends(hook, scope="function")]):
+        tx.join("db", session).info["gid"] = tx.gid
 
     @app.post("/{what}")
     @handfast.fastapi.joins(Handfast(url))
@@ -172,9 +195,16 @@ def django_service(stack, database, url):
     stack.callback(connections.settings.pop, "handlers")
     joins = handfast.django.joins(Handfast(url), "handlers")
     exempt = non_atomic_requests("handlers")(lambda request, tx: django_view(request, "early", tx))
+
+    class Missing(View):
+        @method_decorator(joins)
+        def post(self, request, tx):
+            raise http.Http404
+
     urls = types.ModuleType("urls")
     urls.urlpatterns = [
         path("exempt", joins(exempt)),
+        path("class", Missing.as_view()),
         path("<what>", csrf_exempt(joins(django_view))),
     ]
     stack.enter_context(override_settings(ROOT_URLCONF=urls, ALLOWED_HOSTS=["127.0.0.1"]))
@@ -235,11 +265,26 @@ def test_postgres_aborts_for_a_write_after_the_response(services, tx, serve, wha
     assert not has(services, tx.gid)
 
 
+def test_postgres_aborts_for_a_write_in_a_callback_of_the_view(services, tx):
+    with pytest.raises(Aborted), tx:
+        assert services.call(tx, flask_service, "callback").status_code == 500
+    assert not has(services, tx.gid)
+
+
+@pytest.mark.parametrize("serve", [flask_service, fastapi_service])
+def test_postgres_warns_of_a_write_in_a_hook_of_the_application(services, tx, serve, caplog):
+    with tx:
+        services.call(tx, serve, "hook").raise_for_status()
+    assert f"stays even if `{tx.gid}` aborts" in caplog.text
+    assert has(services, tx.gid)
+
+
 @pytest.mark.parametrize(
     ("serve", "what", "status"),
     [
         *((serve, "missing", 404) for serve in [flask_service, django_service, *FASTAPI]),
         *((serve, "mapped", 409) for serve in [flask_service, *FASTAPI]),
+        (django_service, "class", 404),
     ],
 )
 def test_postgres_commits_after_a_handler_has_raised_its_no(services, tx, serve, what, status):
@@ -286,3 +331,11 @@ def test_postgres_aborts_for_a_redirect_that_is_not_followed(services, tx, post,
         for what in ("stream", second):
             tx.joined(post(f"{services.urls[fastapi_service]}/{what}", tx.headers()))
     assert has(services, tx.gid) == commits
+
+
+def test_postgres_takes_no_second_response_for_that_of_another_call(services, tx):
+    with pytest.raises(Aborted, match="`call1`"), tx:
+        _, second = tx.headers(), tx.headers()
+        for what in ("missing", "stream"):
+            tx.joined(with_urllib(f"{services.urls[flask_service]}/{what}", second))
+    assert not has(services, tx.gid)

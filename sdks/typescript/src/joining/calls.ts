@@ -5,7 +5,15 @@ import { HandfastError } from "../errors.js";
 import type { Member } from "../member.js";
 import { traceHeaders } from "../transport.js";
 import { type FetchProgress, forgetFetches, watchFetches } from "./fetches.js";
-import { type AnyHeaders, JOIN, JOINED, headerOf, parseJoin, parseJoined } from "./headers.js";
+import {
+  type AnyHeaders,
+  JOIN,
+  JOINED,
+  JOINED_CALL,
+  headerOf,
+  parseJoin,
+  parseJoined,
+} from "./headers.js";
 
 /** A response of `fetch`, axios, got, undici or `node:http`; or only its headers. */
 export type CallResponse =
@@ -59,9 +67,10 @@ function belongsTo(call: string, name: string): boolean {
 
 /** See `headers` and `joined` of a transaction. */
 export class Calls {
-  /** The names of all calls, and of those that a response has named as joined. */
+  /** The names of all calls, of those with branches, and of those with a `none` of their own. */
   readonly #calls: string[] = [];
   readonly #joined = new Set<string>();
+  readonly #empty = new Set<string>();
   readonly #fetches = new Map<string, FetchProgress>();
   /** For each `none` that names no call, the number of calls that had been made by then. */
   readonly #unnamed: number[] = [];
@@ -98,8 +107,7 @@ export class Calls {
       const [names, call] = [parseJoined(value ?? ""), sentCall(response as WithRequest)];
       if (names.length > 0) this.#noteBranches(names, status);
       else if (!value || !(isSuccess || isRefusal(status))) this.#noteNotJoined(call, status);
-      else if (call !== undefined) this.#joined.add(call);
-      else this.#unnamed.push(this.#calls.length);
+      else this.#noteNone(call ?? this.#callOf(`${headerOf(headers, JOINED_CALL) ?? ""}:`));
       return response;
     });
   }
@@ -116,7 +124,7 @@ export class Calls {
     const status = this.#lastStatus;
     // Which call a `none` was for is not known, so each call without branches may be the one.
     const certain = open.find((call) => this.#isUnanswered(call));
-    const suspects = certain ? [certain] : this.#calls.filter((call) => !this.#joined.has(call));
+    const suspects = certain ? [certain] : this.#calls.filter((call) => !this.#isNamed(call));
     const subject = suspects
       .slice(0, NAMES_MAX)
       .map((call) => `\`${call}\``)
@@ -126,12 +134,25 @@ export class Calls {
     return new UnaccountedCall(`${why}: ${NOT_REPORTED}`);
   }
 
+  #callOf(name: string): string | undefined {
+    return this.#calls.find((call) => belongsTo(call, name));
+  }
+
+  #isNamed(call: string): boolean {
+    return this.#joined.has(call) || this.#empty.has(call);
+  }
+
+  #noteNone(call: string | undefined): void {
+    if (call === undefined) this.#unnamed.push(this.#calls.length);
+    else this.#empty.add(call);
+  }
+
   #noteBranches(names: string[], status: number): void {
     // The headers may have been made before the savepoint.
     this.additions.forbidRollback("a call to another service");
     for (const name of names) {
       this.member.joinedBranches.add(name);
-      const call = this.#calls.find((one) => belongsTo(one, name));
+      const call = this.#callOf(name);
       if (call !== undefined) this.#joined.add(call);
     }
     if (status < 400) return;
@@ -141,7 +162,7 @@ export class Calls {
 
   #noteNotJoined(call: string | undefined, status: number): void {
     this.#lastStatus = status;
-    const awaitsRepeat = call === undefined ? this.#open().length > 0 : !this.#joined.has(call);
+    const awaitsRepeat = call === undefined ? this.#open().length > 0 : !this.#isNamed(call);
     // After 409 `repeated_call`, the headers may have been used for other work.
     if (awaitsRepeat && status !== 409) return;
     const known = call ?? (this.#calls.length === 1 ? this.#calls[0] : undefined);
@@ -159,6 +180,7 @@ export class Calls {
     return this.#calls.filter((call, index) => {
       if (this.#joined.has(call)) return false;
       if (this.#isUnanswered(call)) return true;
+      if (this.#empty.has(call)) return false;
       while (used < this.#unnamed.length) {
         if ((this.#unnamed[used++] ?? 0) > index) return false;
       }

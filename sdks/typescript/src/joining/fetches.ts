@@ -1,6 +1,6 @@
 /**
- * A response of `fetch` does not show its request, and `Handfast-Joined: none` names no call. So two
- * responses to one call could count for another, unless the SDK sees that the other one has none.
+ * Sees the requests of `fetch` that have had no response. Otherwise a `Handfast-Joined: none` could
+ * count for a lost repeat of its request, or, if it names no call, for another call.
  */
 
 import { subscribe } from "node:diagnostics_channel";
@@ -34,7 +34,7 @@ function note(message: unknown): void {
     progress.hasJoined ||=
       !Array.isArray(headers) || headers.some((one) => String(one).toLowerCase() === JOINED);
   } else if (progress) {
-    progress.isSent = true;
+    [progress.isSent, progress.hasJoined] = [true, false];
   }
 }
 

@@ -2,6 +2,7 @@
 
 export const JOIN = "handfast-join";
 export const JOINED = "handfast-joined";
+export const JOINED_CALL = "handfast-joined-call";
 export const OWNER = "handfast-owner";
 const NO_BRANCHES = "none";
 const JOIN_FORM = /^([\w.:-]{1,64})\/[\w.:-]{1,64}\/([\w.:-]{1,32})$/;
@@ -31,6 +32,15 @@ export function parseJoin(value: string): { gid: string; call: string } | undefi
 export function parseJoined(value: string): string[] {
   const names = value.split(",").map((name) => name.trim());
   return names.filter((name) => name !== "" && name !== NO_BRANCHES);
+}
+
+/** The headers of a response without branches, to a request with these headers. */
+export function joinedNone(request: AnyHeaders): [string, string][] {
+  const call = parseJoin(headerOf(request, JOIN) ?? "")?.call ?? "";
+  return [
+    [JOINED, NO_BRANCHES],
+    [JOINED_CALL, call],
+  ];
 }
 
 /** The value of `Handfast-Joined`. */

@@ -8,7 +8,7 @@ import type { CalledTransaction } from "../transaction.js";
 import type { Transport } from "../transport.js";
 import { Callee, JoinRefused } from "./callee.js";
 import { isRefusal } from "./calls.js";
-import { type AnyHeaders, JOINED, formatJoined } from "./headers.js";
+import { type AnyHeaders, JOINED, formatJoined, joinedNone } from "./headers.js";
 
 /** The result of a called service's block. Its work commits if and only if the caller's does. */
 export interface Prepared<T> {
@@ -16,9 +16,6 @@ export interface Prepared<T> {
   /** The headers that the response must have. */
   readonly headers: Record<string, string>;
 }
-
-/** The header of a handler that has said no, and has left the transaction as it was. */
-export const JOINED_NONE = [JOINED, formatJoined([])] as const;
 
 /** See `Handfast.join`. `onUntouched` is called if the block fails without any branch or doubt. */
 export async function runCalled<T>(
@@ -61,7 +58,7 @@ export async function buffered(response: Response): Promise<Response> {
 
 /**
  * Runs a handler in its caller's transaction. `work` returns a {@link buffered} response.
- * `onUntouched` is called before an error is thrown on, if a 4xx for it may have {@link JOINED_NONE}.
+ * `onUntouched` runs before an error is thrown on, if a 4xx for it may have {@link joinedNone}.
  */
 export async function respondJoined(
   transport: Transport,
@@ -81,20 +78,21 @@ export async function respondJoined(
   try {
     const prepared = await runCalled(transport, headers, block, {}, () => (isUntouched = true));
     const { value: response } = prepared;
-    // The work is at the redirect's target, and the caller may not follow it.
-    const isRedirect = response.status >= 300 && prepared.headers[JOINED] === JOINED_NONE[1];
-    if (isRedirect) return response;
+    if (prepared.headers[JOINED] === formatJoined([])) return withoutBranches(response, headers);
     for (const header of Object.entries(prepared.headers)) response.headers.set(...header);
     return response;
   } catch (error) {
     if (error instanceof JoinRefused) return problem(error.problem);
-    if (refused) return isUntouched ? withoutBranches(refused) : refused;
+    if (refused) return isUntouched ? withoutBranches(refused, headers) : refused;
     if (isUntouched) onUntouched?.();
     throw error;
   }
 }
 
-function withoutBranches(response: Response): Response {
-  if (isRefusal(response.status)) response.headers.set(...JOINED_NONE);
+function withoutBranches(response: Response, request: AnyHeaders): Response {
+  // The work of a redirect is at its target, and the caller may not follow it.
+  if (response.status < 300 || isRefusal(response.status)) {
+    for (const header of joinedNone(request)) response.headers.set(...header);
+  }
   return response;
 }

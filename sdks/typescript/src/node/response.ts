@@ -119,8 +119,9 @@ export class Outgoing {
   /** Only notes the status and the headers, so that they can still change. */
   #writeHead(args: unknown[]): ServerResponse {
     const { response } = this;
-    if (this.#hasHead) return response;
+    // A status that comes too late to be sent still shows that a joined handler has failed.
     response.statusCode = args[0] as number;
+    if (this.#hasHead) return response;
     if (typeof args[1] === "string") response.statusMessage = args[1];
     const headers = args.find((arg) => typeof arg === "object") as
       OutgoingHttpHeaders | string[] | undefined;
