@@ -4,7 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"time"
 )
+
+// triedMark is in `begun_answer` from the first attempt until a result is recorded.
+const triedMark = "tried"
+
+// The node has finished with a late attempt's step, so nobody else would repeat its undo.
+var lateUndoPauses = []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second}
 
 // externalCall answers a do or an undo of an external step.
 type externalCall[T any] struct {
@@ -12,6 +19,8 @@ type externalCall[T any] struct {
 	logger *slog.Logger
 	// invoke runs the function of this kind. An undo gets the do's answer, if it has returned.
 	invoke func(kind string, doAnswer []byte) (answer []byte, err error)
+	// isFirst is whether this call's do is the first that may have run.
+	isFirst bool
 }
 
 func (e externalCall[T]) settle() (settled, error) {
@@ -19,6 +28,8 @@ func (e externalCall[T]) settle() (settled, error) {
 	row, err := e.takeLease(e.isSettled, func(row *barrierRow) {
 		if isUndo {
 			row.begun = cmp.Or(row.begun, "barred")
+		} else if row.begun == "" && !e.holds(row) {
+			e.isFirst, row.begunAnswer = len(row.begunAnswer) == 0, []byte(triedMark)
 		}
 	})
 	if err != nil {
@@ -85,22 +96,38 @@ func (e externalCall[T]) do() (settled, error) {
 // repair is for a do that has lost its lease, as a paused process does. Its effect may have come
 // after the step's undo, so that runs again.
 func (e externalCall[T]) repair(output []byte) (settled, error) {
-	var row *barrierRow
-	mustUndo, err := false, errInProgress
-	for err == errInProgress {
-		row, err = e.takeLease(func(*barrierRow) bool { return false }, func(row *barrierRow) {
-			mustUndo = mustUndo || row.begun != "done" || row.ended != ""
-			row.ended = ""
-		})
+	mustUndo := false
+	reopen := func() (row *barrierRow, err error) {
+		for err = errInProgress; err == errInProgress; {
+			row, err = e.takeLease(func(*barrierRow) bool { return false }, func(row *barrierRow) {
+				mustUndo = mustUndo || row.begun != "done" || row.ended != ""
+				row.ended = ""
+			})
+		}
+		return row, err
 	}
+	row, err := reopen()
 	if err == nil && !mustUndo {
 		_, err = e.editRowRetrying(e.removeLease)
 		return settled{done, row.begunAnswer}, err
 	}
 	const warning = "handfast: an attempt has outlasted its lease, so the step is undone again"
 	e.logger.Warn(warning, e.call.logAttributes()...)
-	if err == nil {
-		err = e.undoOrFail(row, output)
+	if err != nil {
+		return settled{}, err
+	}
+	// Another attempt has run too, so the undo cannot be left out.
+	e.isFirst = false
+	err = e.undoOrFail(row, output)
+	for _, pause := range lateUndoPauses {
+		if err == nil {
+			break
+		}
+		logFailure(e.logger, e.call, err)
+		time.Sleep(pause)
+		if row, err = reopen(); err == nil {
+			err = e.undoOrFail(row, output)
+		}
 	}
 	return settled{verdict: late}, err
 }
@@ -129,7 +156,7 @@ func (e externalCall[T]) undo(row *barrierRow, output []byte) (settled, error) {
 	case failure != nil:
 	case result.verdict == done:
 		edit = func(row *barrierRow) { row.ended, row.endedAnswer = "undone", result.answer }
-	case row.begun == "refused" && isBadInput(row.begunAnswer) && isBadInput(result.answer):
+	case e.isFirst && isBadInput(row.begunAnswer) && isBadInput(result.answer):
 		// The do could not read the body either, so there is nothing to undo.
 		result = settled{verdict: empty}
 		edit = func(row *barrierRow) { row.ended, row.endedAnswer = "empty", nil }

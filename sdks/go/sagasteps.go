@@ -235,22 +235,26 @@ func (f functions[In, Out, T]) answerUnderLease(
 		var noDatabase T
 		return f.invoke(ctx, noDatabase, received, kind, doAnswer)
 	}
-	return externalCall[T]{newAttempt(f.database, received), logger, invoke}.settle()
+	attempt := newAttempt(f.database, received)
+	return externalCall[T]{attempt: attempt, logger: logger, invoke: invoke}.settle()
 }
 
 // invoke runs the do, or the undo if there is one, which gets the answer of a do that has returned.
 func (f functions[In, Out, T]) invoke(
 	ctx context.Context, db T, received *ServiceCall, kind string, doAnswer []byte,
 ) ([]byte, error) {
+	// An empty body would be no output, and a step that needs it could not be called.
+	answer := []byte("{}")
+	if kind != "do" && f.undo == nil {
+		return answer, nil
+	}
 	call, err := sagaCallOf[In](received, f.needs)
 	if err != nil {
 		return nil, err
 	}
-	// An empty body would be no output, and a step that needs it could not be called.
-	answer := []byte("{}")
 	if kind == "do" {
 		answer, err = f.invokeDo(ctx, db, call)
-	} else if f.undo != nil {
+	} else {
 		err = f.invokeUndo(ctx, db, call, doAnswer)
 	}
 	if errors.Is(err, ErrLater) {

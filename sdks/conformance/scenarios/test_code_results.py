@@ -1,11 +1,15 @@
 """What counts as the result of a saga's function, and how its attempts are kept apart."""
 
+import hashlib
+import hmac
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import httpx
 import pytest
-from harness import PATIENCE, eventually
+from harness import PATIENCE, SECRET, eventually
 from harness.application import ABORT, ONCE, ORDER, QUICK, external, step
 
 pytestmark = pytest.mark.part("code_sagas")
@@ -15,6 +19,17 @@ TWICE = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
 
 def answer(response):
     return response.status_code, response.headers.get("handfast-answer")
+
+
+def with_body(call, body):
+    """The call with another body, signed again."""
+    body, now = json.dumps(body).encode(), str(int(time.time()))
+    names = ["transaction", "branch", "call", "attempt"]
+    headers = [call.headers[f"handfast-{name}"] for name in names]
+    lines = [now, call.method, call.path, *headers, hashlib.sha256(body).hexdigest()]
+    code = hmac.digest(SECRET.encode(), "\n".join(lines).encode(), "sha256").hex()
+    signature = {"handfast-signature": f"t={now},v1={code}"}
+    return replace(call, body=body, headers=call.headers | signature)
 
 
 @pytest.fixture
@@ -157,6 +172,20 @@ def test_the_attempt_of_a_killed_process_is_taken_over(app, start, service, func
     assert functions.calls[-1]["output"] == 7
 
 
+def test_an_attempt_is_undone_although_the_next_cannot_read_its_body(app, service, functions):
+    """As when a deployment has changed the type of the input between two attempts."""
+
+    def spoil_second_do(call):
+        if call.headers["handfast-call"] == "do" and functions.calls:
+            call = with_body(call, {"input": ORDER | {"count": "two"}})
+        return service.forward(call)
+
+    service.rule = spoil_second_do
+    functions.on("do", "a", {"fail": True})
+    assert app.play(external("a", **TWICE))["state"] == "aborted"
+    assert functions.order() == ["do a", "undo a"]
+
+
 def test_an_attempt_that_ends_after_its_undo_is_undone_again(app, service, functions, ledger):
     def undo_without_the_lease(_):
         """What a process does that took the paused attempt for dead."""
@@ -167,10 +196,12 @@ def test_an_attempt_that_ends_after_its_undo_is_undone_again(app, service, funct
     service.rule = undo_without_the_lease
     late_response = leave_running(service, functions)
     functions.on("do", "a", {"pause": functions.pause_url, "output": 7})
+    # The node has finished with the step, so only the SDK can repeat this undo.
+    functions.on("undo", "a", {"fail": True}, {})
     assert app.play(external("a", **ONCE))["state"] == "aborted"
     functions.gate.opened.set()
     assert answer(late_response()) == (409, "refused")
-    assert [call["output"] for call in functions.of("undo", "a")] == [7]
+    assert [call["output"] for call in functions.of("undo", "a")] == [7, 7]
 
 
 def test_a_function_cannot_end_its_transaction(app, functions, database):

@@ -16,6 +16,8 @@ _log = logging.getLogger("handfast")
 
 # The node has finished with the step, so nobody else would repeat such an undo.
 _LATE_UNDO_PAUSES = (0.1, 1, 5)
+# In `begun_answer` from the first attempt until a result is recorded.
+_TRIED = b"tried"
 
 Undo = Callable[[bytes | None], Awaitable[bytes]]
 """Takes the output of the do."""
@@ -28,11 +30,11 @@ class ExternalCall:
         self, call: Call, lease: RowLease, do: Callable[[], Awaitable[bytes]], undo: Undo | None
     ) -> None:
         self._call, self._lease, self._do, self._undo = call, lease, do, undo
-        self._has_begun = True
+        self._has_begun, self._was_tried = True, False
 
     async def run(self) -> Settled:
         with contextlib.closing(self._lease):
-            row = await self._lease.acquire(self._has_work, self._bar)
+            row = await self._lease.acquire(self._has_work, self._begin)
             if not self._lease.is_held(row):
                 return self._recorded(row)
             if self._call.kind == "undo":
@@ -45,9 +47,11 @@ class ExternalCall:
     def _has_work(self, row: _Row) -> bool:
         return row.ended is None and (self._call.kind == "undo" or row.begun in (None, "refused"))
 
-    def _bar(self, row: _Row) -> None:
+    def _begin(self, row: _Row) -> None:
         if self._call.kind == "undo":
             row.begun = row.begun or "barred"
+        elif row.begun is None:
+            self._was_tried, row.begun_answer = row.begun_answer is not None, _TRIED
 
     def _recorded(self, row: _Row) -> Settled:
         settled = row.meet(self._call.kind)
@@ -59,7 +63,8 @@ class ExternalCall:
             try:
                 return await self._do()
             except BadInput:
-                self._has_begun = False
+                # An earlier attempt may have had other types, and so its effect.
+                self._has_begun = self._was_tried
                 raise
 
         try:

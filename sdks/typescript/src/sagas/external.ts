@@ -3,13 +3,19 @@
  * No rollback takes their effects back, so the undo follows every do that may have begun.
  */
 
+import { sleep } from "../backoff.js";
 import { NOTHING, type Row, checkAnswer } from "../barrier-row.js";
 import type { Settled, Verdict } from "../barrier.js";
 import type { ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";
 import { UsageError } from "../errors.js";
-import { subjectOf, warn } from "../log.js";
+import { logFailure, subjectOf, warn } from "../log.js";
 import { StepLease, leaseIn } from "./lease.js";
+
+/** In `begun_answer` from the first attempt until a result is recorded. */
+const TRIED = Buffer.from("tried");
+/** The node has finished with a late attempt's step, so nobody else would repeat its undo. */
+const LATE_UNDO_PAUSES_MS = [100, 1000, 5000];
 
 /** The functions of the step, for the body of this call. */
 export interface ExternalFunctions {
@@ -46,10 +52,12 @@ export class ExternalCall {
   }
 
   async do(): Promise<ExternalResult> {
-    const hasWork = (row: Row) => row.begun === null || (owesUndo(row) && !!this.functions.undo);
-    const { state, row } = await this.#lease.take((row) => (hasWork(row) ? row : undefined));
+    const { state, row } = await this.#lease.take((row) => {
+      if (row.begun === null) return { ...row, begunAnswer: TRIED };
+      return owesUndo(row) && this.functions.undo ? row : undefined;
+    });
     if (state === "busy") return state;
-    if (state === "taken" && row.begun === null) return this.#attempt();
+    if (state === "taken" && row.begun === null) return this.#attempt(row.begunAnswer !== null);
     if (state === "taken") await this.#requireUndo(null);
     return recordedDo(row);
   }
@@ -65,8 +73,12 @@ export class ExternalCall {
   }
 
   /** Runs the do under the lease, and whatever undo its end calls for. */
-  async #attempt(): Promise<ExternalResult> {
-    const run = async () => checkAnswer(await this.functions.do());
+  async #attempt(wasTried: boolean): Promise<ExternalResult> {
+    const run = async () => {
+      const verdict = checkAnswer(await this.functions.do());
+      // An earlier attempt may have had other types, and so its effect.
+      return { ...verdict, hasRun: verdict.hasRun || wasTried };
+    };
     const [end] = await Promise.allSettled([this.#lease.renewDuring(run)]);
     const verdict = end.status === "fulfilled" ? end.value : undefined;
     const output = verdict?.result === "done" ? verdict.answer : null;
@@ -90,7 +102,8 @@ export class ExternalCall {
     const isFirst = verdict !== undefined && found.begun === null;
     const row = isFirst ? { ...found, begun: verdict.result, begunAnswer: verdict.answer } : found;
     if (!owesUndo(row)) return this.#lease.removedFrom(row);
-    if (isFirst && !verdict.hasRun) return { ...row, ended: "empty", endedAnswer: null };
+    const isUntouched = isFirst && !verdict.hasRun && this.#lease.isHeldIn(found);
+    if (isUntouched) return { ...row, ended: "empty", endedAnswer: null };
     return this.functions.undo ? row : { ...row, ended: "undone", endedAnswer: null };
   }
 
@@ -107,8 +120,21 @@ export class ExternalCall {
     if (state !== "taken") return false;
     const why = "ended after its step was given up, so the undo runs again";
     warn("HANDFAST_SAGA", `${subjectOf(this.call)} ${why}`);
-    await this.#requireUndo(output ?? outputIn(row));
+    await this.#insistOnUndo(output ?? outputIn(row));
     return true;
+  }
+
+  async #insistOnUndo(output: Uint8Array | null): Promise<void> {
+    for (const pauseMs of LATE_UNDO_PAUSES_MS) {
+      try {
+        return await this.#requireUndo(output);
+      } catch (error) {
+        logFailure(error, this.call);
+      }
+      await sleep(pauseMs);
+      await this.#lease.take((row) => ({ ...row, ended: null }), { waits: true });
+    }
+    await this.#requireUndo(output);
   }
 
   /** The undo within a call of the do, where its refusal would pass for that of the do. */

@@ -16,6 +16,8 @@ final class BarrierRow {
 
   // It has the place of a lease, and other transactions see it only after a partial commit.
   private static final byte[] UNFINISHED = "unfinished".getBytes(US_ASCII);
+  // It is in `begun_answer` from an external step's first attempt until a result is recorded.
+  private static final byte[] TRIED = "tried".getBytes(US_ASCII);
   private static final String NULL = "";
   private static final Set<String> BEGUN = Set.of(NULL, "done", "refused", "barred");
   private static final Set<String> ENDED = Set.of(NULL, "undone", "empty", "confirmed");
@@ -157,6 +159,13 @@ final class BarrierRow {
     if (!hasBegun()) {
       begun = "barred";
     }
+  }
+
+  /** With the next write, notes that a do may run. Returns whether one may have run before. */
+  boolean noteAttempt() {
+    boolean wasTried = begunAnswer != null;
+    begunAnswer = TRIED;
+    return wasTried;
   }
 
   /** With the next write, forgets that the branch was undone. */

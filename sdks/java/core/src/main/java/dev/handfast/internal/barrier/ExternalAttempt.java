@@ -16,6 +16,8 @@ import java.util.function.Supplier;
  */
 public final class ExternalAttempt {
   private static final System.Logger LOG = System.getLogger("dev.handfast");
+  // The node has finished with a late attempt's step, so nobody else would repeat its undo.
+  private static final long[] LATE_UNDO_PAUSES_MS = {100, 1000, 5000};
 
   private final Barrier barrier;
   private final ServiceCall call;
@@ -23,6 +25,8 @@ public final class ExternalAttempt {
   private final Undo undo;
   private final AttemptLease lease;
   private boolean isInterrupted;
+  // An earlier attempt may have had other types, and so its effect.
+  private boolean wasTried;
 
   /** The undo of a step. It gets the answer of the do, or null if none is known. */
   public interface Undo {
@@ -66,6 +70,9 @@ public final class ExternalAttempt {
       return () -> recorded;
     } else if (!isLeaseFree) {
       return null;
+    }
+    if (recorded == null && !lease.isHeld(row)) {
+      wasTried = row.noteAttempt();
     }
     lease.take(row);
     return recorded == null ? this::runDo : () -> undoBefore(recorded, null);
@@ -136,7 +143,7 @@ public final class ExternalAttempt {
     }
     if (result != null && !row.hasBegun()) {
       row.record("do", result);
-      if (!hasRun && lease.isHeld(row)) {
+      if (!hasRun && !wasTried && lease.isHeld(row)) {
         row.endEmpty();
       }
     }
@@ -151,7 +158,26 @@ public final class ExternalAttempt {
   private Settled repair(byte[] output) throws Exception {
     String text = "an attempt at %s for %s has ended after its lease, so its undo runs again";
     LOG.log(Level.WARNING, text.formatted(call.path(), call.gid()));
-    return undoBefore(Settled.of(Verdict.LATE), output);
+    Settled late = Settled.of(Verdict.LATE);
+    for (long pause : LATE_UNDO_PAUSES_MS) {
+      try {
+        return undoBefore(late, output);
+      } catch (Exception e) {
+        LOG.log(Level.ERROR, "the undo of a late attempt for " + call.gid() + " has failed", e);
+      }
+      Thread.sleep(pause);
+      lease.decide(this::retake);
+    }
+    return undoBefore(late, output);
+  }
+
+  private Boolean retake(BarrierRow row, boolean isLeaseFree) throws SQLException {
+    if (!isLeaseFree) {
+      return null;
+    }
+    row.reopen();
+    lease.take(row);
+    return true;
   }
 
   /** A failure of the undo, also its refusal, must not pass for the refusal of the do. */
