@@ -2,7 +2,7 @@
 
 import { BarrierError } from "./barrier-row.js";
 import type * as barrier from "./barrier.js";
-import { BadCall, readCall, type ServiceCall } from "./call.js";
+import { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";
 import { UsageError } from "./errors.js";
 import { FencedOff } from "./fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
@@ -115,6 +115,20 @@ export function decode(body: Uint8Array): unknown {
   } catch {
     throw new BadCall("the body is not JSON");
   }
+}
+
+/** Returns the value of a function, unless it shows that the work was not done. */
+export function checkReturned(value: unknown, kind: CallKind): unknown {
+  if (value instanceof Refusal) throw new UsageError("the function returns a `Refusal`: throw it");
+  // Libraries have their own classes for the result of `fetch`.
+  if (Object.prototype.toString.call(value) !== "[object Response]") return value;
+  const { status } = value as Response;
+  const isGone = ["undo", "cancel"].includes(kind) && [404, 410].includes(status);
+  if (status < 400 || isGone) return value;
+  throw new UsageError(
+    `the function returns a \`Response\` with the status ${status}: check the status, and ` +
+      "return an output, or throw `Refusal` or an error",
+  );
 }
 
 /** Runs the work of a call, and turns its result or refusal into what the barrier records. */

@@ -1,6 +1,14 @@
 /** Answers Handfast's calls: checks the signature, and runs the work behind the barrier. */
 
-import { type Answer, type CallSettings, accepting, decode, respond, verdict } from "./answers.js";
+import {
+  type Answer,
+  type CallSettings,
+  accepting,
+  checkReturned,
+  decode,
+  respond,
+  verdict,
+} from "./answers.js";
 import { NOTHING } from "./barrier-row.js";
 import * as barrier from "./barrier.js";
 import { BadCall, type ServiceCall } from "./call.js";
@@ -10,6 +18,7 @@ import { TooLateError } from "./errors.js";
 import { guard, readFence } from "./fence.js";
 import { Declaration } from "./sagas/declaration.js";
 import { Mounted } from "./sagas/mounted.js";
+import { watchPools } from "./sagas/other-pools.js";
 import { type Registered, register } from "./sagas/register.js";
 import { type AnySaga, Saga } from "./sagas/saga.js";
 import type { Schema } from "./sagas/schema.js";
@@ -83,6 +92,11 @@ export function makeSteps<P extends Pool, R extends object, H>(
 ): Steps<P, R, H> {
   if (options.secret !== false) listSecrets(options.secret);
   const mounted = new Mounted(options.pool, options.sagaPrefix ?? "/handfast/sagas");
+  const perform = async (
+    db: ConnectionOf<P>,
+    { kind }: barrier.BarrierCall,
+    work: (db: ConnectionOf<P>) => unknown,
+  ) => checkReturned(await confine(db, (db) => watchPools(options.pool, () => work(db))), kind);
   return {
     saga: (name, settings) => new Saga(new Declaration(name, settings, mounted.prefix)),
     mount(...sagas) {
@@ -102,7 +116,7 @@ export function makeSteps<P extends Pool, R extends object, H>(
               barrier.run(db, call, () =>
                 verdict(async () => {
                   if (fence) await guard(db, fence);
-                  return confine(db, (db) => work({ db, body, call, request }));
+                  return perform(db, call, (db) => work({ db, body, call, request }));
                 }),
               ),
             ).then(respond);
@@ -110,7 +124,7 @@ export function makeSteps<P extends Pool, R extends object, H>(
       ),
     async finish(hf, call, work) {
       const settled = await transaction(options.pool, (db) =>
-        barrier.run(db, call, () => verdict(async () => confine(db, (db) => work(db)))),
+        barrier.run(db, call, () => verdict(() => perform(db, call, work))),
       );
       const reply = replyOf(call, settled);
       try {

@@ -1,6 +1,14 @@
 /** Answers the node's calls of the functions of the sagas that a process has. */
 
-import { LATER, Refusal, decode, respond, respondLater, verdict } from "../answers.js";
+import {
+  LATER,
+  Refusal,
+  checkReturned,
+  decode,
+  respond,
+  respondLater,
+  verdict,
+} from "../answers.js";
 import * as barrier from "../barrier.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
@@ -156,6 +164,7 @@ async function invoke(
     const value = await withFault(served.faults[kind], () =>
       around((more) => work?.({ ...given, ...more } as never)),
     );
+    checkReturned(value, kind);
     const hasOutput = kind === "do" && served.kind !== "delivery" && value !== undefined;
     // An empty body would be no output, and a step that needs it could not be called.
     return hasOutput || value === LATER ? value : {};

@@ -1,16 +1,21 @@
 /**
- * Warns if a transaction step uses a second pool on its database, such as one that an ORM has made
- * for itself. Its connections can have other users and settings, so they cannot be replaced.
+ * Warns if work behind the barrier takes a connection to its database that is not the barrier's:
+ * from a second pool, whose users and settings can differ, or in a plain handler from any pool.
  */
 
 import { warn } from "../log.js";
 import { Block } from "../session/block.js";
+import { driverPoolOf } from "../session/borrowed.js";
 import { type DriverPool, replaceMethod } from "../session/drivers/driver.js";
-import { currentScope } from "../session/scope.js";
+import { Scope, currentScope } from "../session/scope.js";
 
 const OTHER_POOL =
   "a transaction step uses another pool on its database. Writes there commit by themselves, and " +
   "again in each attempt: give `steps` the pool that the ORM uses, or use `outsideTransaction`";
+const POOL_IN_HANDLER =
+  "a handler uses a pool on its database. Writes there commit by themselves, and again in each " +
+  "attempt: use `db`, or `outsideTransaction`";
+const LOOPBACK = new Set(["localhost", "127.0.0.1", "::1", "[::1]"]);
 
 interface Address {
   host?: string;
@@ -33,7 +38,8 @@ const compared = new WeakMap<object, WeakSet<object>>();
 function addressOf({ Client, options, config }: PoolCore): string {
   // A client parses the address without connecting.
   const address = Client ? new Client(options) : config?.connectionConfig;
-  return [address?.host, address?.port, address?.database].join(" ");
+  const host = LOOPBACK.has(address?.host ?? "") ? "localhost" : address?.host;
+  return [host, address?.port, address?.database].join(" ");
 }
 
 function check(other: PoolCore): void {
@@ -42,14 +48,27 @@ function check(other: PoolCore): void {
   const own = scope && poolsOfSteps.get(scope);
   if (!own || Block.joined(other) || compared.get(own)?.has(other)) return;
   compared.set(own, (compared.get(own) ?? new WeakSet()).add(other));
-  if (addressOf(own) === addressOf(other)) warn("HANDFAST_OTHER_POOL", OTHER_POOL);
+  if (addressOf(own) !== addressOf(other)) return;
+  warn("HANDFAST_OTHER_POOL", scope instanceof Block ? OTHER_POOL : POOL_IN_HANDLER);
 }
 
-/** Watches all pools of the same driver while code runs in the block of a step. */
-export function watchOtherPools(block: Block, { core, dialect }: DriverPool): void {
+/** Runs the work of a plain handler, whose pool gives out ordinary connections. */
+export function watchPools(pool: object, work: () => unknown): Promise<unknown> {
+  const scope = new Scope("block");
+  try {
+    watchOtherPools(scope, driverPoolOf(pool));
+  } catch {
+    // A handler also takes an application's own wrapper of a pool, which cannot be watched.
+  }
+  // The queries of Prisma and Drizzle start only when they are awaited.
+  return scope.run(async () => await work());
+}
+
+/** Watches all pools of the same driver while code runs in the scope. */
+export function watchOtherPools(scope: Scope, { core, dialect }: DriverPool): void {
   // The `mariadb` driver hides its address.
   if (!("Client" in core || "config" in core)) return;
-  poolsOfSteps.set(block, core as PoolCore);
+  poolsOfSteps.set(scope, core as PoolCore);
   const method = dialect === "postgres" ? "connect" : "getConnection";
   let poolClass = Object.getPrototypeOf(core) as object | null;
   while (poolClass && !Object.hasOwn(poolClass, method)) {

@@ -11,7 +11,7 @@ import { z } from "zod";
 
 import * as forExpress from "../../src/express.js";
 import { BadCall, type Connection, barrier } from "../../src/index.js";
-import { steps } from "../../src/web.js";
+import { Refusal, steps } from "../../src/web.js";
 import { needsMysql, needsPostgres, newMysql, newPostgres } from "../support/databases.js";
 import { serve } from "../support/http.js";
 import { DATABASES, type Database, gate, number, sagaCall } from "./support.js";
@@ -66,6 +66,27 @@ test("an external function holds no connection, and its writes stay", needsPostg
   assert.deepEqual([shown(response), await number(db, COUNT)], ["500 failed", 1]);
 });
 
+test("a returned refusal or failed response is no success", needsPostgres, async () => {
+  await using db = await prepared(newPostgres);
+  const work = (status: number) => (status ? new Response(null, { status }) : new Refusal());
+  const step = steps({ pool: db.pool, ...QUIET });
+  const saga = step
+    .saga("s", { ...SETTINGS, input: z.int() })
+    .external("a", { do: ({ input }) => work(input), undo: ({ input }) => work(input) });
+  const plain = step.handler<{ input: number }>(({ body }) => work(body.input));
+  for (const [gid, handler] of Object.entries({ saga: step.mount(saga), plain })) {
+    const statuses = async (kind: string, ...inputs: number[]) => {
+      const all: number[] = [];
+      for (const input of inputs) {
+        all.push((await handler(sagaCall("s/1/a", { gid, kind, input }))).status);
+      }
+      return all;
+    };
+    assert.deepEqual(await statuses("do", 0, 404, 503, 201), [500, 500, 500, 200]);
+    assert.deepEqual(await statuses("undo", 0, 503, 404), [500, 500, 200]);
+  }
+});
+
 for (const { name, needs, open } of DATABASES) {
   describe(`on ${name}`, needs, () => {
     test("a late attempt is undone after the undo that is running", async () => {
@@ -106,6 +127,16 @@ for (const { name, needs, open } of DATABASES) {
       ]);
       await other.end();
       assert.equal(warning.code, "HANDFAST_OTHER_POOL");
+    });
+
+    test("a plain handler that uses its pool warns", async (t) => {
+      await using db = await prepared(open);
+      const warned = t.mock.method(process, "emitWarning", () => undefined);
+      const handler = steps({ pool: db.pool, ...QUIET }).handler(() =>
+        db.rows(INSERT).then(() => 1),
+      );
+      assert.equal(shown(await handler(sagaCall("a"))), "200 done");
+      assert.match(String(warned.mock.calls[0]?.arguments[0]), /a handler uses a pool/);
     });
 
     test("a transaction function's statements count although they are not awaited", async () => {

@@ -6,19 +6,16 @@ import dev.handfast.Branch;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.barrier.Barrier;
+import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.barrier.Settled.Verdict;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
-import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Flow;
-import java.util.concurrent.Future;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
@@ -89,13 +86,8 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     return result;
   }
 
-  /** A codec would write these as JSON, and the step would be done before or without its work. */
   private void checkIsOutput(Object output) {
-    if (output instanceof Future
-        || output instanceof CompletionStage
-        || output instanceof Flow.Publisher
-        || output instanceof Handler.Response
-        || output instanceof Refused) {
+    if (Outputs.showsNoSuccess(output) || output instanceof Handler.Response) {
       throw new IllegalStateException(
           "`%s` has returned a %s, which is no output: wait for the work and return its result, or"
                   .formatted(name, output.getClass().getSimpleName())

@@ -12,6 +12,7 @@ import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.FenceGuard;
+import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.barrier.Settled.Verdict;
@@ -219,6 +220,12 @@ public final class Service {
         fence,
         (connection, begunAnswer) -> {
           Object output = work.run(connection, call);
+          if (Outputs.showsNoSuccess(output)) {
+            throw new IllegalStateException(
+                "the work has returned a %s, which is no output:"
+                        .formatted(output.getClass().getSimpleName())
+                    + " return the finished result, or throw Refused");
+          }
           return () ->
               output == null ? Settled.of(Verdict.DONE) : barrier.answer(Verdict.DONE, output);
         });

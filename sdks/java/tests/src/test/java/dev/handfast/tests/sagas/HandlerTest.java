@@ -25,6 +25,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -301,6 +302,14 @@ class HandlerTest {
             .toList());
     assertThrows(IllegalArgumentException.class, () -> Service.signed(""));
     assertThrows(IllegalArgumentException.class, () -> Service.signed(null));
+  }
+
+  @Test
+  void aReturnedRefusalOrFutureIsNoSuccess() throws SQLException {
+    var failed = new Handler.Response(409, Map.of(), new byte[0]);
+    for (Object value : List.of(new Refused("no"), new CompletableFuture<>(), failed)) {
+      assertEquals(List.of(500), statuses(step(Stage.postgres(), (db, call) -> value), "a", "do"));
+    }
   }
 
   @Test

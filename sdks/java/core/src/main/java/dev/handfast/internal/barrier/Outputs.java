@@ -1,0 +1,37 @@
+package dev.handfast.internal.barrier;
+
+import dev.handfast.service.Handler;
+import dev.handfast.service.Refused;
+import java.lang.reflect.Method;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+
+/** Keeps a value that stands for unfinished or failed work from being taken for an output. */
+public final class Outputs {
+  private static final String RESPONSE_ENTITY = "org.springframework.http.ResponseEntity";
+
+  private Outputs() {}
+
+  /** A codec would write these as JSON, and the call would be done before or without its work. */
+  public static boolean showsNoSuccess(Object value) {
+    return value instanceof Future
+        || value instanceof CompletionStage
+        || value instanceof Flow.Publisher
+        || value instanceof Refused
+        || (value instanceof Handler.Response response && response.status() >= 400)
+        || isSpringError(value);
+  }
+
+  private static boolean isSpringError(Object value) {
+    if (value == null || !value.getClass().getName().equals(RESPONSE_ENTITY)) {
+      return false;
+    }
+    try {
+      Method status = value.getClass().getMethod("getStatusCode");
+      return (Boolean) status.getReturnType().getMethod("isError").invoke(status.invoke(value));
+    } catch (ReflectiveOperationException e) {
+      throw new IllegalStateException("the status of a ResponseEntity cannot be read", e);
+    }
+  }
+}
