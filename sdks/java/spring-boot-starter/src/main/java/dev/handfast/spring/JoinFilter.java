@@ -63,14 +63,22 @@ final class JoinFilter extends OncePerRequestFilter {
       respond(response, refusal.status(), refusal.body());
     } else if (failure == null || failure instanceof ErrorResponse) {
       if (failure == null || hasRoute(request)) {
-        joined
-            .end(held.getStatus())
-            .ifPresent(names -> response.setHeader(JoinCall.JOINED_HEADER, names));
+        joined.end(held.getStatus()).ifPresent(names -> report(names, request, response));
       }
       held.send();
     } else {
       logger.error("The work of a call was not prepared, in " + joined.gid(), failure);
       respond(response, 500, NOT_PREPARED);
+    }
+  }
+
+  /** Without branches, a caller that is given only the response needs the name of its call. */
+  private static void report(
+      String names, HttpServletRequest request, HttpServletResponse response) {
+    response.setHeader(JoinCall.JOINED_HEADER, names);
+    if (names.equals("none")) {
+      String ticket = request.getHeader(JoinCall.JOIN_HEADER);
+      response.setHeader("Handfast-Joined-Call", ticket.substring(ticket.lastIndexOf('/') + 1));
     }
   }
 

@@ -292,6 +292,16 @@ class JoinTest extends ShopTestBase {
     assertBooks(100, 9);
   }
 
+  @Test
+  void aResponseWithoutBranchesNamesItsCall() throws Exception {
+    routes.work = () -> {};
+    in.required(
+        () -> {
+          var headers = http.post().uri("/stock/work").retrieve().toBodilessEntity().getHeaders();
+          assertEquals("call1", headers.getFirst("Handfast-Joined-Call"));
+        });
+  }
+
   private int postWith(Map<String, String> headers, JoinCall call) {
     return RestClient.create(shop.url)
         .post()
