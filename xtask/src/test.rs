@@ -23,7 +23,7 @@ use crate::{
     servers::{self, Kind, NEWEST, OPTIONAL, Patroni, Servers},
 };
 use job::{Job, Round};
-use plan::Scope;
+use plan::{Filter, Scope};
 use summary::Summary;
 
 /// Jobs at once for each core. Most tests wait for timers and disks as long as they compute.
@@ -42,9 +42,12 @@ pub struct Options {
     #[arg(long, conflicts_with = "all")]
     rest: bool,
     /// Run only the tests whose suite and path contain this, such as `locks::` or `sdks/python`, in
-    /// every round that has them.
+    /// every round that has them. Repeat it to run more.
     #[arg(long)]
-    filter: Option<String>,
+    filter: Vec<String>,
+    /// Leave out the tests whose suite and path contain this. It can be repeated.
+    #[arg(long)]
+    skip: Vec<String>,
     /// Run the simulator's large checks to their end; implies --all.
     #[arg(long)]
     long: bool,
@@ -63,7 +66,7 @@ impl Options {
     fn scope(&self) -> Scope {
         match self {
             Self { rest: true, .. } => Scope::Rest,
-            Self { all: false, long: false, filter: None, .. } => Scope::Quick,
+            Self { all: false, long: false, filter, .. } if filter.is_empty() => Scope::Quick,
             _ => Scope::All,
         }
     }
@@ -79,7 +82,8 @@ pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let suites = suites::build(&interrupt)?;
     plan::check_selections(&suites)?;
-    let mut jobs = plan::jobs(&suites, options.scope(), options.filter.as_deref())?;
+    let filter = Filter { any_of: &options.filter, none_of: &options.skip };
+    let mut jobs = plan::jobs(&suites, options.scope(), filter)?;
     if options.list {
         jobs.iter().flat_map(Job::test_names).for_each(|name| println!("{name}"));
         return Ok(());
@@ -88,6 +92,7 @@ pub fn run(options: &Options) -> Result<()> {
         return Err("no test matches the filter".into());
     }
     let mut summary = Summary::default();
+    summary.left_out.extend(options.skip.iter().map(|part| format!("the tests with `{part}`")));
     summary.left_out.extend(scripts::install_libraries(&mut jobs, &interrupt)?);
     summary.left_out.extend(install_newest(&mut jobs));
     // One test starts it, and must not wait for an installation or ask for a password.

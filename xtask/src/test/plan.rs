@@ -88,10 +88,26 @@ impl Scope {
     }
 }
 
-/// The jobs for the tests whose suite and path contain the filter, in the order of their start.
-pub fn jobs(suites: &[Suite], scope: Scope, filter: Option<&str>) -> Result<Vec<Job>> {
+/// Chooses tests by parts of their suite and path.
+#[derive(Clone, Copy)]
+pub struct Filter<'a> {
+    /// A test needs one of these parts, unless there are none.
+    pub any_of: &'a [String],
+    /// A test with one of these parts is left out.
+    pub none_of: &'a [String],
+}
+
+impl Filter<'_> {
+    fn admits(self, name: &str) -> bool {
+        let has_one = |parts: &[String]| parts.iter().any(|part| name.contains(part));
+        (self.any_of.is_empty() || has_one(self.any_of)) && !has_one(self.none_of)
+    }
+}
+
+/// The jobs for the tests that the filter admits, in the order of their start.
+pub fn jobs(suites: &[Suite], scope: Scope, filter: Filter<'_>) -> Result<Vec<Job>> {
     let is_wanted = |round, suite: &str, test: &str| {
-        scope.has(round, suite, test) && format!("{suite} {test}").contains(filter.unwrap_or(""))
+        scope.has(round, suite, test) && filter.admits(&format!("{suite} {test}"))
     };
     let job = |suite: &str, round, program| Job {
         suite: suite.into(),
@@ -177,6 +193,8 @@ mod tests {
             suite("cli-tests", &["kill::cluster::a", "kill::locks::a", "start::a"]),
             suite("server-tests", &["config::a", "sagas::a"]),
         ];
+        let any_of = Vec::from_iter(filter.map(String::from));
+        let filter = Filter { any_of: &any_of, none_of: &[] };
         let mut names: Vec<_> =
             jobs(&suites, scope, filter).unwrap().iter().flat_map(Job::test_names).collect();
         names.sort();
@@ -196,6 +214,14 @@ mod tests {
         let rounds = [", on a spread cluster", ", through a standby", ""];
         let wanted = rounds.map(|round| format!("server-tests{round}: sagas::a"));
         assert_eq!(names(Scope::All, Some("server-tests sagas::")), wanted);
+    }
+
+    #[test]
+    fn a_test_needs_one_of_the_filters_and_none_of_the_skipped_parts() {
+        let (any_of, none_of) = (["locks::", "sagas::"].map(String::from), ["kill::".into()]);
+        let filter = Filter { any_of: &any_of, none_of: &none_of };
+        let names = ["server-tests locks::a", "server-tests sagas::a", "kill::locks::a", "keys::a"];
+        assert_eq!(names.map(|name| filter.admits(name)), [true, true, false, false]);
     }
 
     #[test]
