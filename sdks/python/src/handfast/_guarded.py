@@ -16,6 +16,11 @@ from .fence import FencedOff
 
 # The module of `_local` with the `guard` for a library's connections.
 _MODULES = {"sqlalchemy": "sqlalchemy_steps", "django": "django", "psycopg": "psycopg"}
+_NOT_COMMITTED = (
+    "the function has written through another session or connection, and has not committed that: "
+    "write through `db`, give a scoped session to `Steps` as in `Steps(db.session)`, "
+    "or commit a write that is no part of the step"
+)
 
 
 def _module(name: str) -> Any:
@@ -32,19 +37,24 @@ def watch_other_connections(source: Any) -> None:
 
 @contextlib.asynccontextmanager
 async def guarded(db: Db) -> AsyncIterator[None]:
-    """Inside the barrier's savepoint. Raises unless all of the function's work is in there."""
+    """Inside the barrier's savepoint. Raises if a part of the function's work would be lost."""
     step = RunningStep(Watch(db.dialect))
     name = next((_MODULES[one] for one in _libraries(db.connection) if one in _MODULES), "drivers")
-    try:
-        with (
-            running(step),
-            _module(name).guard(await db.blocking_objects(), step),
-            db.refusing("commit", "rollback", error=lambda: step.watch.refuse(ENDS_EARLY)),
-        ):
-            yield
-    except (Refused, FencedOff):
-        # The function may have made a refusal of a guard's error.
+    async with running(step):
+        step.has_failed = True
+        try:
+            with (
+                _module(name).guard(await db.blocking_objects(), step),
+                db.refusing("commit", "rollback", error=lambda: step.watch.refuse(ENDS_EARLY)),
+            ):
+                yield
+        except (Refused, FencedOff):
+            # The function may have made a refusal of a guard's error.
+            step.watch.check()
+            step.has_failed = False
+            raise
         step.watch.check()
-        raise
-    step.watch.check()
+        step.has_failed = False
+    if step.has_lost_write:
+        raise step.watch.refuse(_NOT_COMMITTED)
     await db.require_savepoint()

@@ -185,7 +185,8 @@ class BaseSteps:
             function = step._functions[kind]
             # A provider would take an undo with the key of its do for a repeated request.
             own = call if kind == call.kind else replace(call, kind=kind, key="")
-            if not function.takes_db:
+            # Functions use a scoped session without asking for `db`, and leave the commit to us.
+            if not (function.takes_db or hasattr(source, "session_factory")):
                 return await self._run_function(function, own, None, output)
             async with connection_async(source) as db:
                 return await self._run_function(function, own, db, output)
@@ -220,7 +221,7 @@ class BaseSteps:
         watch_other_connections(source)
         async with transaction_async(source) as connection:
             db = adapt(connection)
-            return await barrier._run_step(call, db, run)
+            return await barrier._run_step(call, db, run, marks=True)
 
     def _too_long(self) -> Response:
         detail = f"it has more than {self._body_bytes_max} bytes, or than the framework allows"

@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from datetime import timedelta
 from typing import Any, Literal
 
@@ -50,6 +50,8 @@ PRUNE_MAX = 1000
 
 State = Literal["done", "refused", "empty", "late", "missing", "contradicted", "accepted"]
 _STATUS = {"done": 200, "empty": 200, "refused": 409, "late": 409, "accepted": 202}
+# Is in `ended_answer` while work runs, so others see it only if the work commits by itself.
+_UNFINISHED = b"unfinished"
 
 
 class _Later(enum.Enum):
@@ -220,12 +222,17 @@ async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
 
 
 async def _run_step(
-    call: Call, db: Db, work: Callable[[bytes | None], Awaitable[object]]
+    call: Call, db: Db, work: Callable[[bytes | None], Awaitable[object]], *, marks: bool = False
 ) -> Settled:
-    """The work gets the recorded response of the branch's do, if that is done."""
+    """The work gets the recorded response of the branch's do, if that is done.
+
+    With `marks`, a commit that no guard can see, as in a procedure, stops all later calls.
+    """
 
     async def run() -> object:
         async with db.savepoint():
+            if marks:
+                await _write(call, db, replace(row, ended_answer=_UNFINISHED))
             answer = await work(row.begun_answer if row.begun == "done" else None)
             return answer if answer is LATER else _encoded(answer)
 
@@ -235,7 +242,7 @@ async def _run_step(
     if settled is None:
         settled = await _settle(run)
         row.record(call.kind, settled)
-    if astuple(row) != before:
+    if astuple(row) != before or (marks and settled.state == "accepted"):
         await _write(call, db, row)
     return settled
 
@@ -284,6 +291,13 @@ async def _claim(call: Call, db: Db) -> _Row:
         raise BarrierError(f"the barrier's table holds an unknown state `{begun}`")
     if ended not in (None, "undone", "empty", "confirmed"):
         raise BarrierError(f"the barrier's table holds an unknown state `{ended}`")
+    # Another run would repeat that part, and an empty undo would leave it.
+    if ended is None and _bytes(ended_answer) == _UNFINISHED:
+        raise BarrierError(
+            "an earlier attempt has committed a part of its work by itself, as a procedure with "
+            "COMMIT does: remove that commit, take that part back, and set `ended_answer` to NULL "
+            f"in `handfast_barrier` for the gid `{call.gid}` and the branch `{call.branch}`"
+        )
     return _Row(begun, _bytes(begun_answer), ended, _bytes(ended_answer))
 
 

@@ -15,6 +15,7 @@ from . import _streamed_body
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._late_work import LateWork
+from ._local.watch import Misuse
 from ._steps import BaseSteps, Work
 from .client import Handfast
 from .joining import require_kind, respond
@@ -38,7 +39,7 @@ class Steps(BaseSteps):
 
         @functools.wraps(work)
         def view(**arguments: Any) -> flask.Response:
-            return self._view(functools.partial(work, **arguments))
+            return self._view(lambda call, db: _without_status(work(call, db, **arguments)))
 
         return view
 
@@ -68,6 +69,14 @@ class Steps(BaseSteps):
 
     def _new_scope(self) -> AbstractContextManager[object]:
         return (flask.current_app if flask.has_app_context() else self._app).app_context()
+
+
+def _without_status(answer: object) -> object:
+    """Flask's `return {"error": ...}, 409` would count as done, with a list as its output."""
+    match answer:
+        case tuple([dict(), int(status), *_]) if 400 <= status < 600:
+            raise Misuse("a handler cannot return a status: raise `Refused`, or any other error")
+    return answer
 
 
 def _body(limit: int) -> bytes | None:

@@ -8,7 +8,6 @@ import fastapi
 import flask
 import flask_sqlalchemy
 import httpx
-import psycopg_pool
 import pytest
 import sqlalchemy
 from beds import Bed, add, any_database, bed, credit, install, opened
@@ -103,30 +102,6 @@ async def test_an_external_function_commits_as_it_likes(bed):
     assert "secret" not in cause(await post("keeps"))
     assert [(await post("returns")).status_code for _ in range(2)] == [200, 200]
     assert credit(bed.database) == 989
-
-
-@pytest.mark.parametrize("library", ["driver", "async_driver"])
-async def test_a_second_connection_of_the_pool_only_reads(postgres, library):
-    install(postgres)
-    pooled = Bed(postgres, library)
-    kind = psycopg_pool.AsyncConnectionPool if pooled.is_async else psycopg_pool.ConnectionPool
-    pool = pooled.source = kind(postgres.url, min_size=2, kwargs={"autocommit": True}, open=False)
-
-    async def beside(statement):
-        other = await resolved(pool.getconn())
-        try:
-            await resolved(other.execute(statement))
-        finally:
-            await resolved(pool.putconn(other))
-
-    await resolved(pool.open())
-    functions = {"reads": lambda _: beside("TABLE card"), "writes": lambda _: beside(DEBIT)}
-    post = served(pooled, "transaction", **functions)
-    assert (await post("reads")).status_code == 200
-    assert "another session or connection" in cause(await post("writes"))
-    await beside(DEBIT)
-    await resolved(pool.close())
-    assert credit(postgres) == 999
 
 
 @pytest.fixture

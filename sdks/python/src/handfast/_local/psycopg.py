@@ -19,6 +19,7 @@ from .. import wire
 from . import AskOutcome, Local, as_one_query, begin_statements, in_use
 from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
+from .writes import needs_commit
 
 _watches: weakref.WeakKeyDictionary[Any, Watch] = weakref.WeakKeyDictionary()
 
@@ -43,13 +44,24 @@ def _statement(connection: Any, query: Any) -> Iterator[None]:
     elif isinstance(query, bytes):
         query = query.decode(errors="replace")
     text = query if isinstance(query, str) else ""
-    if step and step.is_at(_address(connection)):
-        step.refuse_write(connection, text, is_mysql=False)
+    if step and connection.info.transaction_status == TransactionStatus.IDLE:
+        step.uncommitted.pop(connection, None)
     if watch:
         watch.before_statement(text)
     yield
     if watch:
         watch.after_statement(text)
+    if step and connection is not step.connection and needs_commit(text, is_mysql=False):
+        step.uncommitted[connection] = connection
+        if connection not in step.watched:
+            step.watched.add(connection)
+            step.at_end(functools.partial(_check_committed, connection, step))
+
+
+def _check_committed(connection: Any, step: RunningStep) -> None:
+    is_open = connection.info.transaction_status == TransactionStatus.INTRANS
+    if step.uncommitted.pop(connection, None) and is_open and step.is_at(_address(connection)):
+        step.note_dropped_write()
 
 
 def _address(connection: Any) -> object:
@@ -94,7 +106,7 @@ def watch_pool(pool: Any) -> None:
     """Shows the statements of the further connections that a function takes from its pool."""
     if "getconn" in vars(pool):
         return
-    original = pool.getconn
+    original, give_back = pool.getconn, pool.putconn
     is_async = inspect.iscoroutinefunction(original)
 
     def watched(db: Any) -> Any:
@@ -108,7 +120,13 @@ def watch_pool(pool: Any) -> None:
     async def getconn_async(*arguments: Any, **options: Any) -> Any:
         return watched(await original(*arguments, **options))
 
-    pool.getconn = getconn_async if is_async else getconn
+    def putconn(conn: Any) -> Any:
+        # The pool rolls an open transaction back.
+        if step := running_step():
+            _check_committed(conn, step)
+        return give_back(conn)
+
+    pool.getconn, pool.putconn = getconn_async if is_async else getconn, putconn
 
 
 @contextlib.contextmanager

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
-from collections.abc import Iterator
+import sys
+from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
-from .watch import Watch
-from .writes import may_write
+from .._db import resolved
+from .watch import Watch, caller
 
-OTHER_CONNECTION = (
-    "the function writes through another session or connection, which is not in its transaction: "
-    "write through `db`, give a scoped session to `Steps` as in `Steps(db.session)`, "
-    "or make the step external"
-)
 _PORTS = {"postgres": 5432, "mysql": 3306}
 
 _current: ContextVar[RunningStep | None] = ContextVar("handfast_step", default=None)
@@ -37,19 +34,34 @@ class RunningStep:
     watch: Watch
     connection: object = None
     address: object = None
-    checks: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
-    """Run when the function ends."""
-    sessions: set[object] = field(default_factory=set)
-    """The sessions of an ORM that the function has used."""
+    db: object = None
+    """The function's own session or connection."""
+    scoped_sessions: set[object] = field(default_factory=set)
+    watched: set[object] = field(default_factory=set)
+    """The other sessions and connections that are checked when the function ends."""
+    uncommitted: dict[object, Any] = field(default_factory=dict)
+    """Those that have sent a write which they have not yet committed, each with its connection."""
+    has_lost_write: bool = False
+    has_failed: bool = False
     has_ended: bool = False
+    checks: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack)
 
     def is_at(self, other: object) -> bool:
         return other is not None and other == self.address
 
-    def refuse_write(self, connection: object, sql: str, *, is_mysql: bool) -> None:
-        """For a statement to the step's database. Other connections may still read."""
-        if connection is not self.connection and may_write(sql, is_mysql=is_mysql):
-            raise self.watch.refuse(OTHER_CONNECTION)
+    def note_dropped_write(self) -> None:
+        """An error that ends a `with` block has told the application of that already."""
+        self.has_lost_write |= sys.exc_info()[0] is None
+
+    def at_end(self, check: Callable[[], object]) -> None:
+        """Skips the check if it comes from a task that outlasts the function, and may commit."""
+        user = caller()
+
+        async def run() -> None:
+            if not isinstance(user, asyncio.Task) or user is caller() or user.done():
+                await resolved(check())
+
+        self.checks.push_async_callback(run)
 
 
 def running_step() -> RunningStep | None:
@@ -58,12 +70,12 @@ def running_step() -> RunningStep | None:
     return None if step is None or step.has_ended else step
 
 
-@contextlib.contextmanager
-def running(step: RunningStep) -> Iterator[None]:
+@contextlib.asynccontextmanager
+async def running(step: RunningStep) -> AsyncIterator[None]:
     token = _current.set(step)
     try:
         yield
     finally:
         step.has_ended = True
         _current.reset(token)
-        step.checks.close()
+        await step.checks.aclose()

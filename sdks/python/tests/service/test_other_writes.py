@@ -1,0 +1,238 @@
+# ruff: noqa: F401
+"""What a function behind the barrier writes beside its own transaction."""
+
+import asyncio
+import contextlib
+
+import flask
+import psycopg_pool
+import pytest
+import sqlalchemy
+from beds import Bed, any_database, credit, install
+from sqlalchemy import text
+from sqlalchemy.ext.asyncio import async_scoped_session
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session
+from sqlalchemy.orm import sessionmaker as maker
+from test_functions import DEBIT, cause, headers, in_flask, new_saga, served
+
+import handfast.flask
+from handfast import Refused
+from handfast._db import resolved
+
+pytestmark = pytest.mark.anyio
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Card(Base):
+    __tablename__ = "card"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    credit: Mapped[int]
+
+
+@pytest.fixture
+def engine(database):
+    install(database)
+    engine = sqlalchemy.create_engine(database.sqlalchemy())
+    yield engine
+    engine.dispose()
+
+
+def handled(source, work):
+    """Calls a plain handler of Flask that runs `work(db)`."""
+    app, steps = flask.Flask(__name__), handfast.flask.Steps(source, secret=None)
+    app.post("/")(steps.handler(lambda _, db: work(db)))
+    return app.test_client().post("/", headers=headers(work.__name__))
+
+
+def test_a_write_that_the_function_commits_itself_stays(engine, database):
+    def core(_):
+        with engine.begin() as own:
+            own.execute(text(DEBIT))
+
+    def session(_):
+        with Session(engine) as own:
+            own.get(Card, 7).credit -= 1
+            own.commit()
+            own.get(Card, 7, with_for_update=True)
+
+    def session_on_a_connection(_):
+        with engine.begin() as connection, Session(connection) as own:
+            own.execute(text(DEBIT))
+
+    def autocommit(_):
+        with engine.connect() as own:
+            own.execution_options(isolation_level="AUTOCOMMIT").execute(text(DEBIT))
+
+    def rolled_back(_):
+        with Session(engine) as own:
+            own.execute(text(DEBIT))
+            own.rollback()
+        with contextlib.suppress(OSError), engine.connect() as own:
+            own.execute(text(DEBIT))
+            raise OSError
+
+    def refuses(db):
+        core(db)
+        Session(engine).execute(text(DEBIT))
+        raise Refused
+
+    for work in (core, session, session_on_a_connection, autocommit, rolled_back):
+        assert handled(engine, work).status_code == 200, work
+    assert (handled(engine, refuses).status_code, credit(database)) == (409, 995)
+
+
+def test_a_write_that_nobody_commits_fails_the_function(engine, database):
+    kept = Session(engine)
+
+    def core(_):
+        with engine.connect() as own:
+            own.execute(text(DEBIT))
+
+    def unsent(_):
+        with Session(engine) as own:
+            own.get(Card, 7).credit -= 1
+
+    def left_open(_):
+        kept.execute(text(DEBIT))
+
+    def on_db(db):
+        with Session(db) as own:
+            own.execute(text(DEBIT))
+
+    for work in (core, unsent, left_open, on_db):
+        assert "has not committed" in cause(handled(engine, work)), work
+    kept.commit()
+    assert credit(database) == 1000
+
+
+def test_a_session_on_the_function_s_connection_joins(engine, database):
+    def commits(db):
+        with Session(db) as own:
+            own.execute(text(DEBIT))
+            own.commit()
+        db.execute(text(DEBIT))
+
+    assert (handled(engine, commits).status_code, credit(database)) == (200, 998)
+
+
+def test_a_scoped_session_cannot_commit_by_itself(engine, database):
+    scoped = scoped_session(maker(engine))
+    scoped.get(Card, 7)
+
+    def commits(_):
+        scoped.execute(text(DEBIT))
+        scoped.commit()
+
+    assert "Steps(db.session)" in cause(handled(engine, commits))
+    scoped.remove()
+    assert credit(database) == 1000
+
+
+def test_a_failed_function_leaves_nothing_for_the_request_s_teardown(engine, database, tmp_path):
+    other = sqlalchemy.create_engine(f"sqlite:///{tmp_path}/other")
+    Base.metadata.create_all(other)
+
+    def fails(_):
+        of_request.execute(text("INSERT INTO card VALUES (1, 1)"))
+        raise OSError
+
+    with Session(other) as of_request:
+        assert "OSError" in cause(handled(engine, fails))
+        of_request.commit()
+        assert of_request.get(Card, 1) is None
+    other.dispose()
+
+
+async def test_the_same_holds_with_asyncio(database):
+    install(database)
+    bed = Bed(database, "async_session")
+    kept, scoped = bed.source(), async_scoped_session(bed.source, asyncio.current_task)
+
+    async def commits(_):
+        async with bed.source.begin() as own:
+            await own.execute(text(DEBIT))
+
+    async def closes(_):
+        async with bed.source() as own:
+            await own.execute(text(DEBIT))
+
+    async def through_scoped(_):
+        try:
+            await scoped.execute(text(DEBIT))
+            await scoped.commit()
+        finally:
+            await scoped.remove()
+
+    async def left_open(_):
+        await kept.execute(text(DEBIT))
+
+    wrong = {"closes": closes, "scoped": through_scoped, "left_open": left_open}
+    post = served(bed, "transaction", commits=commits, **wrong)
+    for gid in wrong:
+        assert "Steps(db.session)" in cause(await post(gid)), gid
+    await kept.commit()
+    assert ((await post("commits")).status_code, credit(database)) == (200, 999)
+
+
+@pytest.mark.parametrize("library", ["driver", "async_driver"])
+async def test_a_second_connection_of_the_pool_must_commit(postgres, library):
+    install(postgres)
+    pooled = Bed(postgres, library)
+    kind = psycopg_pool.AsyncConnectionPool if pooled.is_async else psycopg_pool.ConnectionPool
+    pool = pooled.source = kind(postgres.url, min_size=2, open=False)
+
+    async def beside(*, commits):
+        other = await resolved(pool.getconn())
+        await resolved(other.execute(DEBIT))
+        if commits:
+            await resolved(other.commit())
+            await resolved(other.execute("TABLE card"))
+        await resolved(pool.putconn(other))
+
+    await resolved(pool.open())
+    functions = {"right": lambda _: beside(commits=True), "wrong": lambda _: beside(commits=False)}
+    post = served(pooled, "transaction", **functions)
+    assert (await post("right")).status_code == 200
+    assert "has not committed" in cause(await post("wrong"))
+    await resolved(pool.close())
+    assert credit(postgres) == 999
+
+
+def test_an_unseen_commit_is_not_repeated_or_taken_for_undone(engine, database):
+    saga = new_saga()
+    if database.kind == "mysql":
+        database.run("CREATE PROCEDURE commits() COMMIT")
+
+    @saga.transaction
+    def a(db):
+        db.execute(text(DEBIT))
+        db.execute(text("CALL commits()")) if database.kind == "mysql" else db.connection.commit()
+
+    a.undo(lambda: None)
+    post = in_flask(engine, saga)
+    cause(post("g"))
+    for kind in ("do", "undo"):
+        assert "take that part back" in cause(post("g", kind))
+    assert credit(database) == 999
+
+
+def test_an_external_function_s_scoped_session_commits_without_db(engine, database):
+    saga, scoped = new_saga(), scoped_session(maker(engine))
+
+    @saga.external
+    def a():
+        scoped.get(Card, 7).credit -= 1
+
+    assert (in_flask(scoped, saga)("g").status_code, credit(database)) == (200, 999)
+
+
+def test_a_status_of_flask_is_no_output(engine, database):
+    def refuses(db):
+        db.execute(text(DEBIT))
+        return {"error": "no credit"}, 409
+
+    assert "raise `Refused`" in cause(handled(engine, refuses))
+    assert credit(database) == 1000
