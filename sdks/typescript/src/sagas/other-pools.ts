@@ -7,7 +7,7 @@ import { warn } from "../log.js";
 import { Block } from "../session/block.js";
 import { driverPoolOf } from "../session/borrowed.js";
 import { type DriverPool, replaceMethod } from "../session/drivers/driver.js";
-import { Scope, currentScope } from "../session/scope.js";
+import { Scope, reportOtherPool } from "../session/scope.js";
 
 const OTHER_POOL =
   "a transaction step uses another pool on its database. Writes there commit by themselves, and " +
@@ -30,7 +30,6 @@ interface PoolCore {
   config?: { connectionConfig?: Address };
 }
 
-const poolsOfSteps = new WeakMap<object, PoolCore>();
 const watchedClasses = new WeakSet<object>();
 /** For each pool of steps, the other pools that it has been compared with. */
 const compared = new WeakMap<object, WeakSet<object>>();
@@ -42,11 +41,8 @@ function addressOf({ Client, options, config }: PoolCore): string {
   return [host, address?.port, address?.database].join(" ");
 }
 
-function check(other: PoolCore): void {
-  let scope = currentScope();
-  while (scope && !poolsOfSteps.has(scope)) scope = scope.parent;
-  const own = scope && poolsOfSteps.get(scope);
-  if (!own || Block.joined(other) || compared.get(own)?.has(other)) return;
+function check(scope: Scope, own: PoolCore, other: PoolCore): void {
+  if (Block.joined(other) || compared.get(own)?.has(other)) return;
   compared.set(own, (compared.get(own) ?? new WeakSet()).add(other));
   if (addressOf(own) !== addressOf(other)) return;
   warn("HANDFAST_OTHER_POOL", scope instanceof Block ? OTHER_POOL : POOL_IN_HANDLER);
@@ -68,7 +64,7 @@ export function watchPools(pool: object, work: () => unknown): Promise<unknown> 
 export function watchOtherPools(scope: Scope, { core, dialect }: DriverPool): void {
   // The `mariadb` driver hides its address.
   if (!("Client" in core || "config" in core)) return;
-  poolsOfSteps.set(scope, core as PoolCore);
+  scope.onOtherPool = (other) => check(scope, core as PoolCore, other);
   const method = dialect === "postgres" ? "connect" : "getConnection";
   let poolClass = Object.getPrototypeOf(core) as object | null;
   while (poolClass && !Object.hasOwn(poolClass, method)) {
@@ -76,5 +72,8 @@ export function watchOtherPools(scope: Scope, { core, dialect }: DriverPool): vo
   }
   if (!poolClass || watchedClasses.has(poolClass)) return;
   watchedClasses.add(poolClass);
-  replaceMethod(poolClass, method, (take, args, self) => (check(self as PoolCore), take(...args)));
+  replaceMethod(poolClass, method, (take, args, self) => {
+    reportOtherPool(self as object);
+    return take(...args);
+  });
 }

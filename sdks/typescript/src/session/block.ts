@@ -3,7 +3,7 @@
 import { messageOf } from "../errors.js";
 import { warn } from "../log.js";
 import type { DriverPool } from "./drivers/driver.js";
-import { Scope, currentScope, outsideTransaction } from "./scope.js";
+import { Scope, currentScope, outsideTransaction, reportOtherPool } from "./scope.js";
 import type { SharedConnection } from "./shared.js";
 
 /** What the hooks of an ORM may be told. */
@@ -101,10 +101,11 @@ export class Block extends Scope {
 
 /** The pool keeps the lender for ever, so that must not refer to a block. */
 function interceptPool(pool: DriverPool): void {
-  pool.intercept(() =>
-    Block.joined(pool.core)
-      ?.connection()
-      .then((shared) => shared.lend()),
-  );
+  pool.intercept(() => {
+    const joined = Block.joined(pool.core);
+    // The pool goes on outside the scope, so later code could not tell.
+    if (!joined) reportOtherPool(pool.core);
+    return joined?.connection().then((shared) => shared.lend());
+  });
   intercepted.add(pool.core);
 }

@@ -9,6 +9,8 @@ export class Scope {
   parent = storage.getStore();
   /** Whether the call has begun its savepoint. */
   hasSavepoint = false;
+  /** Told when code in it asks a pool that has not joined for a connection. */
+  onOtherPool: ((core: object) => void) | undefined;
 
   /** @param kind An `operation`, such as a save, may begin a transaction but no named savepoint. */
   constructor(readonly kind: "block" | "transaction" | "operation") {}
@@ -25,6 +27,13 @@ export class Scope {
 /** The scope of the running code, if it is inside a block. */
 export function currentScope(): Scope | undefined {
   return storage.getStore();
+}
+
+/** Tells the innermost scope that wants to know that the running code uses this pool. */
+export function reportOtherPool(core: object): void {
+  let scope = currentScope();
+  while (scope && !scope.onOtherPool) scope = scope.parent;
+  scope?.onOtherPool?.(core);
 }
 
 /** Runs a call of an ORM, so that its savepoint can be told from the work beside it. */

@@ -132,9 +132,12 @@ for (const { name, needs, open } of DATABASES) {
     test("a plain handler that uses its pool warns", async (t) => {
       await using db = await prepared(open);
       const warned = t.mock.method(process, "emitWarning", () => undefined);
-      const handler = steps({ pool: db.pool, ...QUIET }).handler(() =>
-        db.rows(INSERT).then(() => 1),
+      const step = steps({ pool: db.pool, ...QUIET });
+      // From then on, the pool asks for a block first.
+      await step.mount(step.saga("s", SETTINGS).transaction("a", { do: () => 1 }))(
+        sagaCall("s/1/a", { gid: "earlier" }),
       );
+      const handler = step.handler(() => db.rows(INSERT).then(() => 1));
       assert.equal(shown(await handler(sagaCall("a"))), "200 done");
       assert.match(String(warned.mock.calls[0]?.arguments[0]), /a handler uses a pool/);
     });
