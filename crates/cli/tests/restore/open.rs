@@ -96,6 +96,9 @@ fn an_operator_declares_a_commit_that_has_left_no_mark() {
     }
     restore(&mut site);
 
+    let status = site.api.get("/v1/loss")["incomplete"].to_string();
+    assert!(status.contains("`known`: a later try"), "{status}");
+    assert!(!status.contains("`empty`: a later try"), "{status}");
     // A second run of a called service's handler fails late.
     let ticket = format!("handfast-join: {}/call1", ticket.as_str().unwrap());
     let headers = format!("{ticket}\r\nhandfast-owner: second\r\n");

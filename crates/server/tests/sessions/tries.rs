@@ -113,9 +113,12 @@ async fn after_a_loss_the_marks_of_all_tries_count() {
         let Some(mut site) = Site::new(&[server], &more).await else { return };
         let backup = tempfile::tempdir().unwrap();
         abort_after_step(&site.world, "held").await;
+        assert_eq!(open(&site.world, "open", &[]).await.status, 202);
         site.world = site.world.restart_after(|data| copy(data, backup.path())).await;
         service.answer(well);
         ends(&site.world, "held", "aborted").await;
+        tell(&site.world, "open", "abort").await;
+        site.commits("open:try2").await;
         let [short, long] = keys();
         for gid in ["held:try2".into(), "k:try12".into(), format!("{}:try2", long.1)] {
             site.commits(&gid).await;
@@ -136,5 +139,10 @@ async fn after_a_loss_the_marks_of_all_tries_count() {
         let refused = world.post("/v1/transactions/held:retry", "").await;
         assert_eq!(refused.code(), "wrong_state", "{}", refused.body);
         assert!(refused.body["detail"].as_str().unwrap().contains("`held:try2`"));
+        // Both tries would then have committed.
+        let seen = json!({ "branch": "pay", "outcome": "committed", "reason": "it was told so" });
+        let refused = world.post("/v1/transactions/open:resolve?anyway=true", seen).await;
+        assert_eq!(refused.code(), "wrong_state", "{}", refused.body);
+        assert!(refused.body["detail"].as_str().unwrap().contains("`open:try2`"));
     }
 }

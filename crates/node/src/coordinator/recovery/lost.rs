@@ -91,7 +91,7 @@ impl Recovery {
         }
         add_prepared(self, loss, prepared, &marked).await;
         loss.branches.extend(committed);
-        loss.incomplete.extend(held::open_at_loss(self, loss.held.clone()).await?);
+        loss.incomplete.extend(held::warnings(self, loss.held.clone()).await?);
         if loss.held.len() == LISTED_MAX {
             loss.incomplete.push("more may be held: see `handfast tx ls --state stuck`".into());
         }

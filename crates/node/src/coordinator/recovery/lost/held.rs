@@ -41,6 +41,10 @@ const PAGES_MAX: usize = 20;
 const UNLISTED: &str = "it was open at the loss, so it may have steps and deliveries that the log \
                         lacks: after an abort undo those steps by hand, and after a commit send \
                         those deliveries by hand";
+/// What no resource can tell about a block whose later tries write to no SQL database.
+const UNMARKED_TRY: &str = "a later try of it may have committed without a mark, and its undos \
+                            would revert that work: ask its services first, and if so, abort it \
+                            and resolve its steps as undone instead of a retry";
 
 /// What becomes of a command.
 pub(crate) enum HeldCommandVerdict {
@@ -283,21 +287,36 @@ fn cannot_continue(known: &Known) -> Rejected {
     ))
 }
 
-/// A warning for each of these held transactions that was open at the loss.
-pub(super) async fn open_at_loss(
+/// What no resource can tell about these held transactions.
+pub(super) async fn warnings(
     recovery: &Recovery,
     gids: Vec<String>,
 ) -> Result<Vec<String>, Rejected> {
     let loss = recovery.runs.loss().position();
     let warnings = recovery.runs.read(move |reader| {
-        let was_open = |gid: &&String| {
+        let mut warnings = Vec::new();
+        for gid in &gids {
             let mut entries = reader.stream(gid).unwrap_or_default();
             entries.retain(|entry| Some(entry.position) <= loss);
-            known_from(&entries).is_some_and(|known| known.takes_branches())
-        };
-        Ok(gids.iter().filter(was_open).map(|gid| format!("`{gid}`: {UNLISTED}")).collect())
+            let Some(known) = known_from(&entries) else { continue };
+            if known.takes_branches() {
+                warnings.push(format!("`{gid}`: {UNLISTED}"));
+            }
+            if is_block_with_undos(&known) {
+                warnings.push(format!("`{gid}`: {UNMARKED_TRY}"));
+            }
+        }
+        Ok(warnings)
     });
     warnings.await
+}
+
+/// Whether it is a caller's block, and may still call an undo.
+fn is_block_with_undos(known: &Known) -> bool {
+    let Some(plan) = known.plan.as_ref().filter(|it| it.terms.is_joinable()) else { return false };
+    let may_be_undone =
+        |at: Index| plan.has_undo(at) && (known.decision.is_none() || known.is_pending(at));
+    known.decision != Some(Decision::Commit) && (0..).take(known.branches.len()).any(may_be_undone)
 }
 
 /// The committed branches of held transactions whose commit the log lacks.

@@ -78,10 +78,16 @@ impl Recovery {
         command: &Command,
     ) -> Result<(), Rejected> {
         let continues = matches!(command, Command::Retry { .. } | Command::Edit { .. });
-        if !continues || !self.runs.loss().holds_gid(gid) {
+        // The commit of which a caller has told the operator may be that of the other try.
+        let declares = matches!(command, Command::Resolve { committed: true, anyway: true, .. });
+        let is_checked = continues || declares;
+        if !is_checked || !self.runs.loss().holds_gid(gid) {
             return Ok(());
         }
         let may_act = |known: &Known| {
+            if declares {
+                return known.takes_branches();
+            }
             let mut branches = (0..).take(known.branches.len());
             known.decision.is_none()
                 || branches.any(|at| known.is_called(at) && known.is_pending(at))
