@@ -73,6 +73,7 @@ const IN_PROCESS: &[&str] = &[
     "events::limits::long_bodies_wait_for_memory_and_short_ones_do_not",
     "events::limits::responses_that_nobody_reads_count_in_the_budget",
     "locks::waiters_are_served_in_order_and_a_gone_one_is_passed_over",
+    "sagas::marks::the_node_warns_once_of_runs_that_do_not_require_the_marks_that_they_get",
     "services::a_step_that_waits_in_line_is_not_called_once_it_is_aborted",
     "services::no_more_calls_run_at_once_than_may",
     "api::a_resource_that_is_away_aborts_and_the_answer_never_changes",

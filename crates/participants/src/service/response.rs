@@ -8,6 +8,7 @@ use hyper::{Uri, header::LOCATION};
 use super::{
     OMITTED,
     answer::{self, Question},
+    marks,
     request::check_path,
 };
 use crate::http::Answer;
@@ -48,6 +49,11 @@ impl ServiceResponse<'_> {
     /// Its `Location` as a path below the resource's address; `None` if it leads elsewhere.
     pub fn location(&self) -> Option<String> {
         path_within(self.base, &self.path, self.answer.headers.get(LOCATION)?.to_str().ok()?)
+    }
+
+    /// Whether the handler itself has made it, as its `Handfast-Answer` shows.
+    pub fn is_marked(&self) -> bool {
+        marks::is_marked(self.answer.status, &self.answer.headers)
     }
 
     /// Its `Retry-After`.

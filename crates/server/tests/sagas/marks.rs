@@ -4,7 +4,7 @@ use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    requests::{Answer, World},
+    requests::{Answer, Lines, World},
     service::{Heard, Service},
     services::{ends, shows},
 };
@@ -99,9 +99,21 @@ async fn a_version_of_an_earlier_sdk_needs_marks_only_in_the_runs_of_a_new_one()
     ends(&world, "201", "aborted").await;
     // Either SDK can repeat the other's start.
     assert_eq!(run(&world, "200", true).await.status, 200);
-    assert_eq!(run(&world, "201", false).await.code(), "aborted");
+    assert_eq!(run(&world, "201", false).await.code(), "step_timeout");
     assert_eq!(calls_of_debit(&service, "200"), ["do"]);
     assert_eq!(calls_of_debit(&service, "201"), ["do", "do", "undo"]);
+}
+
+#[tokio::test]
+async fn the_node_warns_once_of_runs_that_do_not_require_the_marks_that_they_get() {
+    let (world, _service) = world(false).await;
+    let lines = Lines::begin();
+    for gid in ["200", "200.done", "201.done"] {
+        assert_eq!(run(&world, gid, false).await.status, 200);
+    }
+    let lines = lines.end();
+    let warnings = Vec::from_iter(lines.lines().filter(|it| it.contains("store a new version")));
+    assert!(matches!(warnings[..], [only] if only.contains("200.done")), "{lines}");
 }
 
 #[tokio::test]

@@ -28,6 +28,11 @@ use crate::coordinator::{
 };
 use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
+/// The node cannot require the marks by itself, because the earlier SDK may be deployed again.
+const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a run \
+    that is started by name, a subscription or a flow takes a maintenance page for a step's \
+    result: let the SDK store a new version";
+
 /// A call to make.
 pub(crate) struct CallRequest {
     pub(crate) gid: Arc<str>,
@@ -264,6 +269,13 @@ impl ReplyOnce<'_> {
                 resource.pace.refused(sent_at, now, retry_after);
             }
             _ => resource.pace.taken(now),
+        }
+        if !options.needs_mark
+            && let Some(saga) = filling.saga_of_function(response.verb(), branch)
+            && response.is_marked()
+            && resource.unprotected_sagas.lock().insert(saga.into())
+        {
+            tracing::warn!(saga, gid = &**gid, "{MARKS_NOT_REQUIRED}");
         }
         let received = Received { response: &response, branch, filling };
         // The resource's rules for errors are about its other routes: they must not make a refusal

@@ -205,6 +205,14 @@ impl Filling {
         }
     }
 
+    /// The saga, as `NAME@VERSION`, if this call goes to one of its functions.
+    pub(crate) fn saga_of_function(&self, verb: Verb, branch: Index) -> Option<&str> {
+        let saga = self.plan.terms.saga.as_deref()?;
+        let (name, version) = saga.rsplit_once('@')?;
+        let parents = self.template(verb, branch)?.path.rsplit('/').skip(1);
+        parents.take(2).eq([version, name]).then_some(saga)
+    }
+
     pub(crate) fn template(&self, verb: Verb, branch: Index) -> Option<&plan::Call> {
         match verb {
             Verb::Do if self.is_polled(branch) => Some(&self.calls(branch)?.poll.as_ref()?.call),

@@ -67,6 +67,8 @@ pub(crate) struct Resource {
     pub(crate) call_within: Duration,
     /// The rules for the responses of a service.
     pub(crate) responses: Responses,
+    /// The versions of sagas whose functions mark their responses, in runs that do not require it.
+    pub(crate) unprotected_sagas: Mutex<std::collections::BTreeSet<String>>,
     /// Limits how many calls leave in a second.
     pub(crate) pace: Pace,
     /// When it was last counted whether it has a backlog, and the result.
@@ -192,6 +194,7 @@ impl Resource {
             times,
             call_within,
             responses: service.responses,
+            unprotected_sagas: Mutex::default(),
             pace: Pace::new(service.interval),
             backlog: Mutex::default(),
             calls_max,
