@@ -55,6 +55,7 @@ def test_a_refusal_keeps_none_of_its_work(node, served, database, name):
     assert database.entries(name) == []
 
 
+@pytest.mark.part("handlers")
 def test_an_error_with_a_status_is_no_refusal(node, service, served, database, name):
     submit(node, name, step(name, fail=True, status=422) | {"retry": {"attempts": 1}})
     assert node.ended(name)["reason"]["code"] == "step_timeout"
