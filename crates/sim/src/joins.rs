@@ -187,7 +187,7 @@ impl Model for Check {
             responses: BTreeSet::new(),
             left: self.case.budget,
         };
-        let older = Backup::Taken(state.node.saved.clone());
+        let older = Backup::Taken(state.node.saved.clone().into());
         self.open(&mut state);
         let after_backup = self.case.restores.then(|| State { backup: older, ..state.clone() });
         [state].into_iter().chain(after_backup).collect()

@@ -15,7 +15,7 @@ use super::{
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum Backup {
     NotTaken,
-    Taken(Saved),
+    Taken(Box<Saved>),
     Restored {
         /// What the operator finds out by looking: the caller was told `committed`, or a branch
         /// has taken effect.
@@ -72,7 +72,7 @@ impl Check {
         match operation {
             Operation::BackUp => {
                 state.node.durable = state.node.saved.clone();
-                state.backup = Backup::Taken(state.node.saved.clone());
+                state.backup = Backup::Taken(state.node.saved.clone().into());
             }
             Operation::Restore => self.restore(state),
             Operation::Retry => self.retry(state),
@@ -104,7 +104,7 @@ impl Check {
         let restored = Backup::Restored { has_committed };
         let Backup::Taken(saved) = std::mem::replace(&mut state.backup, restored) else { return };
         let node = &mut state.node;
-        (node.is_held, node.durable, node.epoch) = (Transaction::is_open(&saved), saved, 1);
+        (node.is_held, node.durable, node.epoch) = (Transaction::is_open(&saved), *saved, 1);
         self.restart(state);
     }
 
