@@ -49,7 +49,9 @@ def failed(call: Call, path: str, error: Exception) -> Response:
     is_own = isinstance(error, Misuse | BarrierError)
     detail = str(error) if is_own else f"the {call.kind} has raised {type(error).__name__}"
     cure = "See the application's log. Handfast calls again."
-    response = problem(500, "handler_failed", "The function has failed.", detail, cure, retryable=True)
+    response = problem(
+        500, "handler_failed", "The function has failed.", detail, cure, retryable=True
+    )
     return _marked(response, "failed")
 
 

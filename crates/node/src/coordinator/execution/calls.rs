@@ -29,8 +29,8 @@ use crate::coordinator::{
 use crate::{brokers::ORDER_KEY, template::PUBLISH};
 
 /// The node cannot require the marks by itself, because the earlier SDK may be deployed again.
-const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a run \
-    that is started by name, a subscription or a flow takes a maintenance page for a step's \
+const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a \
+    run that is started by name, a subscription or a flow takes a maintenance page for a step's \
     result: let the SDK store a new version";
 
 /// A call to make.
