@@ -4,6 +4,7 @@
 mod found;
 mod scan;
 mod typed;
+mod value_reader;
 
 pub use found::why_not;
 pub use typed::texts_by_schema;
@@ -158,36 +159,48 @@ pub fn request<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     read_json(text, scan::key_twice)
 }
 
-fn read_json<T: DeserializeOwned>(
+/// Finds a mistake that the JSON parser accepts: its position in bytes, and its description.
+type Scan = fn(&str) -> Option<(usize, String)>;
+
+fn read_json<T: DeserializeOwned>(text: &str, scan: Scan) -> Result<T, Unreadable> {
+    match serde_json::from_str(text) {
+        Ok(read) => match scan_json(text, scan) {
+            None => Ok(read),
+            Some(mistake) => Err(mistake),
+        },
+        Err(error) => Err(explain_json(text, scan, &error, why_not::<T>)),
+    }
+}
+
+fn scan_json(text: &str, scan: Scan) -> Option<Unreadable> {
+    scan(text).map(|(at, why)| unreadable_json(false, place(text, at), why))
+}
+
+/// Explains the parser's error. It is not generic, so it is compiled once for all types.
+fn explain_json(
     text: &str,
-    passed_over: fn(&str) -> Option<(usize, String)>,
-) -> Result<T, Unreadable> {
-    let unreadable = |is_malformed, at, why| Unreadable {
-        read_as: Format::Json,
-        is_malformed,
-        at: Some(at),
-        why: shortened(why, SHOWN_MAX),
-    };
-    let read = serde_json::from_str(text);
-    let value = match &read {
-        Ok(_) => Value::Null,
-        Err(_) => serde_json::from_str(text).map_err(|error| {
+    scan: Scan,
+    error: &serde_json::Error,
+    why_not: fn(&Value, bool) -> Option<String>,
+) -> Unreadable {
+    match serde_json::from_str(text) {
+        Ok(value) => scan_json(text, scan).unwrap_or_else(|| {
+            let why = why_not(&value, false).unwrap_or_else(|| without_place(&error.to_string()));
+            unreadable_json(false, (error.line(), error.column()), why)
+        }),
+        Err(error) => {
             let at = (error.line(), error.column());
             let why = match foreign(rest(text, Some(at))).or_else(|| comma_in_number(text, at)) {
                 Some(why) => why.into(),
                 None => without_place(&error.to_string()),
             };
-            unreadable(true, at, why)
-        })?,
-    };
-    if let Some((at, why)) = passed_over(text) {
-        return Err(unreadable(false, place(text, at), why));
+            unreadable_json(true, at, why)
+        }
     }
-    read.map_err(|error| {
-        let why = why_not::<T>(&value, false);
-        let why = why.unwrap_or_else(|| without_place(&error.to_string()));
-        unreadable(false, (error.line(), error.column()), why)
-    })
+}
+
+fn unreadable_json(is_malformed: bool, at: (usize, usize), why: String) -> Unreadable {
+    Unreadable { read_as: Format::Json, is_malformed, at: Some(at), why: shortened(why, SHOWN_MAX) }
 }
 
 /// The line and column of a position in bytes.

@@ -1,18 +1,14 @@
 //! Explains why a value is not what is expected: where it is, what it is, and what it may be.
 
-use std::fmt;
+use std::{cell::Cell, fmt, ptr};
 
-use serde::{
-    Deserializer,
-    de::{
-        DeserializeOwned, Error, Expected, IntoDeserializer, Unexpected, Visitor,
-        value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer},
-    },
-    forward_to_deserialize_any,
+use serde::de::{DeserializeOwned, Error, Expected, Unexpected};
+use serde_json::Value;
+
+use super::{
+    shortened,
+    value_reader::{ErrorPosition, ValueReader},
 };
-use serde_json::{Value, value::Index};
-
-use super::shortened;
 use crate::expression::nearest;
 
 /// The maximum length of a value that is repeated in a message, in characters.
@@ -39,19 +35,46 @@ pub(super) fn read<T: DeserializeOwned>(
     written: &Value,
     is_yaml: bool,
 ) -> Result<T, String> {
-    serde_path_to_error::deserialize(Found { value, written, is_yaml }).map_err(|error| match error
-        .path()
-        .to_string()
-        .as_str()
-    {
-        "." => format!("it{}", error.inner()),
-        path => format!("`{}`{}", shortened(path.into(), FOUND_MAX), error.inner()),
-    })
+    let failed_at = Cell::new(None);
+    match T::deserialize(ValueReader { value, written, is_yaml, failed_at: &failed_at }) {
+        Ok(read) => Ok(read),
+        Err(wrong) => Err(explain(value, failed_at.get(), &wrong)),
+    }
+}
+
+fn explain(root: &Value, failed_at: Option<ErrorPosition<'_>>, wrong: &Wrong) -> String {
+    let path = failed_at.and_then(|at| {
+        let path = path_to(root, at.value)?;
+        Some(at.variant.map_or_else(|| path.clone(), |variant| format!("{path}.{variant}")))
+    });
+    match path.as_deref() {
+        None | Some("") => format!("it{wrong}"),
+        Some(path) => {
+            let path = path.strip_prefix('.').unwrap_or(path);
+            format!("`{}`{wrong}", shortened(path.into(), FOUND_MAX))
+        }
+    }
+}
+
+/// The path from `root` to `part`, such as `.steps[2].name`. Equal values can be at several
+/// positions, so it compares addresses.
+fn path_to(root: &Value, part: &Value) -> Option<String> {
+    match root {
+        _ if ptr::eq(root, part) => Some(String::new()),
+        Value::Array(items) => {
+            let mut items = items.iter().enumerate();
+            items.find_map(|(index, item)| Some(format!("[{index}]{}", path_to(item, part)?)))
+        }
+        Value::Object(fields) => {
+            fields.iter().find_map(|(key, field)| Some(format!(".{key}{}", path_to(field, part)?)))
+        }
+        _ => None,
+    }
 }
 
 /// What is wrong at a position. The message follows the name of the position.
 #[derive(Debug)]
-struct Wrong(String);
+pub(super) struct Wrong(String);
 
 impl fmt::Display for Wrong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -62,7 +85,7 @@ impl fmt::Display for Wrong {
 impl std::error::Error for Wrong {}
 
 impl Wrong {
-    fn is(found: Unexpected<'_>, wanted: &str) -> Self {
+    pub(super) fn is(found: Unexpected<'_>, wanted: &str) -> Self {
         // `1e4` and `10000.0` have a whole value, so the message must name their form.
         if let Unexpected::Float(found) = found
             && wanted.starts_with("a whole number")
@@ -164,7 +187,7 @@ fn in_words(wanted: &str) -> String {
     }
 }
 
-fn any_of(names: &[&str]) -> String {
+pub(super) fn any_of(names: &[&str]) -> String {
     list(names, "or")
 }
 
@@ -173,133 +196,5 @@ fn list(names: &[&str], last: &str) -> String {
         [] => String::new(),
         [only] => format!("`{only}`"),
         [most @ .., end] => format!("`{}` {last} `{end}`", most.join("`, `")),
-    }
-}
-
-/// The value that is deserialized.
-#[derive(Clone, Copy)]
-struct Found<'de> {
-    value: &'de Value,
-    written: &'de Value,
-    is_yaml: bool,
-}
-
-impl<'de> Found<'de> {
-    fn at(self, index: impl Index) -> Self {
-        Self { value: &self.value[&index], written: &self.written[&index], ..self }
-    }
-
-    fn unexpected(self) -> Unexpected<'de> {
-        match self.value {
-            Value::Null => Unexpected::Unit,
-            Value::Bool(found) => Unexpected::Bool(*found),
-            Value::Number(found) => match (found.as_u64(), found.as_i64()) {
-                (Some(found), _) => Unexpected::Unsigned(found),
-                (_, Some(found)) => Unexpected::Signed(found),
-                _ => Unexpected::Float(found.as_f64().unwrap_or(f64::NAN)),
-            },
-            Value::String(found) => Unexpected::Str(found),
-            Value::Array(_) => Unexpected::Seq,
-            Value::Object(_) => Unexpected::Map,
-        }
-    }
-}
-
-impl<'de> IntoDeserializer<'de, Wrong> for Found<'de> {
-    type Deserializer = Self;
-
-    fn into_deserializer(self) -> Self {
-        self
-    }
-}
-
-impl<'de> Deserializer<'de> for Found<'de> {
-    type Error = Wrong;
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
-        match (self.value, self.unexpected()) {
-            (Value::Array(list), _) => {
-                let mut items = SeqDeserializer::new((0..list.len()).map(|index| self.at(index)));
-                let read = visitor.visit_seq(&mut items)?;
-                items.end().map(|()| read)
-            }
-            (Value::Object(object), _) => {
-                let fields = object.keys().map(|key| (key.as_str(), self.at(key)));
-                visitor.visit_map(MapDeserializer::new(fields))
-            }
-            (_, Unexpected::Bool(found)) => visitor.visit_bool(found),
-            (_, Unexpected::Unsigned(found)) => visitor.visit_u64(found),
-            (_, Unexpected::Signed(found)) => visitor.visit_i64(found),
-            (_, Unexpected::Float(found)) => visitor.visit_f64(found),
-            (_, Unexpected::Str(found)) => visitor.visit_borrowed_str(found),
-            _ => visitor.visit_unit(),
-        }
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
-        match self.value {
-            Value::Null => visitor.visit_none(),
-            _ => visitor.visit_some(self),
-        }
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, Wrong> {
-        match name.starts_with("$serde_json") {
-            // JSON that is kept as text. Only the library itself can make that of a value.
-            true => self.value.deserialize_newtype_struct(name, visitor).map_err(Wrong::custom),
-            false => visitor.visit_newtype_struct(self),
-        }
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        variants: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Wrong> {
-        match self.value {
-            Value::String(found) => visitor.visit_enum(found.as_str().into_deserializer()),
-            // A variant with fields.
-            Value::Object(object) if object.len() == 1 => {
-                let only = object.keys().map(|key| (key.as_str(), self.at(key)));
-                visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(only)))
-            }
-            _ => Err(Wrong::is(self.unexpected(), &any_of(variants))),
-        }
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Wrong> {
-        match self.value {
-            Value::Array(_) => Err(Wrong::is(Unexpected::Seq, "an object")),
-            _ => self.deserialize_any(visitor),
-        }
-    }
-
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
-        match self.value {
-            Value::Bool(_) | Value::Number(_) if self.is_yaml => {
-                let written = self.written.as_str().map(Into::into);
-                visitor.visit_string(written.unwrap_or_else(|| self.value.to_string()))
-            }
-            _ => self.deserialize_any(visitor),
-        }
-    }
-
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
-        self.deserialize_string(visitor)
-    }
-
-    forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct
-        seq tuple tuple_struct map identifier ignored_any
     }
 }

@@ -20,12 +20,13 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         let joined = lists_joined(&parts.uri);
         let uri = joined.as_ref().unwrap_or(&parts.uri);
-        let query = Query::try_from_uri(uri);
-        let Query(asked) = query.map_err(|error| {
-            let why = why_not::<T>(uri).unwrap_or_else(|| error.body_text());
-            Problem::new(&codes::BAD_QUERY, why)
-        })?;
-        Ok(Self(asked))
+        match Query::try_from_uri(uri) {
+            Ok(Query(asked)) => Ok(Self(asked)),
+            Err(error) => {
+                let why = explain(uri, handfast_saga::why_not::<T>);
+                Err(Problem::new(&codes::BAD_QUERY, why.unwrap_or_else(|| error.body_text())))
+            }
+        }
     }
 }
 
@@ -50,8 +51,9 @@ fn lists_joined(uri: &Uri) -> Option<Uri> {
     format!("/?{}", Vec::from_iter(all).join("&")).parse().ok()
 }
 
-/// Why a query is not a `T`: the parameter, what it is, and what it may be.
-fn why_not<T: DeserializeOwned>(uri: &Uri) -> Option<String> {
+/// Why a query cannot be read: the parameter, what it is, and what it may be. It is not generic, so
+/// it is compiled once for all routes.
+fn explain(uri: &Uri, why_not: fn(&Value, bool) -> Option<String>) -> Option<String> {
     let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
     let mut seen = BTreeSet::new();
     if let Some((name, _)) = given.iter().find(|(name, _)| !seen.insert(name)) {
@@ -60,7 +62,7 @@ fn why_not<T: DeserializeOwned>(uri: &Uri) -> Option<String> {
     // `5` is a number if a number is expected.
     let value = |text: String| serde_json::from_str(&text).unwrap_or(Value::String(text));
     let given = given.into_iter().map(|(name, text)| (name, value(text))).collect();
-    handfast_saga::why_not::<T>(&Value::Object(given), true)
+    why_not(&Value::Object(given), true)
 }
 
 /// Refuses all parameters. Every request that changes something and takes no parameters uses this.
