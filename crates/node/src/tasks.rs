@@ -37,6 +37,16 @@ impl Tasks {
     /// Starts a task, from any thread. [`Tasks::close`] drops it at its next wait, as a crash
     /// would. Its panic is a failure.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        // All boxed futures have one type, so tokio's task is compiled once for them.
+        self.spawn_unboxed(task.boxed())
+    }
+
+    /// As [`Tasks::spawn`], for a task on a request's path. It saves an allocation, and costs
+    /// about 30 KB of unoptimised code for each type of future.
+    pub(crate) fn spawn_unboxed(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> AbortHandle {
         let tasks = self.clone();
         self.0.group.spawn_abortable(AssertUnwindSafe(task).catch_unwind().map(move |ended| {
             if let Err(panic) = ended {

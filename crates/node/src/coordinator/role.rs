@@ -78,7 +78,7 @@ impl Role {
         W: Future<Output = T> + Send + 'static,
     {
         let (sender, result) = oneshot::channel();
-        self.tasks.spawn(async move { drop(sender.send(work.await)) });
+        self.tasks.spawn_unboxed(async move { drop(sender.send(work.await)) });
         async { result.await.ok() }
     }
 

@@ -114,7 +114,7 @@ impl Locks {
         names.dedup();
         let first = names.first().cloned().unwrap_or_default();
         let (until, (done, taking)) = (Instant::now() + wait, oneshot::channel());
-        self.tasks().spawn(async move { drop(done.send(taken.fill(names, until).await)) });
+        self.tasks().spawn_unboxed(async move { drop(done.send(taken.fill(names, until).await)) });
         // The task ends early only if the node closes. It outlasts a store that is down.
         let taken = self.ownership().unless_down(taking).await;
         taken.and_then(Result::ok).unwrap_or(Err(Refused::Busy(first)))

@@ -162,7 +162,7 @@ impl Subscriber {
     ) -> oneshot::Receiver<T> {
         let (mut tell, told) = oneshot::channel();
         let work = Box::pin(work);
-        self.context.tasks.spawn(async move {
+        self.context.tasks.spawn_unboxed(async move {
             tokio::select! {
                 done = work => drop(tell.send(done)),
                 () = tell.closed() => {}

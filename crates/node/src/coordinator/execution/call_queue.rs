@@ -48,7 +48,7 @@ impl CallQueue {
     fn run(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
         let (tasks, execution, resource) =
             (execution.role.tasks(), Arc::clone(execution), Arc::clone(resource));
-        tasks.spawn(async move {
+        tasks.spawn_unboxed(async move {
             let mut next = Some(request);
             while let Some(request) = next {
                 let call = request.run(&execution, &resource);

@@ -258,7 +258,7 @@ impl Turn<'_> {
             }
             Effect::Rerun { run, branch, resource, proof, sql, context } => {
                 let call = self.branch(gid, run, branch, resource, context);
-                self.execution.role.tasks().spawn(call.rerun(proof, sql));
+                self.execution.role.tasks().spawn_unboxed(call.rerun(proof, sql));
             }
             _ => {}
         }
@@ -272,14 +272,14 @@ impl Turn<'_> {
             self.decided(call.run, Outcome::Aborted);
         }
         let prepare = self.prepares.lock().remove(&(call.run, call.branch));
-        self.execution.role.tasks().spawn(call.abort(prepare, proof, is_session));
+        self.execution.role.tasks().spawn_unboxed(call.abort(prepare, proof, is_session));
     }
 
     fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
         let tasks = self.execution.role.tasks();
         match self.held.remove(&(call.run, call.branch)) {
-            None => tasks.spawn(call.commit(proof, one_phase)),
-            Some(held) => tasks.spawn(held.then(Box::pin(call.commit(proof, one_phase)))),
+            None => tasks.spawn_unboxed(call.commit(proof, one_phase)),
+            Some(held) => tasks.spawn_unboxed(held.then(Box::pin(call.commit(proof, one_phase)))),
         };
     }
 
@@ -290,7 +290,7 @@ impl Turn<'_> {
         // The lock is held over spawn and insert, so that the task cannot remove its entry before
         // it is there.
         let mut running = self.prepares.lock();
-        let task = self.execution.role.tasks().spawn(async move {
+        let task = self.execution.role.tasks().spawn_unboxed(async move {
             // Declared first, so that it is dropped after the prepare.
             let _is_running = is_running;
             prepare.await;

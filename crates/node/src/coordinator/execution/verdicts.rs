@@ -46,7 +46,7 @@ impl Checks {
         }
         let (places, for_task) = (Arc::clone(&self.0), Arc::clone(execution));
         let under_way = execution.under_way(&check.gid);
-        execution.role.tasks().spawn(async move {
+        execution.role.tasks().spawn_unboxed(async move {
             let _under_way = under_way;
             let place = places.acquire().await;
             let now_ms = for_task.runs.now_ms();

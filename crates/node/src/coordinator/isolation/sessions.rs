@@ -45,7 +45,7 @@ impl Isolation {
             let watches = all.entry(voting.run).or_default();
             if watches.iter().all(|(watched, _)| *watched != at) {
                 let watch = Arc::clone(self).watch_session(Arc::clone(resource));
-                watches.push((at, self.role.tasks().spawn(watch)));
+                watches.push((at, self.role.tasks().spawn_unboxed(watch)));
             }
         }
     }

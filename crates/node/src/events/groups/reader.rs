@@ -58,7 +58,7 @@ impl Groups {
     ) {
         self.0.loops.set_stopping(&name, group.settings.stop_loops);
         let (groups, read) = (self.clone(), Arc::new(read));
-        self.0.events.tasks().spawn(async move {
+        self.0.events.tasks().spawn_unboxed(async move {
             let Shared { machines, events, reads, troubles, .. } = &*groups.0;
             if events.reached(from).await.is_err() {
                 return;

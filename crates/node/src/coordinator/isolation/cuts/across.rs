@@ -211,12 +211,14 @@ impl Isolation {
             }
         };
         let runs = Arc::clone(&self.runs);
-        self.role.tasks().spawn(async move { drop(runs.ask_unless_store_is_down(job).await) });
+        self.role
+            .tasks()
+            .spawn_unboxed(async move { drop(runs.ask_unless_store_is_down(job).await) });
         let cut = told.await.map_err(|_| Rejected::Busy)?;
         let (isolation, blocks) = (Arc::clone(self), cut.blocks);
         let until = cut.gates.iter().map(|gate| gate.until).min().unwrap_or_else(Instant::now);
         isolation.cuts.across.closed.lock().insert(id, Arc::new(cut));
-        self.role.tasks().spawn(async move {
+        self.role.tasks().spawn_unboxed(async move {
             sleep_until(until).await;
             isolation.cuts.across.closed.lock().remove(&id);
         });
@@ -254,7 +256,7 @@ impl Drop for AllClosed {
     fn drop(&mut self) {
         if !self.is_open {
             let (members, map, id) = (self.members.clone(), Arc::clone(&self.map), self.id);
-            self.isolation.role.tasks().spawn(async move {
+            self.isolation.role.tasks().spawn_unboxed(async move {
                 drop(timeout(HOLD_MAX, members.call_all(&map, CutStep::Open { id })).await);
             });
         }

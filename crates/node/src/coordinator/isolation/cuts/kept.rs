@@ -84,7 +84,7 @@ impl Isolation {
         // The lock is held over spawn and insert, so that the task cannot remove its entry before
         // it is there.
         let mut tasks = kept.tasks.lock();
-        let task = self.role.tasks().spawn(async move {
+        let task = self.role.tasks().spawn_unboxed(async move {
             let _kept = (readers, places);
             sleep(Duration::from_millis(keep_ms)).await;
             isolation.cuts.kept.tasks.lock().remove(&id);

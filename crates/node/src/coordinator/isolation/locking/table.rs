@@ -266,7 +266,7 @@ impl LocksAtOwner {
         }
         drop(table);
         let (locks, gid) = (Arc::clone(self), Box::<str>::from(gid));
-        self.role.tasks().spawn(async move {
+        self.role.tasks().spawn_unboxed(async move {
             let release = ReleaseLocks { held: vec![(gid.clone(), held)] };
             // If this fails, the next sweep finds them.
             let _ = timeout(BRIEFLY, locks.members.call(To::Owner, release)).await;
