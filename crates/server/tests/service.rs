@@ -54,17 +54,22 @@ pub struct Service {
 
 impl Service {
     pub async fn start(answers: impl Fn(&Heard) -> (u16, Json) + Send + Sync + 'static) -> Self {
-        Self::start_at("127.0.0.1:0", answers).await
+        Self::listen("127.0.0.1:0", Arc::new(answers)).await
     }
 
     pub async fn start_at(
         address: &str,
         answers: impl Fn(&Heard) -> (u16, Json) + Send + Sync + 'static,
     ) -> Self {
+        Self::listen(address, Arc::new(answers)).await
+    }
+
+    /// Not generic, so that the server is compiled once, and not for each test.
+    async fn listen(address: &str, answers: Arc<Answers>) -> Self {
         let listener = tokio::net::TcpListener::bind(address).await.unwrap();
         let service = Self {
             url: format!("service+http://{}", listener.local_addr().unwrap()),
-            answers: Arc::new(Mutex::new(Arc::new(answers))),
+            answers: Arc::new(Mutex::new(answers)),
             heard: watch::Sender::new(Vec::new()),
             is_released: watch::Sender::new(false),
         };

@@ -2,6 +2,7 @@
 
 use std::{future::Future, net::SocketAddr, time::Duration};
 
+use futures_util::future::BoxFuture;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -15,6 +16,11 @@ pub async fn service<F>(speak: impl Fn(Wire<TcpStream>) -> F + Send + 'static) -
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    listen(Box::new(move |wire| Box::pin(speak(wire)))).await
+}
+
+/// Not generic, so that its tasks are compiled once, and not for each test.
+async fn listen(speak: Box<dyn Fn(Wire<TcpStream>) -> BoxFuture<'static, ()> + Send>) -> String {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", socket.local_addr().unwrap());
     tokio::spawn(async move {
