@@ -89,6 +89,11 @@ fn an_output_is_judged_as_a_node_judges_it() {
         let report: Value = serde_json::from_str(&out).unwrap();
         assert!(report["outcome"] == outcome && out.contains(words), "{words}: {out}");
     }
+    for (undo, outcome) in [(r#"card.undo={"error": 1}"#, "stuck"), ("card.undo={}", "aborted")] {
+        let (_, out) = test(saga, "", &["--refuse", "label", "--output", undo, "--json"]);
+        let report: Value = serde_json::from_str(&out).unwrap();
+        assert_eq!(report["outcome"], outcome, "{out}");
+    }
 }
 
 #[test]

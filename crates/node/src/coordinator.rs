@@ -46,7 +46,7 @@ pub use self::{
 use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
 pub(crate) use self::{
     model::{
-        CallKind, Filling, SERVICE_REFUSED, reply_input, require_marks, response_rules, unfilled,
+        CallKind, CallRules, Filling, SERVICE_REFUSED, reply_input, require_marks, unfilled,
         verdict,
         view::{abort_reason, reason_in_brief, value as param_value},
     },

@@ -34,7 +34,7 @@ pub(crate) use self::{
     error::TemplateError,
     events::{fill_events, unescape_events},
     shorten::shorten,
-    used::{Used, may_use_responses},
+    used::{Used, may_use_responses, reads_location},
 };
 use self::{
     fields::Fields,

@@ -37,7 +37,7 @@ use tokio::time::Instant;
 
 use self::{
     answer::Question,
-    marks::Mark,
+    marks::HandlerMark,
     oauth2::AccessTokens,
     request::{check_path, headers, is_reserved},
     signature::Signer,
@@ -265,10 +265,14 @@ impl Service {
         call: ServiceCall,
         options: &CallOptions,
     ) -> Result<ServiceResponse<'_>, Reply> {
-        match &self.tokens {
-            None => self.send_once(call, options, None).await,
-            Some(tokens) => Box::pin(self.send_with_token(call, options, tokens)).await,
+        let response = match &self.tokens {
+            None => self.send_once(call, options, None).await?,
+            Some(tokens) => Box::pin(self.send_with_token(call, options, tokens)).await?,
+        };
+        if options.needs_mark && !response.is_marked() {
+            return Err(answer::unmarked(&response.answer));
         }
+        Ok(response)
     }
 
     /// A token can be revoked before it expires, so a 401 is worth one call with a new one.
@@ -304,11 +308,10 @@ impl Service {
         let authorization = request.headers().get(AUTHORIZATION).cloned();
         let reads_all = answer::has_output(verb) || options.has_rules;
         let bytes_max = if reads_all { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
-        let is_foreign =
-            |status, headers: &_| options.needs_mark && !marks::is_marked(status, headers);
         // Behind a balancer of connections, only a new connection can reach another instance.
         let closes = |status, headers: &_| {
-            is_foreign(status, headers) || Mark::of(headers) == Some(Mark::NotStarted)
+            options.needs_mark && !marks::is_marked(status, headers)
+                || HandlerMark::of(headers) == Some(HandlerMark::NotStarted)
         };
         let mut answer =
             match self.caller.send_and_close_if(request, bytes_max, within, &closes).await {
@@ -324,11 +327,6 @@ impl Service {
         if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
             answer.body.truncate(OUTPUT_BYTES_MAX);
             answer.is_whole = false;
-        }
-        // The access token may have expired, which the caller handles.
-        let is_for_token = self.tokens.is_some() && answer.status == StatusCode::UNAUTHORIZED;
-        if is_foreign(answer.status, &answer.headers) && !is_for_token {
-            return Err(answer::unmarked(&answer));
         }
         let path = answer.headers.get(LOCATION).and_then(|_| {
             uri.path().strip_prefix(base.path().trim_end_matches('/')).map(String::from)

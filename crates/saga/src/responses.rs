@@ -5,7 +5,8 @@
 //! not look at `status`, leave such responses alone.
 //!
 //! A `done` condition about successful responses replaces the usual meaning of 2xx: a response that
-//! no rule confirms has an unknown result.
+//! no rule confirms has an unknown result. The response to an undo may have another shape or state,
+//! so the condition of the do leaves it unknown only if it reports a failure.
 
 mod polls;
 
@@ -14,7 +15,7 @@ use std::{collections::BTreeMap, panic};
 use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
 use serde_json::Value;
 
-pub use self::polls::{FirstResponse, first_response};
+pub use self::polls::{FirstResponse, PollRules, first_response};
 use crate::{Expression, Fault, Read, fields::calls, order::kind, quoted};
 
 /// The most rules of one call.
@@ -23,6 +24,8 @@ const RULES_MAX: usize = 32;
 const ROOTS: [&str; 4] = ["status", "headers", "body", Name::INPUT];
 /// The statuses that usually mean success.
 const SUCCESSES: [u16; 7] = [200, 201, 203, 204, 205, 206, 207];
+/// The states that mean a failure in the response to any call.
+const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -195,14 +198,40 @@ pub fn has_field_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
     !fields_read(rules, response).is_empty()
 }
 
-/// Whether one of these conditions reads a field that is `false`, as in `{"ok": false}`. Unlike a
-/// name of a state, such a flag means the same in the response to any call.
-pub fn has_false_flag_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
-    fields_read(rules, response).contains(&Value::Bool(false))
+/// What the rules of a do or try say about the response to its undo, cancel or confirm: that it is
+/// unconfirmed, if no `done` rule matches and a field that one of them reads reports a failure.
+///
+/// Nothing else carries over. A success of the do, such as 409 for "exists already", may not be one
+/// of the undo, and a state such as `refunded` is no failure though the do's condition is false.
+pub fn failure_by_rules_of_act<'a>(
+    of_act: &[Rule<'a>],
+    response: &dyn Response,
+    input: &str,
+) -> Option<Match<'a>> {
+    let status = Some(response.status()).filter(|it| it / 100 == 2 && *it != 202)?;
+    let done = Vec::from_iter(of_act.iter().copied().filter(|it| it.meaning == Meaning::Done));
+    let mut conditions = done.iter().copied().filter(|it| it.defines_success_of(status));
+    let failed = conditions.find(|it| fields_read(&[*it], response).iter().any(reports_failure))?;
+    let is_confirmed = matches!(matching(&done, response, input), Some(Match::Rule(_)));
+    (!is_confirmed).then_some(Match::Unconfirmed(failed))
 }
 
-/// The values of the response's fields and headers that these conditions read.
-fn fields_read(rules: &[Rule<'_>], response: &dyn Response) -> Vec<Value> {
+/// As in `{"ok": false}`, `{"status": "failed"}` and `{"error": "declined"}`.
+fn reports_failure((name, value): &(String, Value)) -> bool {
+    let holds_errors = ["error", "errors"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    match value {
+        Value::Null => false,
+        Value::Bool(flag) => *flag == holds_errors,
+        Value::String(text) if holds_errors => !text.is_empty(),
+        Value::String(text) => FAILED_STATES.iter().any(|it| text.eq_ignore_ascii_case(it)),
+        Value::Number(number) => holds_errors && number.as_u64() != Some(0),
+        Value::Array(items) => holds_errors && !items.is_empty(),
+        Value::Object(fields) => holds_errors && !fields.is_empty(),
+    }
+}
+
+/// The names and values of the response's fields and headers that these conditions read.
+fn fields_read(rules: &[Rule<'_>], response: &dyn Response) -> Vec<(String, Value)> {
     let body = serde_json::from_str::<Value>(&response.body()).ok();
     let headers = response.headers();
     let value = |Read { root, path, .. }: &Read| match (root.as_str(), path.first()) {
@@ -211,9 +240,10 @@ fn fields_read(rules: &[Rule<'_>], response: &dyn Response) -> Vec<Value> {
         ("headers", None) => Some(Value::Null),
         _ => None,
     };
+    let field = |read: &Read| Some((read.path.last().cloned().unwrap_or_default(), value(read)?));
     let conditions = rules.iter().filter(|rule| matches!(rule.form(), Form::Condition));
     let expressions = conditions.filter_map(|rule| Expression::compile(rule.text).ok());
-    expressions.flat_map(|it| Vec::from_iter(it.reads().iter().filter_map(value))).collect()
+    expressions.flat_map(|it| Vec::from_iter(it.reads().iter().filter_map(field))).collect()
 }
 
 fn value_at<'v>(value: &'v Value, path: &[String]) -> Option<&'v Value> {

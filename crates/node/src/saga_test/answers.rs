@@ -9,7 +9,7 @@ use handfast_core::{
     work::{Sql, Work},
 };
 use handfast_saga::{
-    responses::{self, FirstResponse, Match, Meaning, first_response, has_field_of, matching},
+    responses::{self, FirstResponse, Match, Meaning, PollRules, has_field_of},
     template,
 };
 use handfast_wire::{Branch, Compensation};
@@ -21,7 +21,7 @@ use super::{
     scenario::{Target, name_of},
 };
 use crate::coordinator::{
-    CallKind, Filling, SERVICE_REFUSED, param_value, reply_input, response_rules, unfilled,
+    CallKind, CallRules, Filling, SERVICE_REFUSED, param_value, reply_input, unfilled,
 };
 
 /// A response with 200 and this body.
@@ -86,9 +86,13 @@ impl Run<'_> {
                 return self.answer(0, reply_input(verb, RUN, target, reply, 0));
             }
         };
-        let given = self.script.result(target).filter(|_| is_act || verb == Verb::Deliver);
+        let given = match verb {
+            Verb::Do | Verb::Try | Verb::Deliver => self.script.result(target),
+            Verb::Undo | Verb::Cancel => self.script.undo_results.get(&branch),
+            Verb::Confirm | Verb::Ask => None,
+        };
         let (reply, result) = match given {
-            Some(StepResult::Output(body)) => by_rules(filling, branch, body),
+            Some(StepResult::Output(body)) => by_rules(filling, verb, branch, body),
             _ if is_act || given.is_some() => self.reply(target, given),
             _ => (Reply::Done(Proof::default()), "done".into()),
         };
@@ -100,7 +104,7 @@ impl Run<'_> {
             || given == Some(&StepResult::LostResponse);
         if is_act && has_effect && changes_something(&self.branches()[usize::from(branch)]) {
             self.effects.insert(target);
-        } else if matches!(verb, Verb::Undo | Verb::Cancel) {
+        } else if matches!((verb, &reply), (Verb::Undo | Verb::Cancel, Reply::Done(_))) {
             self.effects.remove(&target);
         }
         match (&reply, given) {
@@ -242,22 +246,23 @@ fn refused(body: &Value) -> (Reply, String) {
 }
 
 /// What the `responses` of a call make of 200 with this body. Each poll gets the same response.
-fn by_rules(filling: &Filling, branch: Index, body: &Value) -> (Reply, String) {
-    let Some(calls) = filling.calls(branch) else { return done(body) };
-    let rules = calls.act.responses.as_deref().map(response_rules).unwrap_or_default();
-    let mut found = matching(&rules, &Success(body), filling.input());
-    if let Some(poll) = &calls.poll {
-        let of_poll = poll.call.responses.as_deref().map(response_rules).unwrap_or_default();
-        let polling = (of_poll.as_slice(), &*poll.call.path);
-        found = match first_response(found, &rules, polling, &Success(body), filling.input()) {
-            FirstResponse::Other(found) => found,
-            // The output says nothing about the job's state, so the poll succeeds as without one.
-            FirstResponse::BeginsPolling if !has_field_of(&of_poll, &Success(body)) => None,
-            FirstResponse::BeginsPolling => {
-                return (Reply::InProgress(poll.within_ms), "polled, and never done".into());
-            }
-        };
-    }
+fn by_rules(filling: &Filling, verb: Verb, branch: Index, body: &Value) -> (Reply, String) {
+    let (rules, response) = (CallRules::of(filling, (verb, branch), None), Success(body));
+    let lacks_state = |poll: &PollRules<'_>| !has_field_of(&poll.rules, &response);
+    let first = match verb == Verb::Do && filling.is_polled(branch) {
+        true => FirstResponse::BeginsPolling,
+        false => rules.first_response(rules.matching(&response), &response),
+    };
+    let found = match first {
+        FirstResponse::Other(found) => found,
+        // The output says nothing about the job's state, so the poll succeeds as without one.
+        FirstResponse::BeginsPolling if rules.poll.as_ref().is_some_and(lacks_state) => None,
+        FirstResponse::BeginsPolling => {
+            let poll = filling.calls(branch).and_then(|calls| calls.poll.as_ref());
+            let within_ms = poll.map_or(0, |poll| poll.within_ms);
+            return (Reply::InProgress(within_ms), "polled, and never done".into());
+        }
+    };
     let unknown = |why: String| (Reply::Unknown(why.clone()), why);
     match found {
         None => done(body),

@@ -16,7 +16,8 @@ pub struct Scenario {
     pub input: Option<Value>,
     /// Otherwise fields that the input lacks are made up.
     pub has_exact_input: bool,
-    /// By the name of a branch, or of an item: `stock.3`.
+    /// By the name of a branch, or of an item: `stock.3`. An output can also be that of the
+    /// branch's undo or cancel: `stock.undo`.
     pub results: Vec<(String, StepResult)>,
     /// In the order in which they are sent.
     pub signals: Vec<Signal>,
@@ -58,6 +59,8 @@ pub(super) type Target = (Index, Option<ItemIndex>);
 #[derive(Clone, Default)]
 pub(super) struct Script {
     pub(super) results: BTreeMap<Target, StepResult>,
+    /// The outputs of undos and cancels.
+    pub(super) undo_results: BTreeMap<Index, StepResult>,
     /// Each with its time since the run began, in ms.
     pub(super) signals: Vec<(Option<u64>, Signal)>,
     /// Whether a wait for which there is no signal gets the first of its own.
@@ -68,6 +71,12 @@ impl Script {
     pub(super) fn of(scenario: &Scenario, definition: &SagaDefinition) -> Result<Self, String> {
         let (branches, mut script) = (&definition.branches, Self::default());
         for (name, given) in &scenario.results {
+            if let (StepResult::Output(_), Some(branch)) = (given, undone_branch(branches, name)) {
+                if script.undo_results.insert(branch, given.clone()).is_some() {
+                    return Err(format!("{name} is given two results"));
+                }
+                continue;
+            }
             let target = target(branches, name)?;
             if branches[usize::from(target.0)].wait && *given != StepResult::Timeout {
                 return Err(format!("{name} is a wait: send it a signal, or let it time out"));
@@ -92,6 +101,13 @@ impl Script {
     pub(super) fn result(&self, (branch, item): Target) -> Option<&StepResult> {
         self.results.get(&(branch, item)).or_else(|| self.results.get(&(branch, None)))
     }
+}
+
+/// The branch whose undo or cancel a name such as `card.undo` means.
+fn undone_branch(branches: &[Branch], name: &str) -> Option<Index> {
+    let name = name.strip_suffix(".undo")?;
+    let (at, branch) = (0..).zip(branches).find(|(_, branch)| branch.name == name)?;
+    (branch.undo.is_some() || branch.cancel.is_some()).then_some(at)
 }
 
 fn target(branches: &[Branch], name: &str) -> Result<Target, String> {

@@ -125,8 +125,8 @@ impl RunRequest<'_> {
             terms.saga = Some(format!("{name}@{version}"));
         }
         let prefix = saga.marked_route.as_ref().or(self.definitions.marked_route.as_ref());
-        if let Some(prefix) = prefix.map(|prefix| prefix.trim_end_matches('/')) {
-            require_marks(begin, &format!("{prefix}/{name}/{version}/"));
+        if let Some(prefix) = prefix {
+            require_marks(begin, prefix, name, &version.to_string());
         }
         self.caused.pass_on(&saga.saga.definition, begin);
     }

@@ -102,6 +102,16 @@ pub(crate) fn may_use_responses(plan: &Plan) -> bool {
         })
 }
 
+/// Whether a template reads the `Location` of `response(step)`, as a path or as a header.
+pub(crate) fn reads_location(template: &str, step: &str) -> bool {
+    let is_location = |read: &Read| match read.path.as_slice() {
+        [field, header, ..] if field == "headers" => header.eq_ignore_ascii_case("location"),
+        path => path.first().is_some_and(|field| field == "location"),
+    };
+    let mut expressions = placeholders(template).filter_map(|it| it.expression().ok()?);
+    expressions.any(|it| it.response_reads().iter().any(|it| it.root == step && is_location(it)))
+}
+
 /// The placeholders among the parameters of statements.
 fn parameters(sql: &Sql) -> impl Iterator<Item = String> {
     let params = sql.statements.iter().flat_map(|statement| &statement.params);

@@ -14,7 +14,7 @@ use hyper::{
 
 use super::{
     Absent, OMITTED,
-    marks::{self, Mark},
+    marks::{self, HandlerMark},
     valid_json,
 };
 use crate::{
@@ -46,7 +46,9 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
     let Question { verb, absent, .. } = question;
     match answer.status {
         status if marks::is_contradicted(status, &answer.headers) => unmarked(answer),
-        S::TOO_EARLY if Mark::of(&answer.headers) == Some(Mark::NotStarted) => later(answer, false),
+        S::TOO_EARLY if HandlerMark::of(&answer.headers) == Some(HandlerMark::NotStarted) => {
+            later(answer, false)
+        }
         S::ACCEPTED | S::TOO_EARLY => in_progress(answer),
         status if status.is_success() => done(verb, answer),
         S::CONFLICT | S::UNPROCESSABLE_ENTITY => refused(question, answer),
@@ -66,7 +68,7 @@ pub(super) fn reply(question: Question, answer: &Answer) -> Reply {
 
 /// Something else has responded in the handler's place, before or after the handler has run.
 pub(super) fn unmarked(answer: &Answer) -> Reply {
-    let cause = match Mark::of(&answer.headers) {
+    let cause = match HandlerMark::of(&answer.headers) {
         None => {
             "the response lacks `Handfast-Answer`, so it is not the function's: look for a page, \
              proxy or older SDK that responds for the saga's route"
@@ -76,16 +78,7 @@ pub(super) fn unmarked(answer: &Answer) -> Reply {
              proxy that changes statuses"
         }
     };
-    let detail = bounded(format!("{cause}; {}", said(answer)));
-    match retry_after_ms(&answer.headers) {
-        None => Reply::Unknown(detail),
-        Some(after_ms) => Reply::RetryAfter(RetryAfter {
-            detail,
-            after_ms,
-            may_be_done: true,
-            is_worked_on: false,
-        }),
-    }
+    later_because(bounded(format!("{cause}; {}", said(answer))), answer, true)
 }
 
 pub(super) fn in_progress(answer: &Answer) -> Reply {
@@ -99,9 +92,9 @@ pub(super) fn in_progress(answer: &Answer) -> Reply {
 fn refused(question: Question, answer: &Answer) -> Reply {
     let is_conflict = answer.status == StatusCode::CONFLICT;
     let is_repeated = question.is_repeated && question.verb != Verb::Ask;
-    match Mark::of(&answer.headers) {
-        Some(Mark::Refused) => {}
-        Some(Mark::InProgress) => return in_progress(answer),
+    match HandlerMark::of(&answer.headers) {
+        Some(HandlerMark::Refused) => {}
+        Some(HandlerMark::InProgress) => return in_progress(answer),
         _ if is_conflict && (is_repeated || names_key(answer)) => {
             return Reply::RetryAfter(RetryAfter {
                 detail: said(answer),
@@ -152,10 +145,14 @@ fn is_of_key(text: &str) -> bool {
 
 /// The call is to be repeated, and not before the time that the service may give.
 fn later(answer: &Answer, may_be_done: bool) -> Reply {
+    later_because(said(answer), answer, may_be_done)
+}
+
+fn later_because(detail: String, answer: &Answer, may_be_done: bool) -> Reply {
     match (retry_after_ms(&answer.headers), may_be_done) {
-        (None, true) => Reply::Unknown(said(answer)),
+        (None, true) => Reply::Unknown(detail),
         (after_ms, _) => {
-            let (detail, after_ms) = (said(answer), after_ms.unwrap_or_default());
+            let after_ms = after_ms.unwrap_or_default();
             Reply::RetryAfter(RetryAfter { detail, after_ms, may_be_done, is_worked_on: false })
         }
     }

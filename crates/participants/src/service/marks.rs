@@ -9,7 +9,7 @@ const ANSWER: HeaderName = HeaderName::from_static("handfast-answer");
 
 /// What a handler says about its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum HandlerMark {
     /// The work is done, or accepted for a later reply.
     Done,
     /// The work is not done, and never will be.
@@ -24,7 +24,7 @@ pub(super) enum Mark {
     Rejected,
 }
 
-impl Mark {
+impl HandlerMark {
     /// The mark of a response, if it has a known one.
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
         let value = headers.get(ANSWER)?.as_bytes();
@@ -55,11 +55,11 @@ impl Mark {
 
 /// Whether the handler itself has made a response, with this status.
 pub(super) fn is_marked(status: StatusCode, headers: &HeaderMap) -> bool {
-    Mark::of(headers).is_some_and(|mark| mark.fits(status))
+    HandlerMark::of(headers).is_some_and(|mark| mark.fits(status))
 }
 
 /// Whether a status claims a result, while the handler's mark says something else.
 pub(super) fn is_contradicted(status: StatusCode, headers: &HeaderMap) -> bool {
     let claims_result = status.is_success() || matches!(status.as_u16(), 404 | 409 | 410 | 422);
-    claims_result && Mark::of(headers).is_some_and(|mark| !mark.fits(status))
+    claims_result && HandlerMark::of(headers).is_some_and(|mark| !mark.fits(status))
 }

@@ -12,21 +12,29 @@ pub enum FirstResponse<'a> {
     Other(Option<Match<'a>>),
 }
 
-/// `found` is what the do's `own` rules and those of its resource say. `poll_path` is the template
-/// of the poll's path, and `input` is JSON.
+/// How a step's poll judges responses.
+#[derive(Debug)]
+pub struct PollRules<'a> {
+    /// The rules in `poll.responses`.
+    pub rules: Vec<Rule<'a>>,
+    /// Whether the poll goes to the `Location` of the first response.
+    pub needs_location: bool,
+}
+
+/// `found` is what the do's `own` rules and those of its resource say. `input` is JSON.
 pub fn first_response<'a>(
     found: Option<Match<'a>>,
     own: &[Rule<'a>],
-    (of_poll, poll_path): (&[Rule<'a>], &str),
+    poll: &PollRules<'a>,
     response: &dyn Response,
     input: &str,
 ) -> FirstResponse<'a> {
     use FirstResponse::{BeginsPolling, Other};
     let (is_accepted, is_2xx) = (response.status() == 202, response.status() / 100 == 2);
-    let by_poll = matching(of_poll, response, input);
+    let by_poll = matching(&poll.rules, response, input);
     let poll_says = |meaning| matches!(&by_poll, Some(Match::Rule(it)) if it.meaning == meaning);
     let (is_done, is_refused) = (poll_says(Meaning::Done), poll_says(Meaning::Refused));
-    let can_poll = !poll_path.contains(".location") || response.headers().contains_key("location");
+    let can_poll = !poll.needs_location || response.headers().contains_key("location");
     match &found {
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => return Other(found),
         // A rule such as `status != 200` is meant for polls, and would leave the job running.
@@ -52,7 +60,7 @@ pub fn first_response<'a>(
         _ if is_done || is_refused => Other(by_poll),
         Some(Match::Rule(_)) => BeginsPolling,
         // The response does not describe a job, and the step says that it is a result.
-        _ if is_result && !has_field_of(of_poll, response) => Other(found),
+        _ if is_result && !has_field_of(&poll.rules, response) => Other(found),
         _ => BeginsPolling,
     }
 }

@@ -72,6 +72,22 @@ async fn the_rules_of_the_poll_judge_the_first_response() {
 }
 
 #[tokio::test]
+async fn a_poll_needs_a_location_only_if_its_template_reads_that_of_the_response() {
+    let taken = json!({ "state": "failed", "location": "J1" });
+    let service = Service::start(courier(vec![(202, taken)], "ready")).await;
+    let world = world(&service);
+    for (gid, call, outcome) in [
+        ("field", "GET /jobs/{{label.location}}", "committed"),
+        ("header", "GET /jobs/{{response(label).headers['Location']}}", "aborted"),
+    ] {
+        let mut label = label(json!({}));
+        label["poll"]["call"] = call.into();
+        run(&world, gid, &[label]).await;
+        ends(&world, gid, outcome).await;
+    }
+}
+
+#[tokio::test]
 async fn a_rule_that_is_meant_for_polls_does_not_end_a_job_that_has_only_begun() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = world(&service);

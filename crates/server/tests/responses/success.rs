@@ -24,7 +24,8 @@ fn seat(more: Json) -> Json {
 
 #[tokio::test]
 async fn an_action_that_no_condition_confirms_is_undone() {
-    let service = Service::start(|_| (200, json!({ "ok": false }))).await;
+    let service = Service::start(|heard| (200, json!({ "ok": heard.call.starts_with("DELETE") })));
+    let service = service.await;
     let world = world(&service);
     let card = |rule: &str| step("card", json!({ "responses": done(json!([rule])) }));
     for (gid, branch, undo) in [
@@ -111,6 +112,54 @@ async fn the_condition_of_a_resource_says_nothing_about_an_undo_without_a_false_
         World::new(&[("resources.svc.url", &service.url), ("resources.svc.responses.done", done)]);
     assert_eq!(run(&world, "a", &[step("card", json!({}))]).await.code(), "step_timeout");
     ends(&world, "a", "aborted").await;
+}
+
+#[tokio::test]
+async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_level() {
+    // The gid chooses the body of the undo's response.
+    let service = Service::start(|heard| match (&*heard.call, heard.gid.split_once('.')) {
+        ("POST /no", _) => (422, Json::Null),
+        ("DELETE /card", Some((_, "flag"))) => (200, json!({ "ok": false })),
+        ("DELETE /card", Some((_, "state"))) => (200, json!({ "state": "FAILED" })),
+        ("DELETE /card", Some((_, "error"))) => (200, json!({ "error": { "code": 7 } })),
+        ("DELETE /card", Some((_, "refunded"))) => (200, json!({ "state": "refunded" })),
+        ("DELETE /card", Some((_, "no-error"))) => (200, json!({ "error": false })),
+        ("DELETE /card", _) => (200, json!({ "refund": "R1", "pending": false })),
+        _ => (200, json!({ "ok": true, "state": "paid" })),
+    });
+    let service = service.await;
+    let conditions = json!(["body.ok && body.state == 'paid' && !has(body.error)"]);
+    let (rules, setting) =
+        (json!({ "responses": done(conditions.clone()) }), conditions.to_string());
+    let of_resource = [("resources.svc.responses.done", &*setting)];
+    for (level, mut card, defaults, settings) in [
+        ("branch", step("card", rules.clone()), json!({}), &[][..]),
+        ("defaults", step("card", json!({})), rules.clone(), &[][..]),
+        ("resource", step("card", json!({})), json!({}), &of_resource[..]),
+    ] {
+        let world = World::new(&[&[("resources.svc.url", &*service.url)][..], settings].concat());
+        card["undo_retry"]["attempts"] = 2.into();
+        let branches = [card, step("no", json!({}))];
+        apply(&world, json!({ "defaults": defaults, "branches": branches })).await;
+        for case in ["refunded", "no-error", "other-shape"] {
+            let gid = format!("{level}.{case}");
+            world.post("/v1/sagas/s:run", json!({ "gid": gid })).await;
+            ends(&world, &gid, "aborted").await;
+        }
+        for case in ["flag", "state", "error"] {
+            let gid = format!("{level}.{case}");
+            world.post("/v1/sagas/s:run", json!({ "gid": gid })).await;
+            let stuck = until(&world, &gid, |it| it["branches"][0]["state"] == "stuck").await;
+            assert!(
+                stuck["branches"][0]["cure"].to_string().contains("--undo-response"),
+                "{stuck}"
+            );
+            let undo = json!({ "responses": done(json!([200])) });
+            let rule = json!({ "name": "card", "resource": "svc", "undo": undo });
+            while edit(&world, &gid, rule.clone()).await.code() == "call_under_way" {}
+            ends(&world, &gid, "aborted").await;
+        }
+    }
 }
 
 #[tokio::test]

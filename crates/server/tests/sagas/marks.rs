@@ -143,6 +143,24 @@ async fn the_rules_of_a_resource_do_not_change_a_marked_failure_or_refusal() {
 }
 
 #[tokio::test]
+async fn the_condition_of_a_resource_does_not_judge_a_marked_success() {
+    let service = Service::start(|heard| match &*heard.call {
+        DEBIT => (200, json!({ "ok": false, "@headers": { "handfast-answer": "done" } })),
+        _ => (200, json!({ "ok": true })),
+    });
+    let service = service.await;
+    for marks in [true, false] {
+        let world = World::new(&[
+            ("resources.svc.url", &service.url),
+            ("resources.svc.responses.done", r#"["body.ok"]"#),
+        ]);
+        assert_eq!(send(&world, ("PUT", "/v1/sagas/order"), order(), marks).await.status, 200);
+        let answer = run(&world, "a", false).await.body;
+        assert_eq!(answer["outcome"], "committed", "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn an_edited_call_needs_the_mark_only_if_it_goes_to_a_function() {
     let (world, service) = world(true).await;
     service.answer(|_| (200, json!("Back soon")));

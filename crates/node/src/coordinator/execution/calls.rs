@@ -235,6 +235,7 @@ impl ReplyOnce<'_> {
         match (resource.participant.as_service(), filling.later_reply(*verb, *branch)) {
             (Some(service), later) => {
                 let has_rules = filling.responses(*verb, *branch).is_some()
+                    || filling.calls(*branch).is_some_and(|calls| calls.act.responses.is_some())
                     || resource.responses != plan::Responses::default();
                 let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
                 let needs_mark = filling.responses(*verb, *branch).is_some_and(needs_mark);
@@ -278,12 +279,7 @@ impl ReplyOnce<'_> {
             tracing::warn!(saga, gid = &**gid, "{MARKS_NOT_REQUIRED}");
         }
         let received = Received { response: &response, branch, filling };
-        // The resource's rules for errors are about its other routes: they must not make a refusal
-        // of a function's failure, or a success of its refusal.
-        let no_rules = plan::Responses::default();
-        let is_marked_error = options.needs_mark && status >= 300;
-        let of_resource = if is_marked_error { &no_rules } else { &resource.responses };
-        let meant = received.interpret(of_resource, options.later.is_some());
+        let meant = received.interpret(&resource.responses, options.later.is_some());
         if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }

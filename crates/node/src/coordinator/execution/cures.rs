@@ -10,7 +10,10 @@ use handfast_wire::{self as wire, BranchState};
 use serde_json::Value;
 
 use super::Execution;
-use crate::coordinator::model::{CallKind, response_rules};
+use crate::{
+    coordinator::model::{CallKind, response_rules},
+    template::reads_location,
+};
 
 impl Execution {
     /// Adds the last status, the cure and the warning of each branch.
@@ -82,7 +85,10 @@ impl Execution {
         let all = || own.and_then(|own| own.responses.as_deref()).into_iter().chain(shared);
         // A call that is in progress needs no cure.
         (is_stuck || all().all(|rules| rules.in_progress.is_empty()))
-            && all().flat_map(response_rules).any(|rule| rule.defines_success())
+            && all()
+                .chain(calls.act.responses.as_deref())
+                .flat_map(response_rules)
+                .any(|rule| rule.defines_success())
     }
 
     fn cut_short(&self, resource: &str, call_ms: u64) -> Option<String> {
@@ -109,7 +115,8 @@ const MAY_BE_DONE: &str = "The step may have happened, and has no output for its
 
 /// Whether the step is polled at a `Location` that it has not got.
 fn lacks_location(known: &Known, at: Index) -> bool {
-    let uses_it = known.polling(at).is_some_and(|poll| poll.call.path.contains(".location"));
+    let step = &known.branches[usize::from(at)].name;
+    let uses_it = known.polling(at).is_some_and(|poll| reads_location(&poll.call.path, step));
     let values = known.response(at).and_then(|it| serde_json::from_str::<Value>(&it.0).ok());
     uses_it && known.decision.is_none() && values.is_some_and(|it| it["location"].is_null())
 }

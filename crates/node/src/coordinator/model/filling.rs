@@ -19,7 +19,9 @@ use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
 use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{fill_own_call, first_body, other_values};
-use super::{items, messages, replies::missing_output, trace_id::traceparent};
+use super::{
+    items, marked_calls::is_function_of, messages, replies::missing_output, trace_id::traceparent,
+};
 use crate::{events::BranchWork, host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
@@ -208,9 +210,7 @@ impl Filling {
     /// The saga, as `NAME@VERSION`, if this call goes to one of its functions.
     pub(crate) fn saga_of_function(&self, verb: Verb, branch: Index) -> Option<&str> {
         let saga = self.plan.terms.saga.as_deref()?;
-        let (name, version) = saga.rsplit_once('@')?;
-        let parents = self.template(verb, branch)?.path.rsplit('/').skip(1);
-        parents.take(2).eq([version, name]).then_some(saga)
+        is_function_of(self.template(verb, branch)?, saga).then_some(saga)
     }
 
     pub(crate) fn template(&self, verb: Verb, branch: Index) -> Option<&plan::Call> {

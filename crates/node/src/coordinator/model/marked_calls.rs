@@ -8,18 +8,41 @@ use handfast_core::{
 use super::requests::Begin;
 
 /// The rule in `retry` that says so. As a rule it needs no field in the log, and a node of an
-/// earlier release that takes the run over evaluates it, with nearly the same result.
-const UNMARKED: &str = "status > 0 && !('handfast-answer' in headers)";
+/// earlier release that takes the run over evaluates it, with nearly the same result. This release
+/// checks the mark as it receives the response, and leaves the rule out.
+pub(super) const UNMARKED: &str = "status > 0 && !('handfast-answer' in headers)";
 
-/// Requires the mark for all calls of a run whose path begins with `route`.
-pub(crate) fn require_marks(begin: &mut Begin, route: &str) {
+/// The path of a function, `PREFIX/SAGA/VERSION/STEP`, without its step.
+#[derive(PartialEq)]
+struct FunctionPath<'a> {
+    prefix: &'a str,
+    saga: &'a str,
+    version: &'a str,
+}
+
+impl<'a> FunctionPath<'a> {
+    fn of(call: &'a Call) -> Option<Self> {
+        let mut parts = call.path.rsplitn(4, '/').skip(1);
+        let (version, saga, prefix) = (parts.next()?, parts.next()?, parts.next()?);
+        Some(Self { prefix, saga, version })
+    }
+}
+
+/// Requires the mark for all calls of a run to the functions of its saga, which are below `prefix`.
+pub(crate) fn require_marks(begin: &mut Begin, prefix: &str, saga: &str, version: &str) {
+    let functions = Some(FunctionPath { prefix: prefix.trim_end_matches('/'), saga, version });
     for branch in &mut begin.branches {
         let Work::Calls(calls) = &mut branch.planned.work else { continue };
         let all = [&mut calls.act].into_iter().chain(&mut calls.undo);
-        for Call { responses, .. } in all.filter(|call| call.path.starts_with(route)) {
+        for Call { responses, .. } in all.filter(|call| FunctionPath::of(call) == functions) {
             responses.get_or_insert_default().retry.push(UNMARKED.into());
         }
     }
+}
+
+/// Whether a call goes to a function of this saga, which is given as `NAME@VERSION`.
+pub(super) fn is_function_of(call: &Call, saga: &str) -> bool {
+    FunctionPath::of(call).is_some_and(|it| saga.rsplit_once('@') == Some((it.saga, it.version)))
 }
 
 /// Whether a call with these rules needs the mark.
@@ -33,11 +56,11 @@ pub(super) fn keep_mark(new: &mut Call, old: &Call) {
     if !old.responses.as_deref().is_some_and(needs_mark) {
         return;
     }
-    // The old path is `PREFIX/SAGA/VERSION/STEP`.
-    let saga = old.path.rsplitn(3, '/').last().unwrap_or_default();
+    let saga_of = |call| FunctionPath::of(call).map(|it| (it.prefix, it.saga));
+    let is_same_saga = saga_of(new) == saga_of(old);
     let rules = new.responses.get_or_insert_default();
     rules.retry.retain(|rule| rule != UNMARKED);
-    if new.path.strip_prefix(saga).is_some_and(|rest| rest.starts_with('/')) {
+    if is_same_saga {
         rules.retry.push(UNMARKED.into());
     }
     new.responses.take_if(|rules| **rules == Responses::default());

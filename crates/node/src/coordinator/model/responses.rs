@@ -10,9 +10,14 @@ use handfast_core::{
     vote::{Reply, RetryAfter},
 };
 use handfast_participants::service::ServiceResponse;
-use handfast_saga::responses::{self as rules, FirstResponse, Match, Meaning, Rule, rules_in};
+use handfast_saga::responses::{
+    self as rules, FirstResponse, Match, Meaning, PollRules, Rule, rules_in,
+};
 
-use super::filling::Filling;
+use super::{
+    filling::Filling,
+    marked_calls::{UNMARKED, needs_mark},
+};
 
 /// What a response means for the machine.
 pub(crate) struct Interpreted {
@@ -43,13 +48,83 @@ impl rules::Response for Received<'_> {
     }
 }
 
-/// The rules of all four lists.
+/// The rules of all four lists, without the rule that stands for the mark.
 pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
-    rules_in([&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice))
+    let lists = [&all.in_progress, &all.retry, &all.refused, &all.done].map(Vec::as_slice);
+    let mut rules = rules_in(lists);
+    rules.retain(|rule| rule.text != UNMARKED);
+    rules
 }
 
 fn rules_of_call(call: &Call) -> Vec<Rule<'_>> {
     call.responses.as_deref().map(rules_of).unwrap_or_default()
+}
+
+/// The rules that judge the responses to a call. `saga test` uses them as a node does.
+pub(crate) struct CallRules<'a> {
+    own: Vec<Rule<'a>>,
+    /// For an undo, cancel or confirm: the rules of its do or try, which include the defaults.
+    of_act: Vec<Rule<'a>>,
+    of_resource: Vec<Rule<'a>>,
+    /// For the do of a step with `poll`, until the polling begins.
+    pub(crate) poll: Option<PollRules<'a>>,
+    is_act: bool,
+    input: &'a str,
+}
+
+impl<'a> CallRules<'a> {
+    pub(crate) fn of(
+        filling: &'a Filling,
+        (verb, branch): (Verb, Index),
+        of_resource: Option<&'a Responses>,
+    ) -> Self {
+        let is_act = matches!(verb, Verb::Do | Verb::Try | Verb::Deliver);
+        let has_only_own = verb == Verb::Ask || verb == Verb::Do && filling.is_polled(branch);
+        let calls = filling.calls(branch).filter(|_| !has_only_own);
+        let poll = calls.and_then(|calls| calls.poll.as_deref()).filter(|_| verb == Verb::Do);
+        Self {
+            own: filling.template(verb, branch).map(rules_of_call).unwrap_or_default(),
+            of_act: calls.filter(|_| !is_act).map(|it| rules_of_call(&it.act)).unwrap_or_default(),
+            of_resource: of_resource.filter(|_| !has_only_own).map(rules_of).unwrap_or_default(),
+            poll: poll.map(|poll| PollRules {
+                rules: rules_of_call(&poll.call),
+                needs_location: filling.needs_location(branch, &poll.call),
+            }),
+            is_act,
+            input: filling.input(),
+        }
+    }
+
+    /// What the rules say about a response; `None` if it has its usual meaning.
+    pub(crate) fn matching(&self, response: &dyn rules::Response) -> Option<Match<'a>> {
+        let own = rules::matching(&self.own, response, self.input);
+        if matches!(own, Some(Match::Rule(_))) {
+            return own;
+        }
+        let applies = |rule: &Rule<'_>| self.is_act || rule.meaning != Meaning::Done;
+        let shared = Vec::from_iter(self.of_resource.iter().copied().filter(applies));
+        let shared = rules::matching(&shared, response, self.input);
+        let failure = || {
+            let mut levels = [&self.of_act, &self.of_resource].into_iter().filter(|_| !self.is_act);
+            levels.find_map(|of_act| rules::failure_by_rules_of_act(of_act, response, self.input))
+        };
+        match shared {
+            Some(Match::Rule(rule)) if rule.meaning != Meaning::Done => shared,
+            _ => own.or(shared).or_else(failure),
+        }
+    }
+
+    /// Whether a response begins the polling. `found` is what [`Self::matching`] says about it.
+    pub(crate) fn first_response(
+        &self,
+        found: Option<Match<'a>>,
+        response: &dyn rules::Response,
+    ) -> FirstResponse<'a> {
+        match &self.poll {
+            Some(poll) => rules::first_response(found, &self.own, poll, response, self.input),
+            None => FirstResponse::Other(found),
+        }
+    }
 }
 
 impl Received<'_> {
@@ -61,18 +136,16 @@ impl Received<'_> {
         let calls = filling.calls(branch).filter(|_| verb == Verb::Do);
         let poll = calls.and_then(|calls| calls.poll.as_deref());
         let is_poll = poll.is_some() && filling.is_polled(branch);
-        let mut found = self.matching(of_resource, is_poll);
+        let rules = self.rules(of_resource);
+        let mut found = rules.matching(self);
         let mut is_accepted = status == 202 && may_reply_later && !is_poll;
         if is_poll {
             found.take_if(|it| matches!(it, Match::Unconfirmed(_)));
         } else if is_accepted {
             // The step itself says that 202 is not the end, whatever a default says.
             found.take_if(|it| !matches!(it, Match::Rule(it) if it.meaning == Meaning::Refused));
-        } else if let Some((calls, poll)) = calls.zip(poll) {
-            let (own, of_poll) = (rules_of_call(&calls.act), rules_of_call(&poll.call));
-            let polling = (of_poll.as_slice(), &*poll.call.path);
-            let first = rules::first_response(found, &own, polling, self, filling.input());
-            (found, is_accepted) = match first {
+        } else {
+            (found, is_accepted) = match rules.first_response(found, self) {
                 FirstResponse::BeginsPolling => (None, true),
                 FirstResponse::Other(found) => (found, false),
             };
@@ -100,30 +173,22 @@ impl Received<'_> {
         Interpreted { reply, record }
     }
 
-    fn matching<'r>(&'r self, of_resource: &'r Responses, is_poll: bool) -> Option<Match<'r>> {
-        let (verb, input) = (self.response.verb(), self.filling.input());
-        let own = self.filling.responses(verb, self.branch);
-        let own = own.and_then(|own| rules::matching(&rules_of(own), self, input));
-        if matches!(own, Some(Match::Rule(_))) || is_poll || verb == Verb::Ask {
-            return own;
-        }
-        let mut shared = rules_of(of_resource);
-        // What means success for a do, such as 409 for "exists already", may not for an undo. But a
-        // flag that is false, as in `{"ok": false}`, leaves any call in doubt.
-        let is_act = matches!(verb, Verb::Do | Verb::Try | Verb::Deliver);
-        let of_acts =
-            Vec::from_iter(shared.extract_if(.., |it| !is_act && it.meaning == Meaning::Done));
-        let unconfirmed = || {
-            let found = rules::matching(&of_acts, self, input);
-            found.filter(|it| {
-                matches!(it, Match::Unconfirmed(_)) && rules::has_false_flag_of(&of_acts, self)
-            })
+    /// Only its own rules judge the marked response of a saga's function. Those of the resource are
+    /// about its other routes, and must not change the result that the SDK has recorded.
+    fn rules<'r>(&'r self, of_resource: &'r Responses) -> CallRules<'r> {
+        let Self { response, branch, filling } = *self;
+        let verb = response.verb();
+        let is_function = || {
+            filling.responses(verb, branch).is_some_and(needs_mark)
+                || filling.saga_of_function(verb, branch).is_some()
         };
-        let shared = (!shared.is_empty()).then(|| rules::matching(&shared, self, input)).flatten();
-        match shared {
-            Some(Match::Rule(rule)) if rule.meaning != Meaning::Done => shared,
-            _ => own.or(shared).or_else(unconfirmed),
+        if response.is_marked() && is_function() {
+            return CallRules {
+                of_act: Vec::new(),
+                ..CallRules::of(filling, (verb, branch), None)
+            };
         }
+        CallRules::of(filling, (verb, branch), Some(of_resource))
     }
 
     fn by_rule(&self, found: &Match<'_>) -> Reply {

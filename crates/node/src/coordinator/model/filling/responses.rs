@@ -12,7 +12,7 @@ use handfast_saga::{ABSENT_FIELDS, response_name, result_name, template::GID};
 use serde_json::{Value, json, value::RawValue};
 
 use super::Filling;
-use crate::template::{TemplateError, Used, may_use_responses};
+use crate::template::{TemplateError, Used, may_use_responses, reads_location};
 
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
@@ -125,6 +125,11 @@ impl Filling {
     /// Whether the do of this step is a poll by now.
     pub(crate) fn is_polled(&self, branch: Index) -> bool {
         self.polled.iter().any(|(at, _)| *at == branch)
+    }
+
+    /// Whether this call of a step goes to the `Location` of the step's first response.
+    pub(crate) fn needs_location(&self, branch: Index, call: &Call) -> bool {
+        self.names.get(usize::from(branch)).is_some_and(|step| reads_location(&call.path, step))
     }
 
     pub(crate) fn input(&self) -> &str {
