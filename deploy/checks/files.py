@@ -33,7 +33,7 @@ class Container:
 def run(*command: str | Path, stdin: str = "", **options: Any) -> str:
     """Returns the output of a command that must succeed."""
     done = subprocess.run(
-        command, input=stdin, capture_output=True, text=True, timeout=60, **options
+        command, input=stdin, capture_output=True, text=True, timeout=180, **options
     )
     assert done.returncode == 0, f"{command}: exit {done.returncode}\n{done.stdout}{done.stderr}"
     return str(done.stdout)

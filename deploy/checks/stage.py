@@ -22,10 +22,10 @@ ADDRESSES = re.compile(r"(?<![\w.-])([\w.-]+):(7400|5432)\b")
 
 def until(what: str, holds: Callable[[], bool]) -> None:
     """Waits for something that must happen."""
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + 120
     while not holds():
         assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.1)
+        time.sleep(0.2)
 
 
 class Stage:

@@ -120,7 +120,7 @@ class Health:
         # This one is blocked, because nothing listens at its broker's address any more.
         cut = ["resource=bus", "from=in", "append=out"]
         flags += [f"--set=subscriptions.cut.{it}" for it in cut]
-        flags += [f"--set=resources.bus.url=nats://127.0.0.1:{servers.till.server_port}"]
+        flags += [f"--set=resources.bus.url=nats://{servers.till.address}"]
         servers.start_node("single", "single.toml", servers.single, *flags)
 
     def overview(self, address: str) -> Any:

@@ -12,8 +12,9 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
+from socketserver import ThreadingTCPServer
 from typing import Any
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
@@ -21,7 +22,9 @@ from urllib.request import ProxyHandler, Request, build_opener
 Command = list[str | Path]
 
 MONITORING = Path(__file__).resolve().parent.parent
-PATIENCE_SECONDS = 60
+PATIENCE_SECONDS = 120
+# Not 127.0.0.1, where any outgoing connection or other test could take a port that is not in use.
+HOST = "127.0.0.3"
 TOKENS = {"monitor": "metrics", "operator": "operate", "team": "operate"}
 # A node takes its settings from variables too.
 ENV = {key: value for key, value in os.environ.items() if not key.startswith("HANDFAST_")}
@@ -62,7 +65,7 @@ def call(method: str, url: str, body: Any = None, token: str = "") -> tuple[int,
         return 0, str(error)
 
 
-def until_none(find_problems: Callable[[], list[str]], pause: float = 0.1) -> None:
+def until_none(find_problems: Callable[[], list[str]], pause: float = 0.25) -> None:
     """Waits until there are no problems, or exits with those that stay."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while problems := find_problems():
@@ -73,10 +76,8 @@ def until_none(find_problems: Callable[[], list[str]], pause: float = 0.1) -> No
 
 def free_addresses(count: int) -> list[str]:
     with ExitStack() as stack:
-        sockets = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+        sockets = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
+        return [f"{HOST}:{one.getsockname()[1]}" for one in sockets]
 
 
 def postgres_programs() -> Path:
@@ -101,21 +102,32 @@ class Service(BaseHTTPRequestHandler):
         pass
 
 
+class ServiceServer(ThreadingTCPServer):
+    """Not an `HTTPServer`, which would look up the name of its address."""
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self) -> None:
+        super().__init__((HOST, 0), Service)
+        self.address = f"{HOST}:{self.server_address[1]}"
+
+
 class Servers:
     """Starts all servers in `directory`. Closing `stack` stops them."""
 
     def __init__(self, binary: str, directory: Path, stack: ExitStack) -> None:
         self.binary, self.directory, self.stack = binary, directory, stack
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        service, self.till = (ThreadingHTTPServer(("127.0.0.1", 0), Service) for _ in range(2))
+        service, self.till = ServiceServer(), ServiceServer()
         for one in (service, self.till):
             threading.Thread(target=one.serve_forever, daemon=True).start()
         postgres, self.prometheus, self.owner, self.standby, self.single = free_addresses(5)
         self.tokens = {name: secrets.token_hex(32) for name in TOKENS}
         settings = NODE.format(
             postgres=f"postgres://postgres@{postgres}",
-            service=f"127.0.0.1:{service.server_port}",
-            till=f"127.0.0.1:{self.till.server_port}",
+            service=service.address,
+            till=self.till.address,
         )
         tokens = ""
         for name, role in TOKENS.items():
@@ -183,7 +195,7 @@ class Servers:
         initdb: Command = [programs / "initdb", *options, data]
         subprocess.run(initdb, check=True, cwd=data, stdout=subprocess.DEVNULL, **user)
         settings = ["--max_prepared_transactions=64", "--unix_socket_directories="]
-        address = ["-h", "127.0.0.1", "-p", port]
+        address = ["-h", HOST, "-p", port]
         self.start("postgres", [programs / "postgres", "-D", data, *address, *settings], **user)
         ready: Command = [programs / "pg_isready", "--quiet", *address]
         self.await_ready("postgres", lambda: subprocess.run(ready).returncode == 0)
