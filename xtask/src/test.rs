@@ -4,13 +4,13 @@
 //! other servers and on clusters. The [`queue`] runs the jobs side by side.
 
 mod cluster;
-mod job;
-mod plan;
-mod queue;
+pub mod job;
+pub mod plan;
+pub mod queue;
 mod scratch;
-mod scripts;
-mod suites;
-mod summary;
+pub mod scripts;
+pub mod suites;
+pub mod summary;
 mod tally;
 
 use std::{num::NonZeroUsize, thread, time::Instant};
@@ -70,11 +70,12 @@ impl Options {
             _ => Scope::All,
         }
     }
+}
 
-    fn workers(&self) -> usize {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        self.jobs.map_or((cores * WORKERS_PER_CORE).min(WORKERS_MAX), usize::from)
-    }
+/// How many jobs run at once, unless the user has chosen a number.
+pub fn workers(chosen: Option<NonZeroUsize>) -> usize {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    chosen.map_or((cores * WORKERS_PER_CORE).min(WORKERS_MAX), usize::from)
 }
 
 /// Runs the tests, and fails if any failed or did not run.
@@ -98,21 +99,32 @@ pub fn run(options: &Options) -> Result<()> {
     // One test starts it, and must not wait for an installation or ask for a password.
     install(&[Patroni::NEEDS])?;
 
-    let (started, in_memory) = (Instant::now(), scratch::use_memory());
-    let shared = start_shared_servers(&mut jobs, options.keep, &interrupt, &mut summary)?;
-    let mut variables = shared.variables();
+    let started = Instant::now();
     let binary = repo::target_directory()?.join("debug/handfast");
-    variables.push(("HANDFAST_BINARY", binary.display().to_string()));
-    variables.extend(caches()?);
-    variables.extend(in_memory);
+    let mut variables = vec![("HANDFAST_BINARY", binary.display().to_string())];
     variables.extend(options.long.then(|| ("HANDFAST_TEST_LONG", "1".into())));
-    let settings = queue::Settings { workers: options.workers(), keep: options.keep, variables };
-    queue::run(jobs, &settings, &interrupt, &mut summary)?;
+    let settings =
+        queue::Settings { workers: workers(options.jobs), keep: options.keep, variables };
+    run_on_servers(jobs, settings, &interrupt, &mut summary)?;
     let verdict = summary.print(started.elapsed(), std::env::var_os("CI").is_some());
     if options.scope() == Scope::Quick {
         println!("{}", plan::NOT_IN_QUICK);
     }
     verdict
+}
+
+/// Starts the shared servers, runs the jobs, and adds their results to the summary.
+pub fn run_on_servers(
+    mut jobs: Vec<Job>,
+    mut settings: queue::Settings,
+    interrupt: &Interrupt,
+    summary: &mut Summary,
+) -> Result<()> {
+    settings.variables.extend(scratch::use_memory());
+    let shared = start_shared_servers(&mut jobs, settings.keep, interrupt, summary)?;
+    settings.variables.extend(shared.variables());
+    settings.variables.extend(caches()?);
+    queue::run(jobs, &settings, interrupt, summary)
 }
 
 /// Lets Python and Node.js keep what they compile. Each file of tests is a process, and many tests

@@ -98,7 +98,7 @@ pub struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn admits(self, name: &str) -> bool {
+    pub fn admits(self, name: &str) -> bool {
         let has_one = |parts: &[String]| parts.iter().any(|part| name.contains(part));
         (self.any_of.is_empty() || has_one(self.any_of)) && !has_one(self.none_of)
     }

@@ -1,6 +1,6 @@
 //! The suites in other languages than Rust. Each is a script that installs its libraries.
 
-use std::{process::Command, time::Duration};
+use std::{path::Path, process::Command, time::Duration};
 
 use super::job::Job;
 use crate::{
@@ -79,6 +79,21 @@ impl Script {
         command.arg(verb);
         command
     }
+
+    /// Installs and builds what its tests need.
+    pub fn install(&self, interrupt: &Interrupt) -> Result<()> {
+        let mut command = self.command("install");
+        if !follow(&mut command, interrupt, INSTALL_WITHIN, |_, it| eprintln!("{it}"))?.success() {
+            return Err(format!("`{} install` failed", self.path).into());
+        }
+        Ok(())
+    }
+
+    /// The same script in another copy of the repository, whose root is an absolute path.
+    pub fn below(&self, root: &Path) -> &'static Self {
+        let path = root.join(self.path).display().to_string().leak();
+        Box::leak(Box::new(Self { path, ..*self }))
+    }
 }
 
 /// Installs and builds what the jobs' scripts need, one script at a time, because they share files.
@@ -98,10 +113,7 @@ pub fn install_libraries(jobs: &mut Vec<Job>, interrupt: &Interrupt) -> Result<V
             jobs.retain(|job| !is_its(job));
             continue;
         }
-        let mut command = script.command("install");
-        if !follow(&mut command, interrupt, INSTALL_WITHIN, |_, it| eprintln!("{it}"))?.success() {
-            return Err(format!("`{} install` failed", script.path).into());
-        }
+        script.install(interrupt)?;
     }
     Ok(left_out)
 }
