@@ -33,7 +33,8 @@ const JAVA: [&str; 7] = [
 ];
 
 /// What one broker needs, with short waits and small buffers. After a crash it cannot register
-/// again until its session has ended. All that bears on losing messages keeps Kafka's default.
+/// again until its session has ended. While idle, it writes no metadata. All that bears on losing
+/// messages keeps Kafka's default.
 const SETTINGS: &str = "\
 process.roles=broker,controller
 node.id=1
@@ -47,7 +48,8 @@ transaction.state.log.num.partitions=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
-broker.heartbeat.interval.ms=200
+broker.heartbeat.interval.ms=500
+metadata.max.idle.interval.ms=0
 broker.session.timeout.ms=4000
 log.cleaner.dedupe.buffer.size=2097152
 log.index.size.max.bytes=262144

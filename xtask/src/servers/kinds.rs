@@ -112,6 +112,12 @@ pub const POSTGRES: Kind = Kind {
             "fsync=on",
             "max_connections=300",
             "max_prepared_transactions=2500",
+            // These tables have room for every connection and prepared transaction. Each start
+            // clears them, and each read of `pg_locks` scans them.
+            "max_locks_per_transaction=16",
+            "max_pred_locks_per_transaction=16",
+            // The default, which would follow the line above.
+            "max_pred_locks_per_relation=31",
             // For Debezium.
             "wal_level=logical",
             // Else each of the tests' many connections loads it again.
@@ -124,7 +130,7 @@ pub const POSTGRES: Kind = Kind {
         ask.args(["-XAtq", "-c", "SHOW server_version"]).arg(&url);
         // SIGQUIT stops it at once, without a last checkpoint. The data are not needed any more.
         let stop = Signal::QUIT;
-        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(ask), url })
+        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(*port, ask), url })
     },
 };
 
@@ -147,7 +153,7 @@ pub const MARIADB: Kind = Kind {
         let data = format!("--datadir={}", directory.join("data").display());
         let mut initialize = site.command("mariadb-install-db")?;
         initialize.args(["--no-defaults", &data, "--skip-test-db", "--skip-name-resolve"]);
-        initialize.arg("--auth-root-authentication-method=normal");
+        initialize.arg("--auth-root-authentication-method=normal").args(MARIADB_SIZES);
         let mut serve = site.command("mariadbd")?;
         serve.args(["--no-defaults", &data, "--bind-address=127.0.0.1", "--skip-name-resolve"]);
         serve.args([
@@ -155,16 +161,24 @@ pub const MARIADB: Kind = Kind {
             format!("--socket={}", directory.join("socket").display()),
             format!("--pid-file={}", directory.join("pid").display()),
         ]);
-        serve.args(["--max-connections=300", "--innodb-buffer-pool-size=64M"]);
+        serve.arg("--max-connections=300").args(MARIADB_SIZES);
         serve.arg("--innodb-flush-log-at-trx-commit=1");
         let mut ask = Command::new(site.program("mariadb")?);
         ask.args(["--no-defaults", "--host=127.0.0.1", &format!("--port={port}"), "--user=root"]);
         ask.args(["-Ne", "CREATE DATABASE IF NOT EXISTS test; SELECT VERSION()"]);
         let url = format!("mysql://root@127.0.0.1:{port}/test");
         let stop = Signal::KILL;
-        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(ask), url })
+        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(*port, ask), url })
     },
 };
+
+/// Each start of MariaDB clears these buffers, and the first one writes the whole redo log.
+const MARIADB_SIZES: [&str; 4] = [
+    "--innodb-buffer-pool-size=64M",
+    "--innodb-log-file-size=32M",
+    "--key-buffer-size=1M",
+    "--aria-pagecache-buffer-size=8M",
+];
 
 /// The newest MySQL.
 pub const MYSQL: Kind = Kind {
@@ -199,7 +213,7 @@ pub const MYSQL: Kind = Kind {
         ask.args(["-Ne", "SELECT VERSION()"]);
         let url = format!("mysql://root@127.0.0.1:{port}/test");
         let stop = Signal::KILL;
-        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(ask), url })
+        Ok(Recipe { initialize: Some(initialize), serve, stop, ask: first_word(*port, ask), url })
     },
 };
 
@@ -253,7 +267,8 @@ pub const ZOOKEEPER: Kind = Kind {
 /// It names the other files that it needs.
 const ZOOKEEPER_JAR: &str = "/usr/share/java/zookeeper.jar";
 
-/// etcd. Its elections are short, because no lease can be shorter than one and a half of them.
+/// etcd. Its elections are short, because no lease can be shorter than one and a half of them,
+/// rounded up to seconds. Quicker heartbeats would only keep it busy.
 pub const ETCD: Kind = Kind {
     name: "etcd",
     variable: "HANDFAST_TEST_ETCD",
@@ -265,7 +280,7 @@ pub const ETCD: Kind = Kind {
         let peer = format!("http://127.0.0.1:{}", free_port()?);
         let mut serve = site.command("etcd")?;
         serve.args(["--name=one", "--data-dir=data"]);
-        serve.args(["--heartbeat-interval=10", "--election-timeout=100"]);
+        serve.args(["--heartbeat-interval=100", "--election-timeout=500"]);
         serve.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
         serve.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
         serve.args(["--initial-cluster", &format!("one={peer}")]);
@@ -321,9 +336,12 @@ impl Site<'_> {
     }
 }
 
-/// The first word that a client prints.
-fn first_word(mut client: Command) -> Ask {
-    Box::new(move || Ok(output(&mut client)?.split_whitespace().next().unwrap_or_default().into()))
+/// The first word that a client prints. It is started only when the port is open.
+fn first_word(port: u16, mut client: Command) -> Ask {
+    Box::new(move || {
+        TcpStream::connect(("127.0.0.1", port))?;
+        Ok(output(&mut client)?.split_whitespace().next().unwrap_or_default().into())
+    })
 }
 
 /// What a server says after `before`, when it is sent `question`.
