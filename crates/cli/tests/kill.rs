@@ -40,6 +40,7 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
 /// Most time for a start, and for anything in a cluster, even the fail-over of its store.
 const PATIENCE: Duration = Duration::from_secs(90);
 const BETWEEN_TRIES: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(125);
 
 /// Words for whoever reads the failed test.
 type Result<T> = std::result::Result<T, String>;
@@ -49,12 +50,26 @@ fn said(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
+/// The pauses of a test that polls: a third of the time that has passed, within bounds. A look may
+/// start a database backend or copy a store, and so cost more than the work that it waits for.
+struct Pauses(Instant);
+
+impl Pauses {
+    fn start() -> Self {
+        Self(Instant::now())
+    }
+
+    async fn wait(&self) {
+        tokio::time::sleep((self.0.elapsed() / 3).clamp(BETWEEN_TRIES, PAUSE_MAX)).await;
+    }
+}
+
 /// Tries until it succeeds. Without success, it returns the last failure.
 async fn until<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let began = Instant::now();
+    let (began, pauses) = (Instant::now(), Pauses::start());
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < PATIENCE => tokio::time::sleep(BETWEEN_TRIES).await,
+            Err(_) if began.elapsed() < PATIENCE => pauses.wait().await,
             answer => return answer,
         }
     }

@@ -171,7 +171,13 @@ pub async fn until_known(mut command: impl AsyncFnMut() -> Ack) -> Ack {
             Ack::Unknown(why) => assert!(start.elapsed() < AMPLE, "unknown for too long: {why}"),
             ack => return ack,
         }
+        pause().await;
     }
+}
+
+/// The pause of a test that polls.
+pub async fn pause() {
+    tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
 /// Makes a test of every case. The argument is an async function from the case's name to a bed, or

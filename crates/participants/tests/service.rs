@@ -114,7 +114,9 @@ async fn a_changed_secret_is_used_without_a_restart() {
     std::fs::write(&key, "another secret, as long").unwrap();
     std::fs::write(&token, "new\n").unwrap();
     let changed = tokio::time::timeout(AMPLE, async {
-        while !sends("new", "another secret, as long").await {}
+        while !sends("new", "another secret, as long").await {
+            crate::conformance::pause().await;
+        }
     });
     changed.await.expect("it is used in time");
 }

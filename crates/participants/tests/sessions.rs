@@ -94,6 +94,7 @@ async fn abort(db: &dyn Participant, id: &BranchId) -> Ack {
             }
             ack => return ack,
         }
+        crate::conformance::pause().await;
     }
 }
 

@@ -79,6 +79,7 @@ async fn settled(db: &dyn Participant, step: SqlStep) -> Reply {
             reply @ (Reply::Done(_) | Reply::Refused(_) | Reply::Broken(_)) => return reply,
             reply => assert!(start.elapsed() < AMPLE, "{reply:?}"),
         }
+        crate::conformance::pause().await;
     }
 }
 

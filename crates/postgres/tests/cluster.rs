@@ -1,7 +1,6 @@
 //! Nodes that watch, take over and release a store.
 
 use std::{
-    process::Command,
     sync::{Arc, mpsc},
     thread,
     time::{Duration, Instant},
@@ -10,6 +9,7 @@ use std::{
 use handfast_log::LogError;
 use handfast_postgres::{Member, Observation, Owned, Store, StoreSettings};
 use handfast_storage::{Collection, Storage};
+use tokio_postgres::{NoTls, SimpleQueryMessage};
 use xtask::{
     process::Interrupt,
     servers::{Options, POSTGRES, Servers},
@@ -83,12 +83,20 @@ impl Bed {
         self.try_sql(text).unwrap()
     }
 
+    /// Returns a line for each row, with `|` between its columns.
     fn try_sql(&self, text: &str) -> Result<String, String> {
-        let mut psql = Command::new("psql");
-        psql.args(["-XAtq", "-c", &text.replace("{s}", &self.settings.schema), &self.settings.url]);
-        let output = psql.output().unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        let run = async {
+            let (client, connection) = tokio_postgres::connect(&self.settings.url, NoTls).await?;
+            tokio::spawn(connection);
+            client.simple_query(&text.replace("{s}", &self.settings.schema)).await
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let messages = runtime.block_on(run).map_err(|error| format!("{error:?}"))?;
+        let lines = messages.iter().filter_map(|message| {
+            let SimpleQueryMessage::Row(row) = message else { return None };
+            Some(Vec::from_iter((0..row.len()).map(|at| row.get(at).unwrap_or(""))).join("|"))
+        });
+        Ok(Vec::from_iter(lines).join("\n"))
     }
 
     /// Waits until the owner has written so many more heartbeats.

@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
+    pauses::Pauses,
     requests::{Answer, World},
     service::Service,
     sessions::application::{MYSQL, POSTGRES, Site},
@@ -57,8 +58,9 @@ async fn text(world: &World, token: &str, path: &str) -> String {
 /// Waits until the operator sees the card at this path.
 async fn shows_card(world: &World, path: &str) {
     let looks = async {
+        let pauses = Pauses::start();
         while !text(world, "root", path).await.contains(CARD) {
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(std::time::Duration::from_secs(30), looks).await.expect(path);

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::{Answer, World},
     service::Service,
     services::{AMPLE, ends, shows},
@@ -275,6 +276,7 @@ async fn a_resource_says_how_many_are_stuck_there() {
 async fn counts(world: &World, stuck: [(&str, u64); 5]) {
     let wanted: Vec<_> = stuck.map(|(name, stuck)| (json!(name), json!(stuck))).into();
     let counted = async {
+        let pauses = Pauses::start();
         loop {
             let resources = world.get("/v1/resources").await.body;
             let one = |one: &Json| (one["name"].clone(), one["stuck"].clone());
@@ -282,7 +284,7 @@ async fn counts(world: &World, stuck: [(&str, u64); 5]) {
             if found == wanted {
                 return;
             }
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(AMPLE, counted).await.expect("they are counted");

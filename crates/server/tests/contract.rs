@@ -8,7 +8,7 @@ use std::{
 use axum::http::{Method, StatusCode};
 use handfast_server::features;
 use jsonschema::Validator;
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 
 static DOCUMENT: LazyLock<Json> =
     LazyLock::new(|| serde_json::from_str(&features::document()).unwrap());
@@ -19,12 +19,34 @@ pub fn misfit(schema: &Json, value: &Json) -> Option<String> {
     let validator = {
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(compiled.entry(schema.to_string()).or_insert_with(|| {
-            let whole = json!({ "components": DOCUMENT["components"], "allOf": [schema] });
+            let mut used = Map::new();
+            add_referenced(schema, &mut used);
+            let mut whole = json!({ "allOf": [schema] });
+            whole["components"]["schemas"] = used.into();
             Arc::new(jsonschema::validator_for(&whole).unwrap())
         }))
     };
     let error = validator.iter_errors(value).next()?;
     Some(format!("{} at {:?}: {error}", error.kind().keyword(), error.instance_path().as_str()))
+}
+
+/// Adds the named schemas that `part` refers to, directly or not. A copy of all of them for each
+/// validator would cost more than most tests do.
+fn add_referenced(part: &Json, used: &mut Map<String, Json>) {
+    match part {
+        Json::Array(items) => items.iter().for_each(|item| add_referenced(item, used)),
+        Json::Object(fields) => fields.values().for_each(|field| add_referenced(field, used)),
+        Json::String(text) => {
+            let name = text.strip_prefix("#/components/schemas/");
+            if let Some(name) = name.filter(|name| !used.contains_key(*name)) {
+                let schema = &DOCUMENT["components"]["schemas"][name];
+                assert!(!schema.is_null(), "{name} is not in the document");
+                used.insert(name.into(), schema.clone());
+                add_referenced(schema, used);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// A schema by its name.

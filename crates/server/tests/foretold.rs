@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::{World, nowhere},
     services::{AMPLE, ends, shows},
     steps::{over, step, tell, well},
@@ -148,8 +149,9 @@ async fn nothing_leaves_at_once_for_a_service_that_is_down() {
     };
     shows(&world, "o1", waits).await;
     let is_down = async {
+        let pauses = Pauses::start();
         while world.get("/v1/resources").await.body[0]["health"] != "down" {
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(AMPLE, is_down).await.unwrap();

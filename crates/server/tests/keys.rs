@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::{Answer, World},
     services::AMPLE,
 };
@@ -72,8 +73,9 @@ async fn two_hundred_equal_requests_have_one_run_and_one_answer() {
     let others = futures_util::future::join_all(others);
     let done = async {
         let waiting = async {
+            let pauses = Pauses::start();
             while world.get("/v1/keys/pay/k").await.body["waiting"] != 200 {
-                tokio::task::yield_now().await;
+                pauses.wait().await;
             }
         };
         tokio::time::timeout(AMPLE, waiting).await.expect("they come");

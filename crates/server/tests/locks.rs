@@ -9,6 +9,7 @@ use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::{Answer, World},
     service::Service,
     services::AMPLE,
@@ -31,8 +32,9 @@ impl World {
     /// Waits until so many requests wait for a lock.
     async fn waiting(&self, lock: &str, count: u64) {
         let wait = async {
+            let pauses = Pauses::start();
             while self.get(&format!("/v1/locks/{lock}")).await.body["waiting"] != count {
-                tokio::task::yield_now().await;
+                pauses.wait().await;
             }
         };
         tokio::time::timeout(AMPLE, wait).await.expect("they come");
@@ -254,7 +256,10 @@ async fn a_transaction_holds_its_locks_until_it_has_ended() {
     assert_eq!(refused.code(), "lock_held", "the locks outlast a restart: {}", refused.body);
     service.answer(|_| (200, Json::Null));
     let ended = async {
-        while world.post("/v1/transactions", second.clone()).await.code() == "lock_held" {}
+        let pauses = Pauses::start();
+        while world.post("/v1/transactions", second.clone()).await.code() == "lock_held" {
+            pauses.wait().await;
+        }
     };
     tokio::time::timeout(AMPLE, ended).await.expect("the first one ends");
 }
@@ -271,6 +276,11 @@ async fn locks_of_a_transaction_that_never_was_are_free_after_a_restart() {
     assert_eq!(world.post("/v1/transactions", begin).await.status, 202);
     assert_eq!(world.acquire("l", json!({})).await.code(), "lock_held");
     let world = world.restart().await;
-    let free = async { while world.acquire("l", json!({})).await.code() == "lock_held" {} };
+    let free = async {
+        let pauses = Pauses::start();
+        while world.acquire("l", json!({})).await.code() == "lock_held" {
+            pauses.wait().await;
+        }
+    };
     tokio::time::timeout(AMPLE, free).await.expect("it is free");
 }

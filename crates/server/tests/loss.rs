@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     protocols::Bank,
     requests::World,
     service::Service,
@@ -61,8 +62,9 @@ async fn what_was_prepared_at_an_accepted_loss_is_not_rolled_back_by_itself() {
     let (service, bank) = (Service::start(well).await, Bank::start("shard", &[], None).await);
     let addresses = [("resources.svc.url", &*service.url), ("resources.shard.url", &*bank.url)];
     let world = World::new(&addresses);
+    let pauses = Pauses::start();
     while !world.get("/readyz").await.status.is_success() {
-        tokio::task::yield_now().await;
+        pauses.wait().await;
     }
     let pay = json!({ "name": "pay", "resource": "shard",
         "keys": [{ "op": "add", "key": "alice", "by": 1 }] });

@@ -34,6 +34,7 @@ mod operate;
 mod ordered;
 mod overview;
 mod ownership;
+mod pauses;
 mod plans;
 mod prefixes;
 mod protocols;

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::World,
     service::Service,
     services::{AMPLE, ends, shows},
@@ -31,12 +32,13 @@ async fn a_step_whose_call_is_under_way_is_neither_edited_nor_resolved() {
 /// What `view` finds in the transaction, once it finds something.
 async fn sees<T>(world: &World, gid: &str, view: impl Fn(&Json) -> Option<T>) -> T {
     let seen = async {
+        let pauses = Pauses::start();
         loop {
             let shown = world.get(&format!("/v1/transactions/{gid}")).await;
             if let Some(found) = view(&shown.body) {
                 return found;
             }
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(AMPLE, seen).await.expect("it is seen")
@@ -161,9 +163,10 @@ async fn a_path_that_is_no_text_leads_nowhere() {
 async fn lists_stuck(world: &World) -> Json {
     let mut page = Json::Null;
     let listed = async {
+        let pauses = Pauses::start();
         while page["transactions"].as_array().is_none_or(Vec::is_empty) {
+            pauses.wait().await;
             page = world.get("/v1/transactions?state=stuck").await.body;
-            tokio::task::yield_now().await;
         }
     };
     tokio::time::timeout(AMPLE, listed).await.expect("it is listed");

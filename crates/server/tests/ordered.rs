@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value as Json, json};
 
 use crate::{
+    pauses::Pauses,
     requests::World,
     service::{Heard, Service},
     services::{ends, shows},
@@ -149,8 +150,9 @@ async fn after_a_restart_the_order_is_that_of_the_decisions() {
 
 async fn reaches(world: &World, gid: &str, state: &str) {
     let reached = async {
+        let pauses = Pauses::start();
         while world.get(&format!("/v1/transactions/{gid}")).await.body["state"] != state {
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(crate::services::AMPLE, reached).await.expect("it comes there");

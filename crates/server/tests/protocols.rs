@@ -18,6 +18,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::{
+    pauses::Pauses,
     requests::{World, nowhere},
     services::shows,
 };
@@ -425,8 +426,9 @@ fn transfer(gid: &str, decide: &str, amount: i64) -> Json {
 
 /// Waits until the node has seen its resources.
 pub async fn ready(world: &World) {
+    let pauses = Pauses::start();
     while world.get("/readyz").await.status != StatusCode::OK {
-        tokio::task::yield_now().await;
+        pauses.wait().await;
     }
 }
 

@@ -15,6 +15,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::{
+    pauses::Pauses,
     protocols::{AMPLE, Bank},
     requests::World,
     steps::{over, state, step},
@@ -82,13 +83,14 @@ async fn leaves_the_unclear_one(is_open: bool) {
     let _world =
         World::over(dead_node(is_open), &[("cluster", "us"), ("resources.shard.url", &bank.url)]);
     let left = tokio::time::timeout(AMPLE, async {
+        let pauses = Pauses::start();
         loop {
             let listed = bank.get("/v1/branches").await;
             let left = listed["in_doubt"].as_array().unwrap().clone();
             if left.len() <= 1 {
                 return left;
             }
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     });
     let left = left.await.expect("the others are finished");

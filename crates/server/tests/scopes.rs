@@ -10,6 +10,7 @@ use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
+    pauses::Pauses,
     requests::{Answer, World},
     service::Service,
 };
@@ -87,12 +88,13 @@ impl Teams {
 
     async fn until(&self, token: &str, path: &str, so: impl Fn(&Json) -> bool) -> Json {
         let looks = async {
+            let pauses = Pauses::start();
             loop {
                 let shown = self.send(token, &format!("GET {path}"), Json::Null).await.body;
                 if so(&shown) {
                     return shown;
                 }
-                tokio::task::yield_now().await;
+                pauses.wait().await;
             }
         };
         tokio::time::timeout(std::time::Duration::from_secs(60), looks).await.expect(path)

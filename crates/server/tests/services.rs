@@ -16,6 +16,7 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 use crate::{
+    pauses::Pauses,
     requests::{World, nowhere},
     service::{Heard, Service},
 };
@@ -286,8 +287,9 @@ async fn after_a_restart_too_what_is_aborted_in_line_is_not_called() {
 
 async fn is_seen_down(world: &World, name: &str) {
     let down = async {
+        let pauses = Pauses::start();
         while resource(world, name).await["health"] != "down" {
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     };
     tokio::time::timeout(AMPLE, down).await.expect("it is seen to be down");
@@ -309,9 +311,10 @@ pub async fn shows(world: &World, gid: &str, so: impl Fn(&Json) -> bool) -> Json
     let path = format!("/v1/transactions/{gid}");
     let mut shown = Json::Null;
     let looks = async {
+        let pauses = Pauses::start();
         while !so(&shown) {
+            pauses.wait().await;
             shown = world.get(&path).await.body;
-            tokio::task::yield_now().await;
         }
     };
     let came = tokio::time::timeout(AMPLE, looks).await.is_ok();

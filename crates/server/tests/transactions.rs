@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};
 
-use crate::requests::World;
+use crate::{pauses::Pauses, requests::World};
 
 const AMPLE: Duration = Duration::from_secs(20);
 
@@ -162,12 +162,13 @@ async fn times_are_measured_from_begin_to_decision_and_end_and_of_every_call() {
     // An abort is answered before its branches have heard of it.
     let aborted = r#"until="applied",outcome="aborted""#;
     let text = tokio::time::timeout(AMPLE, async {
+        let pauses = Pauses::start();
         loop {
             let text = metrics().await;
             if measured(&text, "transaction_seconds", aborted).is_some() {
                 return text;
             }
-            tokio::task::yield_now().await;
+            pauses.wait().await;
         }
     });
     let text = text.await.expect("it ends");

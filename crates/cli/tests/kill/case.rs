@@ -12,7 +12,7 @@ use handfast_client::{
 use tempfile::TempDir;
 
 use super::{
-    BETWEEN_LOOKS, REACHED_WITHIN, Result,
+    Pauses, REACHED_WITHIN, Result,
     bank::{ACCOUNTS, BALANCE},
     node::Node,
     said,
@@ -69,6 +69,7 @@ impl<'a> Case<'a> {
         let held = self.transfer(gid, account, 7).hold().timeout(Duration::from_secs(120));
         let _ = held.no_wait().run().await.map_err(said)?;
         let until = Instant::now() + REACHED_WITHIN;
+        let pauses = Pauses::start();
         loop {
             let seen = self.hf.get(gid).await.map_err(said)?;
             if seen.state == State::Held {
@@ -77,7 +78,7 @@ impl<'a> Case<'a> {
             if seen.state != State::Preparing || Instant::now() > until {
                 return Err(format!("{gid} is not held: {seen:?}"));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
     }
 
@@ -93,6 +94,7 @@ impl<'a> Case<'a> {
     /// Waits until nothing is open at the node nor in doubt in the banks. `up` is when everything
     /// was up; answers how long it took since then.
     pub async fn settled(&self, up: Instant) -> Result<Duration> {
+        let pauses = Pauses::start();
         loop {
             let left = self.left().await?;
             if left.is_empty() {
@@ -101,7 +103,7 @@ impl<'a> Case<'a> {
             if up.elapsed() > self.node.settles_within() {
                 return Err(format!("not settled {:?} after all is up: {left:?}", up.elapsed()));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
     }
 

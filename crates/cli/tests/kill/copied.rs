@@ -6,7 +6,7 @@ use handfast_client::{Error, Handfast};
 use rustix::process::Signal;
 
 use super::{
-    BETWEEN_LOOKS, Result,
+    Pauses, Result,
     case::{Answers, Case, known},
     process::Process,
     said,
@@ -37,11 +37,12 @@ async fn copied(world: &mut World) -> Result<()> {
     copy.launch(&[])?;
     let of_copy = Handfast::builder(&copy.url).build().map_err(said)?;
     let until = Instant::now() + FENCED_WITHIN;
+    let pauses = Pauses::start();
     while !copy.said().contains("NOT THE ONLY ONE") {
         if Instant::now() > until {
             return Err(format!("the copy says nothing:\n{}", copy.said()));
         }
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        pauses.wait().await;
     }
     // It says so to everybody who asks, and tells nothing that may be out of date.
     for refused in [of_copy.ready().await.err(), of_copy.get("held").await.err()] {

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use super::{
-    BETWEEN_LOOKS, REACHED_WITHIN, Result,
+    BETWEEN_LOOKS, Pauses, REACHED_WITHIN, Result,
     case::known,
     node::{Node, Way},
     said,
@@ -88,11 +88,12 @@ impl Case {
 
     async fn settled(&self, up: Instant) -> Result<()> {
         let open = ListFilter { state: Some("open".into()), ..ListFilter::default() };
+        let pauses = Pauses::start();
         while !self.hf.list(&open).await.map_err(said)?.transactions.is_empty() {
             if up.elapsed() > self.node.settles_within() {
                 return Err("not settled in time".into());
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use handfast_client::Error;
 use rustix::process::Signal;
 
 use super::{
-    BETWEEN_LOOKS, Result,
+    Pauses, Result,
     case::{Answers, Case, known},
     said,
     world::{self, Kind, World},
@@ -67,11 +67,12 @@ async fn touches_nothing(case: &mut Case<'_>, gid: &str) -> Result<()> {
     let before = times(&case.node.said());
     case.node.launch(&[])?;
     let until = Instant::now() + FENCED_WITHIN;
+    let pauses = Pauses::start();
     while times(&case.node.said()) == before {
         if Instant::now() > until {
             return Err(format!("it does not miss its log:\n{}", case.node.said()));
         }
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        pauses.wait().await;
     }
     let again = case.transfer(gid, 1, 5).run().await;
     let code = again.as_ref().err().and_then(Error::problem).map(|problem| &*problem.code);

@@ -13,7 +13,7 @@ use handfast_client::Handfast;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use super::{BETWEEN_LOOKS, PATIENCE, REACHED_WITHIN, Result, said, until};
+use super::{PATIENCE, Pauses, REACHED_WITHIN, Result, said, until};
 use crate::{HANDFAST, program};
 
 /// Dropped, it is killed.
@@ -106,12 +106,13 @@ impl Process {
         self.launch(variables)?;
         let probe = Handfast::builder(&self.url).build().map_err(said)?;
         let until = Instant::now() + PATIENCE;
+        let pauses = Pauses::start();
         while let Err(why) = probe.ready().await {
             let ended = self.child().try_wait().map_err(said)?;
             if ended.is_some() || Instant::now() > until {
                 return Err(format!("{} is not ready: {why}, {ended:?}", self.url));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{BETWEEN_LOOKS, REACHED_WITHIN, Result, process::Process, said};
+use super::{Pauses, REACHED_WITHIN, Result, process::Process, said};
 
 /// Most time from the node's death to the one when nothing is in doubt: its shards notice that it
 /// is silent, and decide among themselves.
@@ -160,11 +160,12 @@ impl World {
         if !other.is_committed() {
             return Err(format!("the other node's transaction: {other:?}"));
         }
+        let pauses = Pauses::start();
         while !self.in_doubt().await?.is_empty() {
             if died.elapsed() > FINISHED_WITHIN {
                 return Err(format!("still in doubt: {:?}", self.in_doubt().await?));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         let took = died.elapsed();
         let committed = self.happened("t").await?;
@@ -209,11 +210,12 @@ impl World {
         let until = Instant::now() + FINISHED_WITHIN;
         let lost_before = self.lost_to_the_third().await?;
         // They ask the dead acceptor again and again.
+        let pauses = Pauses::start();
         while self.lost_to_the_third().await? < lost_before + 4 {
             if Instant::now() > until {
                 return Err("nobody takes over".into());
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         let in_doubt = self.in_doubt_at(0..2).await?;
         if in_doubt.len() != 2 {
@@ -221,11 +223,12 @@ impl World {
         }
         self.shards[2].start(&[]).await?;
         let until = Instant::now() + FINISHED_WITHIN;
+        let pauses = Pauses::start();
         while !self.in_doubt().await?.is_empty() {
             if Instant::now() > until {
                 return Err(format!("still in doubt: {:?}", self.in_doubt().await?));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         let told = asked.await.map_err(said)?.map_err(said)?;
         match self.happened("waits").await? {
@@ -298,11 +301,12 @@ impl World {
     async fn check<const N: usize>(&self, gids: [&str; N]) -> Result<()> {
         // The other node has told its branches by now, or is about to.
         let until = Instant::now() + REACHED_WITHIN;
+        let pauses = Pauses::start();
         while !self.in_doubt().await?.is_empty() {
             if Instant::now() > until {
                 return Err(format!("in doubt to the end: {:?}", self.in_doubt().await?));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         let mut moved = 0;
         for gid in gids {

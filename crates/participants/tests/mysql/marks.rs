@@ -289,6 +289,7 @@ async fn one_node_claims_a_server() {
     let silent = tokio::time::Instant::now();
     while copy.claim().await.unwrap() != Claim::Ours {
         assert!(silent.elapsed() < AMPLE, "a silent node keeps its claim");
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     assert!(matches!(first.claim().await.unwrap(), Claim::Others(_)));
 }

@@ -106,7 +106,11 @@ async fn a_server_with_standbys_commits_in_two_phases() {
     let bed = bed_on(&server).await;
     let db = bed.participant(2);
     let until = async |one_phase: bool| {
-        let seen = async { while db.in_doubt().await.is_err() || db.one_phase() != one_phase {} };
+        let seen = async {
+            while db.in_doubt().await.is_err() || db.one_phase() != one_phase {
+                crate::conformance::pause().await;
+            }
+        };
         tokio::time::timeout(AMPLE, seen).await.expect("the answer changes");
     };
     until(true).await;
@@ -129,7 +133,9 @@ async fn a_server_that_cannot_prepare_commits_in_one_phase_also_with_standbys() 
     let mut standby = server.backup(true);
     standby.start().await;
     let streams = "SELECT EXISTS (SELECT FROM pg_stat_replication)";
-    while !bed.client.query_one_scalar::<bool, _>(streams, &[]).await.unwrap() {}
+    while !bed.client.query_one_scalar::<bool, _>(streams, &[]).await.unwrap() {
+        crate::conformance::pause().await;
+    }
     let db = bed.participant(2);
     db.in_doubt().await.unwrap();
     assert!(db.one_phase());

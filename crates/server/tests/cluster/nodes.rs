@@ -19,8 +19,10 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::{oneshot, watch},
     task::JoinHandle,
-    time::{sleep, timeout},
+    time::timeout,
 };
+
+use crate::pauses::Pauses;
 
 pub const AMPLE: Duration = Duration::from_secs(60);
 
@@ -175,13 +177,14 @@ impl Member {
     /// Asks until the answer is as wanted.
     pub async fn shows(&self, path: &str, is_wanted: impl Fn(&Answer) -> bool) -> Answer {
         let began = std::time::Instant::now();
+        let pauses = Pauses::start();
         loop {
             let answer = self.get(path).await;
             if is_wanted(&answer) {
                 return answer;
             }
             assert!(began.elapsed() < AMPLE, "{path}: {answer:?}");
-            sleep(Duration::from_millis(20)).await;
+            pauses.wait().await;
         }
     }
 

@@ -33,6 +33,8 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 /// How long a test waits for its nodes to stop. They may wait for a shard on the test's own thread,
 /// and then finish in the background.
 const STOP_WITHIN: Duration = Duration::from_millis(500);
+/// Each request for the status costs four queries, and a call to every other node.
+const STATUS_EVERY: Duration = Duration::from_millis(125);
 /// Each node answers these about itself, and the tests mean the owner.
 const NOT_FORWARDED: [&str; 2] = ["/metrics", "/readyz"];
 /// The SHA-256 of the token `pair`, with which nodes that have tokens are asked for their role.
@@ -165,12 +167,12 @@ async fn until(member: &Member, has_tokens: bool, is_wanted: impl Fn(&Json) -> b
     let began = Instant::now();
     let headers = Vec::from_iter(has_tokens.then_some(("authorization", "Bearer pair")));
     loop {
+        sleep(STATUS_EVERY).await;
         let status = member.send(Method::GET, "/v1/cluster", &headers, Json::Null).await;
         if is_wanted(&status.body) {
             return;
         }
         assert!(began.elapsed() < AMPLE, "{status:?}");
-        sleep(Duration::from_millis(20)).await;
     }
 }
 

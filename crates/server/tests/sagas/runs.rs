@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::apply;
 use crate::{
+    pauses::Pauses,
     requests::World,
     service::Service,
     services::{AMPLE, shows},
@@ -52,9 +53,10 @@ async fn counts(world: &World, totals: [u64; 4], branches: [[u64; 3]; 2]) -> Jso
     };
     let mut runs = Json::Null;
     let looks = async {
+        let pauses = Pauses::start();
         while numbers(&runs) != json!([totals, branches]) {
+            pauses.wait().await;
             runs = world.get("/v1/sagas/trip/runs").await.body;
-            tokio::task::yield_now().await;
         }
     };
     let came = tokio::time::timeout(AMPLE, looks).await.is_ok();

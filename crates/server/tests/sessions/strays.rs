@@ -4,7 +4,7 @@ use handfast_core::id::{BranchId, RunId};
 use serde_json::Value as Json;
 
 use super::application::{Connection, MYSQL, POSTGRES, Server, Site};
-use crate::protocols::AMPLE;
+use crate::{pauses::Pauses, protocols::AMPLE};
 
 /// A node that has worked, and an id of a later start of its cluster.
 async fn site(server: Server) -> Option<(Site, BranchId)> {
@@ -42,9 +42,10 @@ async fn prepare(url: &str, id: &BranchId, ends: &[&str]) -> String {
 async fn check_says(site: &Site, word: &str) -> Result<(), Json> {
     let mut body = Json::Null;
     let looks = async {
+        let pauses = Pauses::start();
         while !body.to_string().contains(word) {
+            pauses.wait().await;
             body = site.world.post("/v1/resources/d0:check", "").await.body;
-            tokio::task::yield_now().await;
         }
     };
     let came = tokio::time::timeout(AMPLE, looks).await;

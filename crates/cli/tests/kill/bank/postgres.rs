@@ -12,7 +12,7 @@ use tokio_postgres::{Client, NoTls};
 use xtask::servers::Server;
 
 use super::{ACCOUNTS, BALANCE, Books};
-use crate::kill::{BETWEEN_LOOKS, REACHED_WITHIN, Result};
+use crate::kill::{Pauses, REACHED_WITHIN, Result};
 
 type Session = (Client, JoinHandle<()>);
 
@@ -97,11 +97,12 @@ impl Postgres {
     /// Waits until it answers.
     async fn answers(&self) -> Result<()> {
         let until = Instant::now() + REACHED_WITHIN;
+        let pauses = Pauses::start();
         while let Err(why) = self.in_doubt().await {
             if Instant::now() > until {
                 return Err(format!("PostgreSQL does not come back: {why}"));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::{
     super::{
-        BETWEEN_LOOKS, REACHED_WITHIN, Result,
+        Pauses, REACHED_WITHIN, Result,
         case::known,
         matrix,
         node::{Node, Way},
@@ -164,11 +164,12 @@ impl Case {
     async fn found(&self, answers: usize) -> Result<Found> {
         let until = Instant::now() + self.node.settles_within();
         let waits = matches!(self.shape.sender, Sender::Adds(Then::Commits | Then::Aborts));
+        let pauses = Pauses::start();
         let found = loop {
             match self.hf.outcome(GID).await {
                 Ok(Outcome::Unknown(unknown)) if waits && unknown.is_held() => break Found::Open,
                 Ok(Outcome::Unknown(_)) if Instant::now() < until => {
-                    tokio::time::sleep(BETWEEN_LOOKS).await;
+                    pauses.wait().await;
                 }
                 Ok(outcome) => break Found::Ended(known(GID, outcome)?),
                 Err(Error::NotFound(_)) if answers == 0 => return Ok(Found::Nothing),
@@ -194,6 +195,7 @@ impl Case {
     /// Waits until nothing is open at the node nor prepared in the database.
     async fn settled(&self, up: Instant) -> Result<()> {
         let open = ListFilter { state: Some("open".into()), ..ListFilter::default() };
+        let pauses = Pauses::start();
         loop {
             let mut left: Vec<String> = match &self.ledger {
                 Some(ledger) => ledger.in_doubt().await?,
@@ -207,7 +209,7 @@ impl Case {
             if up.elapsed() > self.node.settles_within() {
                 return Err(format!("not settled in time: {left:?}"));
             }
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            pauses.wait().await;
         }
     }
 
