@@ -26,6 +26,10 @@ const ROOTS: [&str; 4] = ["status", "headers", "body", Name::INPUT];
 const SUCCESSES: [u16; 7] = [200, 201, 203, 204, 205, 206, 207];
 /// The states that mean a failure in the response to any call.
 const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
+/// The flags that tell whether a call has succeeded. Others, such as `paid`, tell a state, which a
+/// successful undo reverses.
+const SUCCESS_FLAGS: [&str; 8] =
+    ["ok", "success", "successful", "succeeded", "result", "status", "accepted", "approved"];
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -218,10 +222,13 @@ pub fn failure_by_rules_of_act<'a>(
 
 /// As in `{"ok": false}`, `{"status": "failed"}` and `{"error": "declined"}`.
 fn reports_failure((name, value): &(String, Value)) -> bool {
-    let holds_errors = ["error", "errors"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    let name = name.to_ascii_lowercase();
+    let name = name.trim_start_matches("is").trim_start_matches('_');
+    let holds_errors = matches!(name, "error" | "errors");
     match value {
         Value::Null => false,
-        Value::Bool(flag) => *flag == holds_errors,
+        Value::Bool(true) => holds_errors,
+        Value::Bool(false) => SUCCESS_FLAGS.contains(&name),
         Value::String(text) if holds_errors => !text.is_empty(),
         Value::String(text) => FAILED_STATES.iter().any(|it| text.eq_ignore_ascii_case(it)),
         Value::Number(number) => holds_errors && number.as_u64() != Some(0),

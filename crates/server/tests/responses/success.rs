@@ -123,12 +123,13 @@ async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_le
         ("DELETE /card", Some((_, "state"))) => (200, json!({ "state": "FAILED" })),
         ("DELETE /card", Some((_, "error"))) => (200, json!({ "error": { "code": 7 } })),
         ("DELETE /card", Some((_, "refunded"))) => (200, json!({ "state": "refunded" })),
+        ("DELETE /card", Some((_, "unpaid"))) => (200, json!({ "paid": false })),
         ("DELETE /card", Some((_, "no-error"))) => (200, json!({ "error": false })),
         ("DELETE /card", _) => (200, json!({ "refund": "R1", "pending": false })),
-        _ => (200, json!({ "ok": true, "state": "paid" })),
+        _ => (200, json!({ "ok": true, "paid": true, "state": "paid" })),
     });
     let service = service.await;
-    let conditions = json!(["body.ok && body.state == 'paid' && !has(body.error)"]);
+    let conditions = json!(["body.ok && body.paid && body.state == 'paid' && !has(body.error)"]);
     let (rules, setting) =
         (json!({ "responses": done(conditions.clone()) }), conditions.to_string());
     let of_resource = [("resources.svc.responses.done", &*setting)];
@@ -141,7 +142,7 @@ async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_le
         card["undo_retry"]["attempts"] = 2.into();
         let branches = [card, step("no", json!({}))];
         apply(&world, json!({ "defaults": defaults, "branches": branches })).await;
-        for case in ["refunded", "no-error", "other-shape"] {
+        for case in ["refunded", "unpaid", "no-error", "other-shape"] {
             let gid = format!("{level}.{case}");
             world.post("/v1/sagas/s:run", json!({ "gid": gid })).await;
             ends(&world, &gid, "aborted").await;
