@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod branches;
+mod gate;
 mod golden;
 mod group;
 mod key;
