@@ -7,7 +7,7 @@ mod cluster;
 mod common;
 mod config;
 mod cut;
-#[cfg(feature = "demos")]
+#[cfg(feature = "demo")]
 mod demo;
 mod flow;
 mod group;
@@ -36,6 +36,10 @@ use std::{ffi::OsString, path::PathBuf, time::SystemTime};
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+#[cfg(feature = "demo")]
+pub use self::demo::{ClusterDemo, Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs};
+#[cfg(feature = "demos")]
+pub use self::proof::{Check, Lab, Sim, What};
 use self::time::{duration, positive_duration, since};
 pub use self::{
     audit::Audit,
@@ -60,11 +64,6 @@ pub use self::{
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
     tx::{Edit, Level, NewRules, Reply, Reschedule, Told, Tx, TxCommand, Whom},
-};
-#[cfg(feature = "demos")]
-pub use self::{
-    demo::{ClusterDemo, Decide, Demo, DemoPart, Demos, LocksDemo, SagaDemo, WorkerArgs},
-    proof::{Check, Lab, Sim, What},
 };
 use crate::exit::{Exit, Failure};
 
@@ -114,7 +113,7 @@ pub enum Command {
     /// Watch transfers, orders or locks survive while processes are killed.
     ///
     /// Without a command, it moves money between two banks, and then checks that none is lost.
-    #[cfg(feature = "demos")]
+    #[cfg(feature = "demo")]
     Demo(Demos),
     /// Show whether everything is well, and what needs attention.
     ///

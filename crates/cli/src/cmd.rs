@@ -10,7 +10,7 @@ pub mod cluster;
 pub mod config;
 mod confirm;
 pub mod cut;
-#[cfg(feature = "demos")]
+#[cfg(feature = "demo")]
 pub mod demo;
 mod file;
 pub mod flow;

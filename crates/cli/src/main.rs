@@ -51,7 +51,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             Command::Config(args) => cmd::config::run(args, output).await,
             Command::Init(args) => cmd::init::run(args, output),
             Command::Shard(args) => cmd::shard::run(args).await,
-            #[cfg(feature = "demos")]
+            #[cfg(feature = "demo")]
             Command::Demo(args) => cmd::demo::run(args, output).await,
             Command::Status(args) => cmd::status::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,

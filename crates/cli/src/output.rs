@@ -146,7 +146,7 @@ pub fn span(ms: u64) -> String {
 }
 
 /// The same for a duration.
-#[cfg(feature = "demos")]
+#[cfg(feature = "demo")]
 pub fn span_of(time: std::time::Duration) -> String {
     span(time.as_millis().try_into().unwrap_or(u64::MAX))
 }

@@ -39,7 +39,8 @@ fn the_help_has_each_command_in_one_group_and_on_one_line() {
     let shown = tree.get_subcommands().filter(|command| !command.is_hide_set());
     let mut shown = Vec::from_iter(shown.map(|command| command.get_name().to_owned()));
     let mut grouped = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.iter().copied()));
-    grouped.retain(|name| cfg!(feature = "demos") || !["demo", "sim", "lab"].contains(name));
+    grouped.retain(|name| cfg!(feature = "demo") || *name != "demo");
+    grouped.retain(|name| cfg!(feature = "demos") || !["sim", "lab"].contains(name));
     shown.sort();
     grouped.sort_unstable();
     assert_eq!(shown, grouped);

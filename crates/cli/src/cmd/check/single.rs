@@ -4,7 +4,7 @@ use std::{fmt::Display, time::Instant};
 
 use handfast_sim::{
     explore::{self, Options},
-    single::Subject,
+    single::{self, Subject},
 };
 
 use super::{super::ticker::Ticker, Found, Report, how_far};
@@ -30,7 +30,7 @@ where
     for (name, case) in cases {
         let begun = Instant::now();
         let watch = |progress: &_| ticker.tick(|| format!("{name}: {}", how_far(progress)));
-        let explored = explore::explore(&case, options, watch);
+        let explored = explore::explore(&single::Check::new(case), options, watch);
         reports.push(Report::new(name.into(), &explored, begun.elapsed().as_secs_f64()));
         if ticker.broke_off() {
             break;
