@@ -49,8 +49,8 @@ fn program() -> Result<PathBuf> {
         let built = scratch.path().join("receiver");
         let mut go = Command::new("go");
         go.current_dir(source).env("CGO_ENABLED", "0").args(["build", "-buildvcs=false"]);
-        // Without optimisation and symbols, it is built sooner.
-        go.args(["-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", "-o"]).arg(&built);
+        // Built sooner like this, and with the standard library that `.ci/run` compiles.
+        go.args(["-gcflags=all=-l -dwarf=false -c=1", "-ldflags=-s -w", "-o"]).arg(&built);
         output(&mut go)?;
         // The server may run as another user.
         fs::set_permissions(&built, fs::Permissions::from_mode(0o755))?;

@@ -1,13 +1,14 @@
 //! A job: one process, which runs a few tests one after the other.
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
 };
 
 use super::{scripts::Script, suites::WORKSPACE, tally::Tally};
 use crate::{
+    install::find_in_path,
     process::{Interrupt, follow},
     repo,
 };
@@ -128,8 +129,10 @@ impl Job {
     fn command(&self) -> Command {
         let mut command = match &self.program {
             Program::Rust { executable, directory, tests } => {
-                let mut command = Command::new("nice");
-                command.args(["-n", if self.is_idle_work { "19" } else { "0" }]).arg(executable);
+                let mut command = match self.is_idle_work {
+                    true => at_lowest_priority(executable),
+                    false => Command::new(executable),
+                };
                 command.args(["--test-threads=1", "--exact"]).args(tests);
                 command.current_dir(directory).env("CARGO_MANIFEST_DIR", directory);
                 command
@@ -178,6 +181,17 @@ impl Job {
         }
         JobResult { group, title, tally, output, took }
     }
+}
+
+/// Linux's idle class gives way to a waking test at once, where `nice` first ends its time slice.
+fn at_lowest_priority(executable: &Path) -> Command {
+    let (program, options) = match find_in_path("chrt") {
+        Some(_) => ("chrt", ["--idle", "0"]),
+        None => ("nice", ["-n", "19"]),
+    };
+    let mut command = Command::new(program);
+    command.args(options).arg(executable);
+    command
 }
 
 #[cfg(test)]
