@@ -7,7 +7,7 @@
 
 mod fold;
 
-use std::{cell::RefCell, ops::ControlFlow, rc::Rc, sync::Arc};
+use std::{cell::RefCell, ops::ControlFlow, rc::Rc};
 
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A world's state.
-type Row = Box<[u32]>;
+type Row = Rc<[u32]>;
 type Numbers<T> = IndexSet<T, FixedState>;
 
 /// The result of a check.
@@ -60,7 +60,7 @@ pub fn run_refining(
 
 /// All states of a world, as a model.
 struct Worlds {
-    setup: Arc<Setup>,
+    setup: Rc<Setup>,
     specification: Option<TCommit>,
     tables: RefCell<Tables>,
 }
@@ -68,14 +68,16 @@ struct Worlds {
 #[derive(Default)]
 struct Tables {
     memo: Rc<RefCell<Memo>>,
-    databases: Numbers<Arc<Database>>,
-    facts: Numbers<Arc<Vec<Facts>>>,
+    databases: Numbers<Rc<Database>>,
+    facts: Numbers<Rc<Vec<Facts>>>,
     faults: Numbers<(Budget, Option<Place>)>,
     fold: Option<Fold>,
     /// The last state whose steps were taken, and the last one after a step. Both are used several
     /// times in a row.
     before: Option<(Row, World)>,
     after: Option<(Row, World)>,
+    /// Where a row is put together.
+    buffer: Vec<u32>,
     coverage: Coverage,
 }
 
@@ -83,7 +85,7 @@ impl Worlds {
     fn new(setup: Setup, specification: Option<TCommit>) -> Self {
         mutants::choose(setup.mutant);
         let tables = Tables { fold: Fold::new(&setup), ..Tables::default() };
-        Self { setup: Arc::new(setup), specification, tables: RefCell::new(tables) }
+        Self { setup: Rc::new(setup), specification, tables: RefCell::new(tables) }
     }
 
     fn run(&self, options: Options, watch: impl FnMut(&Progress) -> ControlFlow<()>) -> Report {
@@ -93,16 +95,6 @@ impl Worlds {
         let unfolded = unfolded.unwrap_or(explored.progress.distinct);
         Report { explored, coverage: tables.coverage, unfolded }
     }
-
-    fn world(&self, row: &Row) -> World {
-        let mut tables = self.tables.borrow_mut();
-        if let Some((_, world)) = tables.before.as_ref().filter(|(known, _)| known == row) {
-            return world.clone();
-        }
-        let world = tables.expand(&self.setup, row);
-        tables.before = Some((row.clone(), world.clone()));
-        world
-    }
 }
 
 impl Model for Worlds {
@@ -110,19 +102,22 @@ impl Model for Worlds {
     type Action = Action;
 
     fn init(&self) -> Vec<Row> {
-        let world = World::new(Arc::clone(&self.setup));
+        let world = World::new(Rc::clone(&self.setup));
         assert!(refinement::view(&world) == Rms::default(), "it begins as its specification does");
         vec![self.tables.borrow_mut().compress(&world)]
     }
 
     fn actions(&self, row: &Row) -> Vec<Action> {
-        self.world(row).actions()
+        self.tables.borrow_mut().before(&self.setup, row).actions()
     }
 
     fn next(&self, row: &Row, action: &Action) -> Row {
-        let mut world = self.world(row);
-        world.act(action);
         let mut tables = self.tables.borrow_mut();
+        let spare = tables.after.take();
+        let before = tables.before(&self.setup, row);
+        let mut world = spare.map_or_else(|| before.clone(), |(_, world)| world);
+        world.copy_from(before);
+        world.act(action);
         let after = tables.compress(&world);
         tables.coverage.extend(world.coverage);
         tables.after = Some((after.clone(), world));
@@ -139,8 +134,9 @@ impl Model for Worlds {
 
     fn check(&self, before: &Row, action: &Action, after: &Row) -> Result<(), Violation> {
         let Some(specification) = &self.specification else { return Ok(()) };
-        let before = refinement::view(&self.world(before));
-        let after = refinement::view(self.tables.borrow_mut().after(&self.setup, after));
+        let mut tables = self.tables.borrow_mut();
+        let before = refinement::view(tables.before(&self.setup, before));
+        let after = refinement::view(tables.after(&self.setup, after));
         explore::refines(specification, action, &before, &after)
     }
 
@@ -165,7 +161,8 @@ impl Model for Worlds {
 
     /// The number of attempts to lead is limited in the check, but not afterwards.
     fn settles_beyond(&self, row: &Row) -> Result<(), Violation> {
-        calm::settle(&mut self.world(row)).map(|_| ())
+        let mut world = self.tables.borrow().expand(&self.setup, row);
+        calm::settle(&mut world).map(|_| ())
     }
 
     fn is_fault(&self, action: &Action) -> bool {
@@ -174,7 +171,7 @@ impl Model for Worlds {
 }
 
 /// The numbers of the nodes, databases and messages in a row. Two others stand before them.
-fn parts<'a>(setup: &Setup, row: &'a Row) -> [&'a [u32]; 3] {
+fn parts<'a>(setup: &Setup, row: &'a [u32]) -> [&'a [u32]; 3] {
     let nodes = usize::from(setup.coordinators) + usize::from(setup.shards);
     let (nodes, rest) = row[2..].split_at(nodes);
     let (databases, packets) = rest.split_at(setup.databases.into());
@@ -182,41 +179,67 @@ fn parts<'a>(setup: &Setup, row: &'a Row) -> [&'a [u32]; 3] {
 }
 
 impl Tables {
-    /// The row of a world.
+    /// The row of a world. A step leaves most parts as they were, and these keep their numbers.
     fn compress(&mut self, world: &World) -> Row {
-        let mut memo = self.memo.borrow_mut();
-        let mut row = vec![
-            self.facts.insert_full(Arc::clone(&world.facts)).0 as u32,
-            self.faults.insert_full((world.left, world.cut_off)).0 as u32,
-        ];
-        row.extend(world.nodes.iter().map(|node| memo.number(&world.setup, node)));
-        let databases = world.databases.iter().map(Arc::clone);
-        row.extend(databases.map(|database| self.databases.insert_full(database).0 as u32));
+        let (mut memo, row) = (self.memo.borrow_mut(), &mut self.buffer);
+        let before = self.before.as_ref();
+        row.clear();
+        row.push(match before {
+            Some((known, before)) if Rc::ptr_eq(&before.facts, &world.facts) => known[0],
+            _ => self.facts.insert_full(Rc::clone(&world.facts)).0 as u32,
+        });
+        let faults = (world.left, world.cut_off);
+        row.push(match before {
+            Some((known, before)) if (before.left, before.cut_off) == faults => known[1],
+            _ => self.faults.insert_full(faults).0 as u32,
+        });
+        for (at, node) in world.nodes.iter().enumerate() {
+            row.push(match before {
+                Some((known, before)) if Rc::ptr_eq(&before.nodes[at], node) => known[row.len()],
+                _ => memo.number(&world.setup, node),
+            });
+        }
+        for (at, database) in world.databases.iter().enumerate() {
+            row.push(match before {
+                Some((known, before)) if Rc::ptr_eq(&before.databases[at], database) => {
+                    known[row.len()]
+                }
+                _ => self.databases.insert_full(Rc::clone(database)).0 as u32,
+            });
+        }
         let fixed = row.len();
         row.extend(world.network.iter().map(|packet| memo.packet(packet)));
         // The order in which messages were sent does not matter.
         row[fixed..].sort_unstable();
-        row.into()
+        row[..].into()
+    }
+
+    /// The world of a row whose steps are taken.
+    fn before(&mut self, setup: &Rc<Setup>, row: &Row) -> &World {
+        if !self.before.as_ref().is_some_and(|(known, _)| Rc::ptr_eq(known, row)) {
+            self.before = Some((Rc::clone(row), self.expand(setup, row)));
+        }
+        &self.before.as_ref().expect("it is set now").1
     }
 
     /// The world of a row that a step has led to.
-    fn after(&mut self, setup: &Arc<Setup>, row: &Row) -> &mut World {
+    fn after(&mut self, setup: &Rc<Setup>, row: &Row) -> &mut World {
         let known = self.after.take().filter(|(known, _)| known == row);
         let after = known.unwrap_or_else(|| (row.clone(), self.expand(setup, row)));
         &mut self.after.insert(after).1
     }
 
     /// The world of a row.
-    fn expand(&self, setup: &Arc<Setup>, row: &Row) -> World {
+    fn expand(&self, setup: &Rc<Setup>, row: &Row) -> World {
         let memo = self.memo.borrow();
         let [nodes, databases, packets] = parts(setup, row);
         World::of_parts(
-            Arc::clone(setup),
-            nodes.iter().map(|at| Arc::clone(memo.node(*at).0)).collect(),
-            databases.iter().map(|at| Arc::clone(&self.databases[*at as usize])).collect(),
-            packets.iter().map(|at| Arc::clone(memo.packet_at(*at))).collect(),
+            Rc::clone(setup),
+            nodes.iter().map(|at| Rc::clone(memo.node(*at).0)).collect(),
+            databases.iter().map(|at| Rc::clone(&self.databases[*at as usize])).collect(),
+            packets.iter().map(|at| Rc::clone(memo.packet_at(*at))).collect(),
             self.faults[row[1] as usize],
-            Arc::clone(&self.facts[row[0] as usize]),
+            Rc::clone(&self.facts[row[0] as usize]),
             Some(Rc::clone(&self.memo)),
         )
     }

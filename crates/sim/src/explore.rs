@@ -256,9 +256,13 @@ impl<'a, M: Model> Search<'a, M> {
             let after = self.model.next(before, &action);
             self.model.check(before, &action, &after)?;
             let known = self.states.len();
-            let entry = self.states.entry(self.model.canonical(after));
-            let to = entry.index();
-            entry.or_insert(Some(number(at)));
+            // Many steps change nothing, and to compare two states is faster than to hash one.
+            let mut to = at;
+            if after != *before {
+                let entry = self.states.entry(self.model.canonical(after));
+                to = entry.index();
+                entry.or_insert(Some(number(at)));
+            }
             if to == known {
                 self.model.check_state(self.state(to))?;
             }

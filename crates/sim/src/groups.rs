@@ -3,6 +3,8 @@
 //! The model runs the production machine of `handfast_core::group`, as [`single`] describes. The
 //! event store has a few events, and answers reads at any time. Workers may stop at any point, and
 //! go on when their lease is over.
+//!
+//! [`single`]: crate::single
 
 mod cases;
 mod invariants;
@@ -23,7 +25,7 @@ use self::{
 use crate::{
     explore::Violation,
     mutants::Functions,
-    single::{self, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
+    single::{Check, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
     world::Budget,
 };
 
@@ -219,13 +221,13 @@ impl Subject for Case {
         deeds
     }
 
-    fn act(&self, state: &mut State, deed: &Deed) {
+    fn act(check: &Check<Self>, state: &mut State, deed: &Deed) {
         let now = state.time(Turn::Whole);
         let request = Request::OPERATOR;
         match deed {
             Deed::Create => {
-                let ask = Ask::Create { settings: self.settings(), after: 0 };
-                single::turn(self, state, Input::Ask { request, now, ask }, Turn::Whole);
+                let ask = Ask::Create { settings: check.case.settings(), after: 0 };
+                check.turn(state, Input::Ask { request, now, ask }, Turn::Whole);
             }
             Deed::Send(message) => {
                 state.outside.workers[usize::from(message.request().client)].sent(message);
@@ -233,18 +235,18 @@ impl Subject for Case {
             }
             Deed::Answer(read) => {
                 state.outside.reads.retain(|other| other != read);
-                if let Some(answer) = self.answer(read, now) {
-                    single::turn(self, state, answer, Turn::Whole);
+                if let Some(answer) = check.case.answer(read, now) {
+                    check.turn(state, answer, Turn::Whole);
                 }
             }
             Deed::Operate(ask, turn) => {
                 state.left.meddles -= 1;
-                single::turn(self, state, Input::Ask { request, now, ask: ask.clone() }, *turn);
+                check.turn(state, Input::Ask { request, now, ask: ask.clone() }, *turn);
             }
             Deed::Leave(request) => {
                 state.left.cuts -= 1;
                 let gone = Input::Gone { request: request.id(), now };
-                single::turn(self, state, gone, Turn::Whole);
+                check.turn(state, gone, Turn::Whole);
                 // It never hears the answer.
                 let stays = |message: &Message| match message {
                     Message::Answer(to, _) => to != request,
@@ -331,5 +333,13 @@ impl Subject for Case {
 
     fn check(&self, state: &State) -> Result<(), Violation> {
         invariants::check(self, state)
+    }
+
+    fn pending(outside: &Outside) -> &[Effect] {
+        &outside.reads
+    }
+
+    fn check_alone(&self, node: &NodeOf<Self>, reads: &[Effect]) -> Result<(), Violation> {
+        invariants::left(self, node, reads)
     }
 }

@@ -65,7 +65,7 @@ pub fn run(
         let mut world = World::new(seed, options.mistake);
         let verdict = world.run();
         progress.steps += world.steps.len() as u64;
-        progress.reached.append(&mut world.reached);
+        progress.reached.extend(&world.reached);
         Some(Failure { violation: verdict.err()?, seed, history: world.history() })
     })
 }

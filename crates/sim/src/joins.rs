@@ -10,7 +10,7 @@ mod clients;
 mod node;
 mod restore;
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::cell::RefCell;
 
 use handfast_core::transaction::{Index, Timer, Transaction};
 
@@ -24,6 +24,7 @@ use self::{
 use crate::{
     explore::{Model, Violation},
     mutants::Functions,
+    sorted::SortedSet,
     world::Budget,
 };
 
@@ -86,7 +87,7 @@ pub const SITUATIONS: [&str; 6] = [
 /// A case, as a model.
 pub struct Check {
     case: Case,
-    reached: RefCell<BTreeSet<String>>,
+    reached: RefCell<SortedSet<String>>,
 }
 
 /// Everything that decides what can happen next.
@@ -98,8 +99,8 @@ pub struct State {
     caller: Caller,
     /// The calls whose requests are under way, in ascending order.
     requests: Vec<Party>,
-    handlers: BTreeSet<Handler>,
-    responses: BTreeSet<Response>,
+    handlers: SortedSet<Handler>,
+    responses: SortedSet<Response>,
     left: Budget,
 }
 
@@ -183,8 +184,8 @@ impl Model for Check {
             books: Books::default(),
             caller: Caller::default(),
             requests: Vec::new(),
-            handlers: BTreeSet::new(),
-            responses: BTreeSet::new(),
+            handlers: SortedSet::new(),
+            responses: SortedSet::new(),
             left: self.case.budget,
         };
         let older = Backup::Taken(state.node.saved.clone().into());

@@ -3,6 +3,8 @@
 //! The model runs the production machine of `handfast_core::key`, as [`single`] describes. Each
 //! client has the same request, and works on it when it is told to. It believes in its run from
 //! before it sent the request. It may also stop at any point, and go on when its lease is over.
+//!
+//! [`single`]: crate::single
 
 mod cases;
 mod client;
@@ -23,7 +25,7 @@ use self::{
 use crate::{
     explore::Violation,
     mutants::Functions,
-    single::{self, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
+    single::{Check, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
     world::Budget,
 };
 
@@ -149,7 +151,7 @@ impl Subject for Case {
         deeds
     }
 
-    fn act(&self, state: &mut State, deed: &Deed) {
+    fn act(check: &Check<Self>, state: &mut State, deed: &Deed) {
         let now = state.time(Turn::Whole);
         match deed {
             Deed::Send(message) => {
@@ -159,12 +161,12 @@ impl Subject for Case {
             Deed::Release(turn) => {
                 state.left.meddles -= 1;
                 let (request, attempt, why) = (Request::OPERATOR, None, "".into());
-                single::turn(self, state, Input::Release { request, now, attempt, why }, *turn);
+                check.turn(state, Input::Release { request, now, attempt, why }, *turn);
             }
             Deed::Leave(request) => {
                 state.left.cuts -= 1;
                 let gone = Input::Gone { request: request.id(), now };
-                single::turn(self, state, gone, Turn::Whole);
+                check.turn(state, gone, Turn::Whole);
                 // It never hears the answer.
                 let stays = |message: &Message| match message {
                     Message::Answer(to, _) => to != request,
@@ -252,6 +254,10 @@ impl Subject for Case {
     fn crashed(_: &mut Outside) {}
 
     fn check(&self, state: &State) -> Result<(), Violation> {
-        invariants::check(self, state)
+        invariants::check(state)
+    }
+
+    fn check_alone(&self, node: &NodeOf<Self>, _: &[Effect]) -> Result<(), Violation> {
+        invariants::alone(self.key, node)
     }
 }

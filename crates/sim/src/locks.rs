@@ -3,6 +3,8 @@
 //! The model runs the production machine of `handfast_core::lock`, as [`single`] describes. A
 //! client believes in a lease as the real one does: from before it sent the request. It may also
 //! stop at any point, and go on when its lease is long over.
+//!
+//! [`single`]: crate::single
 
 mod cases;
 mod client;
@@ -21,7 +23,7 @@ use self::{
 use crate::{
     explore::Violation,
     mutants::Functions,
-    single::{self, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
+    single::{Check, Inside, NodeOf, Request, STEP_MS, StateOf, Subject, Timed, Turn},
     world::Budget,
 };
 
@@ -183,7 +185,7 @@ impl Subject for Case {
         deeds
     }
 
-    fn act(&self, state: &mut State, deed: &Deed) {
+    fn act(check: &Check<Self>, state: &mut State, deed: &Deed) {
         let now = state.time(Turn::Whole);
         match deed {
             Deed::Send(message) => {
@@ -191,7 +193,7 @@ impl Subject for Case {
                 state.fresh.push(message.clone());
             }
             Deed::Write(client) => {
-                let is_guarded = self.mistake != Some(Mistake::NoGuard);
+                let is_guarded = check.case.mistake != Some(Mistake::NoGuard);
                 let Outside { clients, seen } = &mut state.outside;
                 state.broken = seen.write(&clients[usize::from(*client)], is_guarded).err();
             }
@@ -199,18 +201,18 @@ impl Subject for Case {
                 state.left.meddles -= 1;
                 let (request, reason, by) = (Request::OPERATOR, "".into(), "".into());
                 let input = Input::TakeAway { request, now, only: None, reason, by };
-                single::turn(self, state, input, *turn);
+                check.turn(state, input, *turn);
             }
             Deed::Leave(request) => {
                 state.left.cuts -= 1;
                 let gone = Input::Gone { request: request.id(), now, waiter: request.name() };
-                single::turn(self, state, gone, Turn::Whole);
+                check.turn(state, gone, Turn::Whole);
             }
             Deed::GiveWay(request) => {
                 state.left.collisions -= 1;
                 let (waiter, cycle) = (request.name(), String::new());
                 let input = Input::GiveWay { now, waiter, cycle };
-                single::turn(self, state, input, Turn::Whole);
+                check.turn(state, input, Turn::Whole);
             }
         }
     }
@@ -280,5 +282,9 @@ impl Subject for Case {
 
     fn check(&self, state: &State) -> Result<(), Violation> {
         invariants::check(self, state)
+    }
+
+    fn check_alone(&self, node: &NodeOf<Self>, _: &[Effect]) -> Result<(), Violation> {
+        invariants::alone(self.lock, node)
     }
 }

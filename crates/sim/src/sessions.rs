@@ -10,7 +10,7 @@ mod invariants;
 mod node;
 mod walk;
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::cell::RefCell;
 
 use handfast_core::{
     transaction::{Command, Index, Saved, Timer, Transaction},
@@ -19,12 +19,14 @@ use handfast_core::{
 
 use self::{
     database::{Call, Database, Work},
-    node::Node,
+    node::{Node, Turned},
 };
 pub use self::{invariants::NAMES, walk::walk};
 use crate::{
     explore::{Model, Violation},
     mutants::Functions,
+    sorted::SortedSet,
+    turns::{Interned, Turns},
     world::Budget,
 };
 
@@ -85,15 +87,17 @@ pub const SITUATIONS: [&str; 8] = [
 /// A case, as a model.
 pub struct Check {
     case: Case,
-    reached: RefCell<BTreeSet<String>>,
+    /// By the action in which the node takes part.
+    turns: Turns<Node, Action, Turned>,
+    reached: RefCell<SortedSet<String>>,
 }
 
 /// Everything that decides what can happen next.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct State {
-    node: Node,
+    node: Interned<Node>,
     databases: Vec<Database>,
-    network: BTreeSet<Message>,
+    network: SortedSet<Message>,
     /// How many branches the application knows to be added. It has their ids.
     added: Index,
     /// The outcome that the application was told: whether it is commit.
@@ -116,7 +120,7 @@ enum Content {
 }
 
 /// One thing that can happen.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// The node takes a turn.
     Turn(Event, Ending),
@@ -139,7 +143,7 @@ pub enum Action {
 }
 
 /// The cause of a turn.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// The application adds a branch, or repeats that request.
     Add(Index),
@@ -156,7 +160,7 @@ pub enum Event {
 }
 
 /// How a turn ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Ending {
     /// Its effects leave.
     Whole,
@@ -168,7 +172,7 @@ pub enum Ending {
 impl Check {
     /// A check that has reached nothing yet.
     pub fn new(case: Case) -> Self {
-        Self { case, reached: RefCell::default() }
+        Self { case, turns: Turns::default(), reached: RefCell::default() }
     }
 
     /// Those of [`SITUATIONS`] that no action has reached so far.
@@ -202,7 +206,7 @@ impl Check {
 
     fn act(&self, state: &mut State, action: &Action) {
         match action {
-            Action::Turn(event, ending) => self.turn(state, event, *ending),
+            Action::Turn(..) | Action::Sync | Action::Crash => self.turn(state, action),
             Action::Arrive(message) => {
                 state.network.remove(message);
                 self.arrive(state, message);
@@ -221,8 +225,6 @@ impl Check {
                 state.databases[usize::from(*at)].work = Work::Prepared;
             }
             Action::End(at) => state.databases[usize::from(*at)].work = Work::None,
-            Action::Sync => state.node.durable = state.node.saved.clone(),
-            Action::Crash => self.crash(state),
         }
     }
 }
@@ -245,9 +247,9 @@ impl Model for Check {
 
     fn init(&self) -> Vec<State> {
         vec![State {
-            node: Node::opened(),
+            node: self.turns.intern(Node::opened()),
             databases: vec![Database::default(); self.case.branches.len()],
-            network: BTreeSet::new(),
+            network: SortedSet::new(),
             added: 0,
             told: None,
             left: self.case.budget,

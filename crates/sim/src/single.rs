@@ -8,13 +8,15 @@
 mod node;
 mod request;
 
-use std::{fmt, hash::Hash, sync::Arc};
+use std::{cell::RefCell, collections::HashSet, fmt, hash::Hash, rc::Rc};
 
+use foldhash::fast::FixedState;
 use handfast_core::{
     machine::Machine,
     time::{Now, Timer},
 };
 
+use self::node::{Event, Turned};
 pub use self::{
     node::{Inside, Node, Timed},
     request::Request,
@@ -22,6 +24,7 @@ pub use self::{
 use crate::{
     explore::{Model, Violation},
     mutants::Functions,
+    turns::{Interned, Turns},
     world::Budget,
 };
 
@@ -29,7 +32,7 @@ use crate::{
 pub const STEP_MS: u64 = 5_000;
 
 /// A machine, its clients, and what may go wrong.
-pub trait Subject {
+pub trait Subject: Sized {
     /// The machine.
     type Machine: Timed;
     /// What the clients and the node send each other.
@@ -57,7 +60,7 @@ pub trait Subject {
     fn deeds(&self, state: &StateOf<Self>) -> Vec<Self::Deed>;
 
     /// It happens.
-    fn act(&self, state: &mut StateOf<Self>, deed: &Self::Deed);
+    fn act(check: &Check<Self>, state: &mut StateOf<Self>, deed: &Self::Deed);
 
     /// When a message for the node was sent, in steps of time; `None` if it is for a client.
     fn sent(message: &Self::Message) -> Option<u8>;
@@ -96,7 +99,7 @@ pub trait Subject {
         before: &NodeOf<Self>,
         after: &NodeOf<Self>,
         records: &[<Self::Machine as Machine>::Record],
-        effects: &[<Self::Machine as Machine>::Effect],
+        effects: &[EffectOf<Self>],
     ) -> Result<Vec<Self::Message>, Violation>;
 
     /// The node has died.
@@ -107,6 +110,18 @@ pub trait Subject {
     /// # Errors
     /// Says what does not hold.
     fn check(&self, state: &StateOf<Self>) -> Result<(), Violation>;
+
+    /// The effects to which the node still expects a response.
+    fn pending(_outside: &Self::Outside) -> &[EffectOf<Self>] {
+        &[]
+    }
+
+    /// Checks how a node goes on without its clients; called once for each pair of arguments.
+    ///
+    /// # Errors
+    /// Says what does not hold.
+    fn check_alone(&self, node: &NodeOf<Self>, pending: &[EffectOf<Self>])
+    -> Result<(), Violation>;
 }
 
 /// The node of a case.
@@ -114,10 +129,22 @@ pub type NodeOf<C> =
     Node<<<C as Subject>::Machine as Machine>::Saved, <<C as Subject>::Machine as Machine>::Live>;
 /// An input of the machine of a case.
 pub type InputOf<C> = <<C as Subject>::Machine as Machine>::Input;
+/// An effect of the machine of a case.
+pub type EffectOf<C> = <<C as Subject>::Machine as Machine>::Effect;
 /// A state of a case.
 pub type StateOf<C> = State<NodeOf<C>, <C as Subject>::Message, <C as Subject>::Outside>;
 /// An action of a case.
 pub type ActionOf<C> = Action<<C as Subject>::Message, <C as Subject>::Deed>;
+
+/// The arguments of [`Subject::check_alone`].
+type Alone<C> = (Interned<NodeOf<C>>, Vec<EffectOf<C>>);
+
+/// A case, as a model.
+pub struct Check<C: Subject> {
+    pub(crate) case: C,
+    turns: Turns<NodeOf<C>, Event<InputOf<C>>, Turned<C::Machine>>,
+    checked_alone: RefCell<HashSet<Alone<C>, FixedState>>,
+}
 
 /// The state of a node `N`, of the messages `M` under way, and of what is outside.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -125,7 +152,7 @@ pub struct State<N, M, O> {
     /// The time, in steps.
     pub now: u8,
     /// The node.
-    pub node: Arc<N>,
+    pub node: Interned<N>,
     /// The clients, and what was seen of the machine from outside.
     pub outside: O,
     /// The messages that arrive next, unless something goes wrong.
@@ -202,49 +229,62 @@ impl<N, M: PartialEq, O> State<N, M, O> {
     }
 }
 
-/// The node takes an input.
-pub fn turn<C: Subject + ?Sized>(case: &C, state: &mut StateOf<C>, input: InputOf<C>, turn: Turn) {
-    let before = Arc::clone(&state.node);
-    let State { node, outside, .. } = state;
-    let node = Arc::make_mut(node);
-    let (records, effects) = node.turn(case.machine(), input.clone());
-    if turn == Turn::Unsynced {
-        *node = Node::clone(&before);
-    } else if let Err(broken) = case.recorded(outside, &input, node, &records) {
-        state.broken = Some(broken);
-        return;
+impl<C: Subject> Check<C> {
+    /// The model of a case.
+    pub fn new(case: C) -> Self {
+        Self { case, turns: Turns::default(), checked_alone: RefCell::default() }
     }
-    if matches!(turn, Turn::Unsynced | Turn::Synced) {
-        return crash(case, state);
-    }
-    match case.told(outside, &before, node, &records, &effects) {
-        Ok(answers) => state.fresh.extend(answers),
-        Err(broken) => state.broken = Some(broken),
-    }
-}
 
-fn crash<C: Subject + ?Sized>(case: &C, state: &mut StateOf<C>) {
-    Arc::make_mut(&mut state.node).crash(case.machine());
-    C::crashed(&mut state.outside);
-    state.started = state.now;
-    state.left.crashes -= 1;
-}
-
-fn wait<C: Subject + ?Sized>(state: &mut StateOf<C>) {
-    let is_busy = state.node.is_busy(state.time(Turn::Whole));
-    state.now += 1;
-    if is_busy {
-        state.left.delays -= 1;
-        return;
+    /// The node takes an input.
+    pub(crate) fn turn(&self, state: &mut StateOf<C>, input: InputOf<C>, turn: Turn) {
+        self.take_turn(state, Event::Input(input), turn);
     }
-    let now = state.time(Turn::Whole);
-    if state.node.lags() {
-        Arc::make_mut(&mut state.node).pass::<C::Machine>(now);
+
+    fn take_turn(&self, state: &mut StateOf<C>, event: Event<InputOf<C>>, turn: Turn) {
+        let before = state.node.clone();
+        let input = event.input::<C::Machine>().expect("only inputs cause turns");
+        let (records, effects) = &*self.change(state, event);
+        let State { node, outside, .. } = state;
+        if turn == Turn::Unsynced {
+            node.clone_from(&before);
+        } else if let Err(broken) = self.case.recorded(outside, &input, node, records) {
+            state.broken = Some(broken);
+            return;
+        }
+        if matches!(turn, Turn::Unsynced | Turn::Synced) {
+            return self.crash(state);
+        }
+        match self.case.told(outside, &before, node, records, effects) {
+            Ok(answers) => state.fresh.extend(answers),
+            Err(broken) => state.broken = Some(broken),
+        }
+    }
+
+    fn change(&self, state: &mut StateOf<C>, event: Event<InputOf<C>>) -> Rc<Turned<C::Machine>> {
+        let machine = self.case.machine();
+        self.turns.take(&mut state.node, event, |node, event| node.change(machine, event))
+    }
+
+    fn crash(&self, state: &mut StateOf<C>) {
+        self.change(state, Event::Crash);
+        C::crashed(&mut state.outside);
+        state.started = state.now;
+        state.left.crashes -= 1;
+    }
+
+    fn wait(&self, state: &mut StateOf<C>) {
+        let is_busy = state.node.is_busy(state.time(Turn::Whole));
+        state.now += 1;
+        if is_busy {
+            state.left.delays -= 1;
+        } else {
+            self.change(state, Event::Pass(state.time(Turn::Whole)));
+        }
     }
 }
 
 /// What can happen to a message, and in which turns it can arrive.
-fn of_message<C: Subject + ?Sized>(
+fn of_message<C: Subject>(
     state: &StateOf<C>,
     message: &C::Message,
     is_late: bool,
@@ -269,19 +309,19 @@ fn of_message<C: Subject + ?Sized>(
     actions
 }
 
-impl<C: Subject> Model for C {
+impl<C: Subject> Model for Check<C> {
     type State = StateOf<C>;
     type Action = ActionOf<C>;
 
     fn init(&self) -> Vec<StateOf<C>> {
         vec![State {
             now: 0,
-            node: Arc::default(),
-            outside: self.outside(),
+            node: self.turns.intern(Node::default()),
+            outside: self.case.outside(),
             fresh: Vec::new(),
             late: Vec::new(),
             started: 0,
-            left: self.budget(),
+            left: self.case.budget(),
             broken: None,
         }]
     }
@@ -290,10 +330,10 @@ impl<C: Subject> Model for C {
         if let Some(message) = state.fresh.first() {
             return of_message::<C>(state, message, false);
         }
-        let mut actions: Vec<_> = self.deeds(state).into_iter().map(Action::Deed).collect();
+        let mut actions: Vec<_> = self.case.deeds(state).into_iter().map(Action::Deed).collect();
         actions.extend(state.late.iter().flat_map(|late| of_message::<C>(state, late, true)));
         let now = state.time(Turn::Whole);
-        if state.now < self.steps() && (state.left.delays > 0 || !state.node.is_busy(now)) {
+        if state.now < self.case.steps() && (state.left.delays > 0 || !state.node.is_busy(now)) {
             actions.push(Action::Wait);
         }
         if let Some(timer) = state.node.due(now) {
@@ -311,26 +351,22 @@ impl<C: Subject> Model for C {
     fn next(&self, state: &StateOf<C>, action: &ActionOf<C>) -> StateOf<C> {
         let mut state = state.clone();
         match action {
-            Action::Wait => wait::<C>(&mut state),
-            Action::Deed(deed) => self.act(&mut state, deed),
+            Action::Wait => self.wait(&mut state),
+            Action::Deed(deed) => C::act(self, &mut state, deed),
             Action::Arrive(message, how) => {
                 state.take(message);
                 match C::sent(message) {
                     Some(_) => {
-                        let input = self.input(message, state.time(*how));
-                        turn(self, &mut state, input, *how);
+                        let input = self.case.input(message, state.time(*how));
+                        self.turn(&mut state, input, *how);
                     }
-                    None => self.hear(&mut state, message),
+                    None => self.case.hear(&mut state, message),
                 }
             }
-            Action::Fire(timer, how) => {
-                Arc::make_mut(&mut state.node).timers.remove(timer);
-                turn(self, &mut state, (*timer).into(), *how);
-            }
+            Action::Fire(timer, how) => self.take_turn(&mut state, Event::Fire(*timer), *how),
             Action::Time(how) => {
-                Arc::make_mut(&mut state.node).asks_time = false;
                 let now = state.time(Turn::Whole);
-                turn(self, &mut state, C::Machine::time(now), *how);
+                self.take_turn(&mut state, Event::Time(now), *how);
             }
             Action::Delay(message) => {
                 state.left.delays -= 1;
@@ -345,22 +381,25 @@ impl<C: Subject> Model for C {
                 state.left.duplicates -= 1;
                 state.late.push(C::doubled(message));
             }
-            Action::Crash => crash(self, &mut state),
+            Action::Crash => self.crash(&mut state),
         }
         prune::<C>(&mut state);
         state
     }
 
     fn check_state(&self, state: &StateOf<C>) -> Result<(), Violation> {
-        match &state.broken {
-            Some(broken) => Err(broken.clone()),
-            None => self.check(state),
+        state.broken.clone().map_or_else(|| self.case.check(state), Err)?;
+        let alone = (state.node.clone(), C::pending(&state.outside).to_vec());
+        if !self.checked_alone.borrow().contains(&alone) {
+            self.case.check_alone(&alone.0, &alone.1)?;
+            self.checked_alone.borrow_mut().insert(alone);
         }
+        Ok(())
     }
 }
 
 /// Forgets what can change nothing any more.
-fn prune<C: Subject + ?Sized>(state: &mut StateOf<C>) {
+fn prune<C: Subject>(state: &mut StateOf<C>) {
     let State { fresh, late, outside, started, .. } = state;
     let matters = |message: &C::Message| C::matters(outside, message);
     fresh.retain(matters);

@@ -1,6 +1,6 @@
 //! The schedule of a violation as text, which can be replayed.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, rc::Rc};
 
 use crate::{
     explore::Violation,
@@ -69,8 +69,8 @@ pub fn replay(
     mutants::choose(mutant);
     let json = trace.lines().find_map(|line| line.strip_prefix(WORLD)).ok_or(BadTrace::NoWorld)?;
     let setup = Setup::of_json(json).map_err(BadTrace::BadWorld)?;
-    let setup = Arc::new(Setup { mutant, ..setup });
-    let mut world = World::new(Arc::clone(&setup));
+    let setup = Rc::new(Setup { mutant, ..setup });
+    let mut world = World::new(Rc::clone(&setup));
     let mut actions = Vec::new();
     for line in trace.lines().filter_map(|line| line.strip_prefix(STEP)) {
         let action = read(&world, line).ok_or_else(|| BadTrace::Impossible(line.into()))?;
@@ -98,7 +98,7 @@ fn read(world: &World, line: &str) -> Option<Action> {
     }
     for packet in &world.network {
         let casts = world.casts(packet).iter();
-        steps.extend(casts.map(|cast| Step::Deliver(Arc::clone(packet), *cast)));
+        steps.extend(casts.map(|cast| Step::Deliver(Rc::clone(packet), *cast)));
         others.extend([Action::Lose, Action::Drop, Action::Duplicate].map(|of| of(packet.clone())));
     }
     for branch in world.branches() {

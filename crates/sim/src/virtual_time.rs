@@ -1,12 +1,13 @@
 //! A world in virtual time. Everything that can happen does, after the time that it takes. Faults
 //! are planned by the caller.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use foldhash::fast::FixedState;
 
 use crate::{
     random::Random,
+    sorted::SortedMap,
     world::{Action, Call, Cast, Message, Packet, Place, Step, World},
 };
 
@@ -65,25 +66,6 @@ impl Event {
     }
 }
 
-/// Messages that are found by their address, and compared only if that fails. Hundreds may be under
-/// way after timers have fired in vain, and to compare each with each at every step would take
-/// longer than all other work of a simulation.
-struct Packets<'a> {
-    all: Vec<&'a Packet>,
-    addresses: HashSet<*const Message, FixedState>,
-}
-
-impl<'a> Packets<'a> {
-    fn of(packets: impl Iterator<Item = &'a Packet>) -> Self {
-        let all: Vec<_> = packets.collect();
-        Self { addresses: all.iter().map(|packet| Packet::as_ptr(packet)).collect(), all }
-    }
-
-    fn contains(&self, packet: &Packet) -> bool {
-        self.addresses.contains(&Packet::as_ptr(packet)) || self.all.contains(&packet)
-    }
-}
-
 /// A world and its clock.
 pub struct VirtualTime {
     pub(crate) world: World,
@@ -92,14 +74,14 @@ pub struct VirtualTime {
     /// By branch: the time of its work before it votes, in µs.
     pub(crate) work_us: Vec<u64>,
     /// Syncs so far, by node.
-    pub(crate) syncs: BTreeMap<Place, u64>,
+    pub(crate) syncs: SortedMap<Place, u64>,
     /// The sync in which a node dies, counted from 1.
-    pub(crate) fatal_syncs: BTreeMap<Place, u64>,
+    pub(crate) fatal_syncs: SortedMap<Place, u64>,
     hop: Delay,
     sync: Delay,
     random: Random,
     /// The nodes that sync, and until when.
-    busy: BTreeMap<Place, u64>,
+    busy: SortedMap<Place, u64>,
     events: Vec<Event>,
     numbers: u64,
 }
@@ -112,12 +94,12 @@ impl VirtualTime {
             world,
             now_us: 0,
             work_us: Vec::new(),
-            syncs: BTreeMap::new(),
-            fatal_syncs: BTreeMap::new(),
+            syncs: SortedMap::new(),
+            fatal_syncs: SortedMap::new(),
             hop,
             sync,
             random: Random::new(seed),
-            busy: BTreeMap::new(),
+            busy: SortedMap::new(),
             events: Vec::new(),
             numbers: 0,
         };
@@ -167,24 +149,27 @@ impl VirtualTime {
             self.events.push(Event { at_us, number: self.numbers, ..event });
             return None;
         }
-        let mut after = self.world.clone();
-        after.act(&event.action);
+        // A turn is taken back if it needs a sync.
+        let before = node.map(|node| (node, self.world.clone()));
+        self.world.act(&event.action);
         let syncs = |world: &World, node| world.node(node).map(|node| node.syncs());
-        if let Some(node) = node.filter(|node| syncs(&after, *node) > syncs(&self.world, *node)) {
+        if let Some((node, before)) = before
+            && syncs(&self.world, node) > syncs(&before, node)
+        {
+            self.world = before;
             self.begin_sync(node, event);
             return None;
         }
         if let Action::Crash(node) = event.action {
             self.busy.remove(&node);
         }
-        self.world = after;
         self.foresee();
         Some(event)
     }
 
     fn begin_sync(&mut self, node: Place, event: Event) {
         let until_us = self.now_us + self.sync.draw(&mut self.random);
-        let syncs = self.syncs.entry(node).or_default();
+        let syncs = self.syncs.get_or_default(node);
         *syncs += 1;
         if self.fatal_syncs.get(&node) == Some(syncs) {
             return self.plan(self.now_us, Action::Crash(node));
@@ -203,14 +188,18 @@ impl VirtualTime {
         });
         let world = &self.world;
         let is_yes = |packet| !world.arrives(packet) || world.casts(packet).contains(&Cast::Yes);
-        let under_way = Packets::of(world.network.iter().filter(|packet| is_yes(packet)));
+        let under_way: Vec<_> = world.network.iter().filter(|packet| is_yes(packet)).collect();
+        // Messages are found by their address, and compared only if that fails. Hundreds may be
+        // under way after timers have fired in vain, and to compare each with each at every step
+        // would take longer than all other work of a simulation.
+        let mut untimed: HashSet<_, FixedState> =
+            under_way.iter().map(|packet| Packet::as_ptr(packet)).collect();
         self.events.retain(|event| match event.packet() {
             _ if event.is_planned => true,
-            Some(packet) => under_way.contains(packet),
+            Some(packet) => untimed.remove(&Packet::as_ptr(packet)) || under_way.contains(&packet),
             None => can.contains(&event.action),
         });
-        let timed = Packets::of(self.events.iter().filter_map(Event::packet));
-        let new = under_way.all.iter().filter(|packet| !timed.contains(packet));
+        let new = under_way.iter().filter(|packet| untimed.contains(&Packet::as_ptr(packet)));
         let new = new.map(|packet| Action::Step(Step::Deliver(Packet::clone(packet), Cast::Yes)));
         for action in new.chain(can).collect::<Vec<_>>() {
             if !self.events.iter().any(|event| event.action == action) {

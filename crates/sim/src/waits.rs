@@ -17,7 +17,7 @@ mod part;
 mod service;
 mod walk;
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::cell::RefCell;
 
 use handfast_core::transaction::{Index, ItemIndex, Timer, Transaction};
 
@@ -35,6 +35,7 @@ use self::{
 use crate::{
     explore::{Model, Violation},
     mutants::Functions,
+    sorted::SortedSet,
     world::Budget,
 };
 
@@ -62,7 +63,7 @@ pub struct Check {
     /// The branch and the item of each service that follows those of the branches.
     items: Vec<(Index, ItemIndex)>,
     nodes: RefCell<Nodes>,
-    reached: RefCell<BTreeSet<&'static str>>,
+    reached: RefCell<SortedSet<&'static str>>,
 }
 
 /// Everything that decides what can happen next.
@@ -71,9 +72,9 @@ pub struct State {
     /// The number of the node's state.
     node: usize,
     /// The armed timers, each with the time from which on it may fire.
-    timers: BTreeSet<(Timer, u64)>,
+    timers: SortedSet<(Timer, u64)>,
     /// The branches whose verdict the machine waits for.
-    checks: BTreeSet<Index>,
+    checks: SortedSet<Index>,
     services: Vec<Service>,
     seen: Vec<Seen>,
     now_ms: u64,
@@ -155,7 +156,7 @@ impl Check {
     }
 
     /// The situations that were reached.
-    pub fn reached(&self) -> BTreeSet<&'static str> {
+    pub fn reached(&self) -> SortedSet<&'static str> {
         self.reached.borrow().clone()
     }
 
@@ -225,8 +226,8 @@ impl Model for Check {
         let count = self.case.branches.len() + self.items.len();
         let mut state = State {
             node: 0,
-            timers: BTreeSet::new(),
-            checks: BTreeSet::new(),
+            timers: SortedSet::new(),
+            checks: SortedSet::new(),
             services: vec![Service::default(); count],
             seen: vec![Seen::default(); count],
             now_ms: 0,
@@ -239,12 +240,12 @@ impl Model for Check {
     }
 
     fn actions(&self, state: &State) -> Vec<Action> {
-        let node = self.nodes.borrow().get(state.node);
+        let has_notes = self.nodes.borrow().kept(state.node).has_notes;
         let due = state.timers.iter().filter(|(_, at_ms)| *at_ms <= state.now_ms);
         let mut actions: Vec<_> = due.map(|(timer, at_ms)| Action::Fire(*timer, *at_ms)).collect();
         // Time matters only to timers, which may also fire late.
         actions.extend((actions.len() < state.timers.len()).then_some(Action::Tick));
-        actions.extend((node.saved != node.durable).then_some(Action::Flush));
+        actions.extend(has_notes.then_some(Action::Flush));
         actions.extend((state.left.crashes > 0).then_some(Action::Crash));
         if state.left.cuts > 0 && state.tear.is_none() {
             actions.extend([1, 2].map(Action::Tear));

@@ -8,7 +8,7 @@ pub(crate) mod calm;
 mod draw;
 mod shrink;
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{ops::ControlFlow, rc::Rc};
 
 use self::draw::Rates;
 pub(crate) use self::shrink::replay;
@@ -69,7 +69,7 @@ pub struct Failure {
     /// The seed of this world.
     pub seed: u64,
     /// What the world is made of.
-    pub setup: Arc<Setup>,
+    pub setup: Rc<Setup>,
     /// The whole schedule.
     pub actions: Vec<Action>,
     /// The part of it that suffices.
@@ -132,7 +132,7 @@ impl Walk {
         let mut random = Random::new(seed);
         let setup = draw::setup(&mut random, options);
         let rates = Rates::draw(&mut random);
-        let world = World::new(Arc::new(setup));
+        let world = World::new(Rc::new(setup));
         let (steps, actions, coverage) = (0, Vec::new(), Coverage::default());
         Self { world, rates, random, phase: seed % NODES_EVERY, steps, actions, coverage }
     }

@@ -30,7 +30,7 @@ mod setup;
 mod spec;
 mod text;
 
-use std::{cell::RefCell, rc::Rc, sync::Arc};
+use std::{cell::RefCell, rc::Rc};
 
 use handfast_core::{
     protocol::SILENT_MAX,
@@ -52,7 +52,7 @@ pub(crate) use self::{
     key::NodeKey,
     memo::Memo,
     network::{Call, Message, Packet},
-    node::{Node, SHARD, Search},
+    node::{Change, Node, SHARD, Search},
     process::Process,
     rename::{Renamed, exchanges},
     setup::{run_number, transaction_of},
@@ -67,10 +67,10 @@ use crate::{
 /// Everything that decides what can happen next.
 #[derive(Clone)]
 pub(crate) struct World {
-    pub setup: Arc<Setup>,
+    pub setup: Rc<Setup>,
     /// The coordinators, then the shards.
-    pub nodes: Vec<Arc<Node>>,
-    pub databases: Vec<Arc<Database>>,
+    pub nodes: Vec<Rc<Node>>,
+    pub databases: Vec<Rc<Database>>,
     /// The messages under way.
     pub network: Vec<Packet>,
     /// The node that is cut off from all others.
@@ -78,7 +78,7 @@ pub(crate) struct World {
     /// The faults that are left.
     pub left: Budget,
     /// By transaction. Nobody in the world knows this.
-    pub facts: Arc<Vec<Facts>>,
+    pub facts: Rc<Vec<Facts>>,
     /// The branches of all runs, kept up to date by [`World::look_again`].
     states: Vec<(Branch, State)>,
     /// Turns that were taken before, if they are remembered.
@@ -89,31 +89,43 @@ pub(crate) struct World {
 
 impl World {
     /// A world in which nothing has happened.
-    pub fn new(setup: Arc<Setup>) -> Self {
+    pub fn new(setup: Rc<Setup>) -> Self {
         let coordinators = (0..setup.coordinators).map(Place::Coordinator);
         let nodes = coordinators.chain((0..setup.shards).map(Place::Shard));
-        let nodes = nodes.map(|place| Arc::new(Node::new(&setup, place))).collect();
-        let databases = (0..setup.databases).map(|_| Arc::default()).collect();
-        let facts = Arc::new(vec![Facts::default(); setup.transactions.len()]);
+        let nodes = nodes.map(|place| Rc::new(Node::new(&setup, place))).collect();
+        let databases = (0..setup.databases).map(|_| Rc::default()).collect();
+        let facts = Rc::new(vec![Facts::default(); setup.transactions.len()]);
         let (faults, memo) = ((setup.budget, None), setup.prunes.then(Rc::default));
         Self::of_parts(setup, nodes, databases, Vec::new(), faults, facts, memo)
     }
 
     pub fn of_parts(
-        setup: Arc<Setup>,
-        nodes: Vec<Arc<Node>>,
-        databases: Vec<Arc<Database>>,
+        setup: Rc<Setup>,
+        nodes: Vec<Rc<Node>>,
+        databases: Vec<Rc<Database>>,
         network: Vec<Packet>,
         (left, cut_off): (Budget, Option<Place>),
-        facts: Arc<Vec<Facts>>,
+        facts: Rc<Vec<Facts>>,
         memo: Option<Rc<RefCell<Memo>>>,
     ) -> Self {
         let (states, coverage) = (Vec::new(), Coverage::default());
-        let all = Arc::clone(&facts);
+        let all = Rc::clone(&facts);
         let mut world =
             Self { setup, nodes, databases, network, cut_off, left, facts, states, memo, coverage };
         all.iter().flat_map(|facts| &facts.runs).for_each(|run| world.watch(*run));
         world
+    }
+
+    /// Becomes a copy of another world, in the memory that it has already.
+    pub fn copy_from(&mut self, other: &Self) {
+        self.setup.clone_from(&other.setup);
+        self.nodes.clone_from(&other.nodes);
+        self.databases.clone_from(&other.databases);
+        self.network.clone_from(&other.network);
+        self.facts.clone_from(&other.facts);
+        self.states.clone_from(&other.states);
+        self.memo.clone_from(&other.memo);
+        (self.cut_off, self.left, self.coverage) = (other.cut_off, other.left, other.coverage);
     }
 
     /// A node's index in [`World::nodes`]; `None` for a database.
@@ -156,11 +168,17 @@ impl World {
 
     fn node_mut(&mut self, place: Place) -> &mut Node {
         let at = self.index(place).expect("databases are no nodes");
-        Arc::make_mut(&mut self.nodes[at])
+        Rc::make_mut(&mut self.nodes[at])
+    }
+
+    fn change(&mut self, place: Place, change: Change) {
+        let Some(memo) = &self.memo else { return self.node_mut(place).change(change) };
+        let at = self.index(place).expect("databases are no nodes");
+        self.nodes[at] = memo.borrow_mut().change(&self.setup, &self.nodes[at], change);
     }
 
     fn facts_mut(&mut self, transaction: usize) -> &mut Facts {
-        &mut Arc::make_mut(&mut self.facts)[transaction]
+        &mut Rc::make_mut(&mut self.facts)[transaction]
     }
 }
 
@@ -180,7 +198,7 @@ impl World {
             }
             Action::Crash(place) => {
                 self.left.crashes -= 1;
-                self.node_mut(*place).crash();
+                self.change(*place, Change::Crash);
                 self.coverage.reach(Goal::Crash);
             }
             Action::Lose(packet) => self.lose(packet),
@@ -190,7 +208,7 @@ impl World {
             }
             Action::Duplicate(packet) => {
                 self.left.duplicates -= 1;
-                self.network.push(Arc::clone(packet));
+                self.network.push(Rc::clone(packet));
             }
             Action::CutOff(place) => {
                 self.left.cuts -= 1;
@@ -243,7 +261,7 @@ impl World {
                 self.left.ballots -= u16::from(timer.leads());
                 self.turn(*place, timer.clone().into(), death);
             }
-            Step::Flush(place) => self.node_mut(*place).flush(),
+            Step::Flush(place) => self.change(*place, Change::Flush),
             Step::Restart(place) => self.turn(*place, node::Event::Restart, death),
             Step::GiveUp(branch) => self.give_up(*branch, death),
             Step::Silence(branch) => {
@@ -264,7 +282,7 @@ impl World {
     fn take(&mut self, packet: &Packet) -> bool {
         // Usually it is the very same one, which is faster to find than an equal one.
         let network = &self.network;
-        let same = network.iter().position(|other| Arc::ptr_eq(other, packet));
+        let same = network.iter().position(|other| Rc::ptr_eq(other, packet));
         let at = same.or_else(|| network.iter().position(|other| other == packet));
         at.map(|at| self.network.swap_remove(at)).is_some()
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fmt::Display, fmt::Write as _, ops::ControlFlow
 use handfast_core::machine::Output;
 use handfast_sim::{
     explore::{self, Explored, Options, Progress, Verdict},
-    single::{ActionOf, Subject, Timed},
+    single::{ActionOf, Check, Subject, Timed},
 };
 
 use crate::{
@@ -15,11 +15,11 @@ use crate::{
 };
 
 fn run<C: Subject>(
-    case: &C,
+    case: C,
     watch: impl FnMut(&Progress) -> ControlFlow<()>,
 ) -> Explored<ActionOf<C>> {
     let options = Options { states_max: 1_000_000, settles: false };
-    explore::explore(case, options, watch)
+    explore::explore(&Check::new(case), options, watch)
 }
 
 /// Checks that every case, with its name, holds. Writes the table `{machine} configurations`.
@@ -31,7 +31,7 @@ where
     let title = format!("{machine} configurations");
     for (name, case) in cases {
         let (begun, mut bound) = (Instant::now(), Bound::default());
-        let Explored { progress, verdict } = run(&case, |progress| bound.watch(progress));
+        let Explored { progress, verdict } = run(case, |progress| bound.watch(progress));
         println!("{name}: {progress:?}, {:?}", begun.elapsed());
         let row = match verdict {
             Verdict::Holds => format!("| {name} | {} | {} |", progress.distinct, progress.depth),
@@ -61,7 +61,7 @@ pub fn all_are_found<C, const N: usize>(
         String::from("\n| mutant | caught by | states | steps |\n|---|---|---:|---:|\n");
     let (mut survivors, mut idle) = (Vec::new(), BTreeSet::from(invariants));
     for (name, case) in mutants {
-        let Explored { progress, verdict } = run(&case, |_| ControlFlow::Continue(()));
+        let Explored { progress, verdict } = run(case, |_| ControlFlow::Continue(()));
         let Verdict::Violated(found) = verdict else {
             survivors.push(name);
             continue;

@@ -4,15 +4,13 @@
 //! Which branches are equal is in `world::rename`. The check goes on from the first state of a
 //! group that it saw; what holds there holds in all of them.
 
-use std::{collections::HashMap, hash::Hash, sync::Arc};
+use std::{collections::HashMap, hash::Hash, rc::Rc};
 
 use foldhash::fast::FixedState;
 use handfast_core::transaction::Index;
 
 use super::{Numbers, Row, parts};
 use crate::world::{Database, Memo, NodeKey, Packet, Renamed, Setup, exchanges};
-
-type Map<K, V> = HashMap<K, V, FixedState>;
 
 pub(super) struct Fold {
     /// All ways to exchange equal branches; the first exchanges none.
@@ -21,8 +19,12 @@ pub(super) struct Fold {
     databases: Images<Database>,
     packets: Images<Packet>,
     /// By the smallest state of a group, the one that was seen first.
-    first: Map<Row, Row>,
+    first: HashMap<Row, Row, FixedState>,
     unfolded: usize,
+    /// The images of the last state, one after the other.
+    buffer: Vec<u32>,
+    /// The last state and its representative. Deaths within one turn often have the same result.
+    last: Option<(Row, Row)>,
 }
 
 impl Fold {
@@ -33,8 +35,10 @@ impl Fold {
             nodes: Images::default(),
             databases: Images::default(),
             packets: Images::default(),
-            first: Map::default(),
+            first: HashMap::default(),
             unfolded: 0,
+            buffer: Vec::new(),
+            last: None,
         })
     }
 
@@ -48,60 +52,89 @@ impl Fold {
         &mut self,
         setup: &Setup,
         memo: &Memo,
-        databases: &Numbers<Arc<Database>>,
+        databases: &Numbers<Rc<Database>>,
         row: Row,
     ) -> Row {
-        let [nodes, at, packets] = parts(setup, &row);
-        let mut images: Vec<Row> = Vec::with_capacity(self.exchanges.len());
-        for (algorithm, names) in self.exchanges.iter().enumerate() {
-            let mut image = row[..2].to_vec();
-            for number in nodes {
-                image.push(self.nodes.of(&self.exchanges, *number, memo.key(*number))[algorithm]);
-            }
-            let fixed = image.len();
-            image.resize(fixed + at.len(), 0);
-            for (place, number) in at.iter().enumerate() {
-                let database = &*databases[*number as usize];
-                let renamed = self.databases.of(&self.exchanges, *number, database)[algorithm];
-                image[fixed + usize::from(names[place])] = renamed;
-            }
-            let fixed = image.len();
-            for number in packets {
-                let packet = memo.packet_at(*number);
-                image.push(self.packets.of(&self.exchanges, *number, packet)[algorithm]);
-            }
-            image[fixed..].sort_unstable();
-            images.push(image.into());
+        if let Some((_, first)) = self.last.as_ref().filter(|(known, _)| *known == row) {
+            return Rc::clone(first);
         }
-        images.sort_unstable();
-        images.dedup();
-        let size = images.len();
-        let first = self.first.entry(images.swap_remove(0)).or_insert_with(|| {
-            self.unfolded += size;
-            row
+        self.make_images(setup, memo, databases, &row);
+        let images = || self.buffer.chunks_exact(row.len());
+        let smallest = images().min().expect("one exchange changes nothing");
+        let first = self.first.get(smallest).cloned().unwrap_or_else(|| {
+            let is_new = |(at, image): &(usize, &[u32])| images().take(*at).all(|it| it != *image);
+            self.unfolded += images().enumerate().filter(is_new).count();
+            self.first.insert(smallest.into(), Rc::clone(&row));
+            Rc::clone(&row)
         });
-        first.clone()
+        self.last = Some((row, Rc::clone(&first)));
+        first
+    }
+
+    /// Fills the buffer with what a state becomes in each exchange.
+    fn make_images(
+        &mut self,
+        setup: &Setup,
+        memo: &Memo,
+        databases: &Numbers<Rc<Database>>,
+        row: &[u32],
+    ) {
+        let (exchanges, buffer, length) = (&self.exchanges, &mut self.buffer, row.len());
+        let [nodes, at, packets] = parts(setup, row);
+        let (first_database, first_packet) = (2 + nodes.len(), length - packets.len());
+        buffer.resize(exchanges.len() * length, 0);
+        for (place, number) in nodes.iter().enumerate() {
+            let renamed = self.nodes.of(exchanges, *number, || memo.key(*number));
+            for (image, renamed) in buffer.chunks_exact_mut(length).zip(renamed) {
+                image[2 + place] = *renamed;
+            }
+        }
+        for (place, number) in at.iter().enumerate() {
+            let renamed = self.databases.of(exchanges, *number, || &databases[*number as usize]);
+            let images = buffer.chunks_exact_mut(length).zip(exchanges);
+            for ((image, names), renamed) in images.zip(renamed) {
+                image[first_database + usize::from(names[place])] = *renamed;
+            }
+        }
+        for (place, number) in packets.iter().enumerate() {
+            let renamed = self.packets.of(exchanges, *number, || memo.packet_at(*number));
+            for (image, renamed) in buffer.chunks_exact_mut(length).zip(renamed) {
+                image[first_packet + place] = *renamed;
+            }
+        }
+        for image in buffer.chunks_exact_mut(length) {
+            image[..2].copy_from_slice(&row[..2]);
+            image[first_packet..].sort_unstable();
+        }
     }
 }
 
 /// By the number of a part, the numbers of its images: what it becomes in each exchange.
 struct Images<K> {
     all: Numbers<K>,
-    of: Map<u32, Box<[u32]>>,
+    /// Empty for a part whose images are not made yet.
+    of: Vec<Box<[u32]>>,
 }
 
 impl<K> Default for Images<K> {
     fn default() -> Self {
-        Self { all: Numbers::default(), of: Map::default() }
+        Self { all: Numbers::default(), of: Vec::new() }
     }
 }
 
 impl<K: Renamed + Eq + Hash> Images<K> {
-    fn of(&mut self, exchanges: &[Vec<Index>], number: u32, part: &K) -> &[u32] {
-        let all = &mut self.all;
-        self.of.entry(number).or_insert_with(|| {
-            let image = |names: &Vec<Index>| all.insert_full(part.renamed(names)).0 as u32;
-            exchanges.iter().map(image).collect()
-        })
+    fn of<'a>(&mut self, exchanges: &[Vec<Index>], number: u32, part: impl Fn() -> &'a K) -> &[u32]
+    where
+        K: 'a,
+    {
+        let at = number as usize;
+        if at >= self.of.len() {
+            self.of.resize_with(at + 1, Box::default);
+        }
+        if self.of[at].is_empty() {
+            let image = |names: &Vec<Index>| self.all.insert_full(part().renamed(names)).0 as u32;
+            self.of[at] = exchanges.iter().map(image).collect();
+        }
+        &self.of[at]
     }
 }

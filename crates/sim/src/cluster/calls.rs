@@ -1,10 +1,6 @@
 //! What an owner does at resources: it claims them, calls them, and searches them for orphans.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use handfast_core::{
     id::RunId,
@@ -19,7 +15,7 @@ use super::{
     resources::{Call, Order, RESOURCES, Returned, branch_of},
     rows::{Claim, Numbered, Part, Tables},
 };
-use crate::world::Branch;
+use crate::{sorted::SortedMap, world::Branch};
 
 /// A call is given up after this time.
 const CALL_MS: u64 = 600;
@@ -54,11 +50,11 @@ pub struct Calls {
     /// See [`Claim::progress`].
     pub progress: u32,
     /// Runs that were begun or loaded, and are not closed.
-    pub active: BTreeMap<RunId, Arc<str>>,
+    pub active: SortedMap<RunId, Arc<str>>,
     is_claimed: [bool; RESOURCES],
     searches: [Search; RESOURCES],
     /// Each with its resource, and the time when it was sent.
-    awaited: BTreeMap<u64, (Awaited, usize, u64)>,
+    awaited: SortedMap<u64, (Awaited, usize, u64)>,
     first_round: Option<u64>,
     next_round: u64,
     /// For the owner: inputs of transactions.
@@ -74,7 +70,7 @@ impl Calls {
         node: usize,
         epoch: Numbered,
         loaded: Tables,
-        active: BTreeMap<RunId, Arc<str>>,
+        active: SortedMap<RunId, Arc<str>>,
     ) -> Self {
         Self {
             node,
@@ -84,7 +80,7 @@ impl Calls {
             active,
             is_claimed: [false; RESOURCES],
             searches: Default::default(),
-            awaited: BTreeMap::new(),
+            awaited: SortedMap::new(),
             first_round: None,
             next_round: 0,
             inputs: Vec::new(),
@@ -105,7 +101,7 @@ impl Calls {
 
     pub fn tick(&mut self, net: &mut Network) {
         let now = net.now;
-        for (_, (awaited, ..)) in self.awaited.extract_if(.., |_, (.., at)| *at + CALL_MS <= now) {
+        for (_, (awaited, ..)) in self.awaited.extract_if(|_, (.., at)| *at + CALL_MS <= now) {
             if let Awaited::Branch(gid, branch, order) = awaited {
                 self.inputs.push((gid, order.input(branch, None)));
             }

@@ -1,8 +1,6 @@
 //! What must hold in a cluster. The facts are those of an observer who sees everything; no node
 //! reads them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use handfast_core::id::RunId;
 
 use super::{
@@ -15,6 +13,7 @@ use super::{
 };
 use crate::{
     explore::Violation,
+    sorted::{SortedMap, SortedSet},
     world::{Branch, State},
 };
 
@@ -40,7 +39,7 @@ pub const INVARIANTS: &[&str] = &[
 #[derive(Default)]
 struct Gid {
     /// The states of the branches of each run that has reached a resource.
-    runs: BTreeMap<RunId, [Option<State>; RESOURCES]>,
+    runs: SortedMap<RunId, [Option<State>; RESOURCES]>,
     /// Whether it committed, as a client heard first, and when.
     told: Option<(bool, u64)>,
 }
@@ -54,12 +53,12 @@ pub struct Facts {
     /// Nothing goes wrong in this world but that the store is down for everybody.
     has_only_outages: bool,
     gids: Vec<Gid>,
-    gid_of: BTreeMap<RunId, usize>,
+    gid_of: SortedMap<RunId, usize>,
     /// The newest acknowledged batch of each partition.
     acknowledged: [Numbered; 3],
     /// When each epoch began, by its id.
-    began_at: BTreeMap<u64, u64>,
-    released: BTreeSet<Numbered>,
+    began_at: SortedMap<u64, u64>,
+    released: SortedSet<Numbered>,
     /// Every claim: its resource, content and time.
     claims: Vec<(usize, Claim, u64)>,
     /// Until when each client takes itself for the holder of the lock.
@@ -70,7 +69,11 @@ pub struct Facts {
 
 impl Facts {
     pub fn new(has_only_outages: bool) -> Self {
-        Self { has_only_outages, released: [Numbered::default()].into(), ..Self::default() }
+        Self {
+            has_only_outages,
+            released: SortedSet::from_iter([Numbered::default()]),
+            ..Self::default()
+        }
     }
 
     fn require(&mut self, holds: bool, invariant: &'static str, detail: impl FnOnce() -> String) {
@@ -101,7 +104,7 @@ impl Facts {
 
     pub fn reached(&mut self, branch: Branch, state: State) {
         let gid = self.gid_of[&branch.run];
-        self.gids[gid].runs.entry(branch.run).or_default()[usize::from(branch.index)] = Some(state);
+        self.gids[gid].runs.get_or_default(branch.run)[usize::from(branch.index)] = Some(state);
         self.check(gid);
     }
 
@@ -171,7 +174,7 @@ impl Facts {
     }
 
     pub fn took_over(&mut self, old: Numbered, id: u64, now: u64) {
-        self.began_at.entry(id).or_insert(now);
+        self.began_at.get_or_insert(id, now);
         let lasted_ms = now - self.began_at.get(&old.id).copied().unwrap_or(0);
         let may_be_silent = lasted_ms >= SILENCE_MS && !self.has_only_outages;
         let detail = || format!("epoch {} is ended after {lasted_ms} ms", old.number);

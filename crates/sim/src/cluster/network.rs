@@ -1,6 +1,6 @@
 //! Virtual time, chance, and the messages that are under way.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use handfast_core::{lock, transaction};
 
@@ -12,7 +12,7 @@ use super::{
     resources::{Call, Returned},
     store::{Selected, Statement, ToServer},
 };
-use crate::random::Random;
+use crate::{random::Random, sorted::SortedMap};
 
 /// The longest delay of a message. It is longer than a take-over takes.
 pub const LATE_MS: u64 = 5_000;
@@ -60,7 +60,7 @@ pub struct Network {
     pub mistake: Option<Mistake>,
     pub weather: Weather,
     pub facts: Facts,
-    events: BTreeMap<(u64, u64), Box<Event>>,
+    events: SortedMap<(u64, u64), Box<Event>>,
     ids: u64,
 }
 
@@ -69,7 +69,7 @@ impl Network {
         let mut random = Random::new(seed);
         let weather = Weather::draw(&mut random);
         let facts = Facts::new(weather.has_only_outages());
-        Self { now: 0, random, mistake, weather, facts, events: BTreeMap::new(), ids: 0 }
+        Self { now: 0, random, mistake, weather, facts, events: SortedMap::new(), ids: 0 }
     }
 
     pub fn makes(&self, mistake: Mistake) -> bool {

@@ -1,6 +1,6 @@
 //! A node. As a standby it watches the owner, forwards requests, and takes over.
 
-use std::{collections::BTreeMap, mem, rc::Rc};
+use std::{mem, rc::Rc};
 
 use super::{
     Mistake, Situation,
@@ -10,6 +10,7 @@ use super::{
     rows::{Append, Numbered, Part, Refusal, Tables},
     store::{Purpose, Selected, Statement},
 };
+use crate::sorted::SortedMap;
 
 pub const TICK_MS: u64 = 100;
 /// A standby takes over after so much silence.
@@ -22,7 +23,7 @@ const FORWARD_MS: u64 = 1_000;
 /// A node's statements that wait for an answer, each with the time when it was sent.
 pub struct Connection {
     pub node: usize,
-    waiting: BTreeMap<u64, (Statement, u64)>,
+    waiting: SortedMap<u64, (Statement, u64)>,
 }
 
 impl Connection {
@@ -83,16 +84,16 @@ pub struct Node {
     /// How far its time of day is ahead of the true time.
     skew_ms: u64,
     /// Requests that it has forwarded, each with the time.
-    forwarded: BTreeMap<u64, (Request, u64)>,
+    forwarded: SortedMap<u64, (Request, u64)>,
 }
 
 impl Node {
     pub fn new(node: usize, net: &mut Network) -> Self {
         Self {
-            connection: Connection { node, waiting: BTreeMap::new() },
+            connection: Connection { node, waiting: SortedMap::new() },
             role: Role::Standby(Watch::default()),
             skew_ms: net.between(0, 120_000),
-            forwarded: BTreeMap::new(),
+            forwarded: SortedMap::new(),
         }
     }
 
@@ -140,12 +141,11 @@ impl Node {
         let (node, now) = (self.connection.node, net.now);
         net.after(TICK_MS, Event::Node(node, ToNode::Tick));
         let waiting = &mut self.connection.waiting;
-        let late: Vec<_> = waiting.extract_if(.., |_, (_, at)| *at + RESEND_MS <= now).collect();
+        let late: Vec<_> = waiting.extract_if(|_, (_, at)| *at + RESEND_MS <= now).collect();
         for (_, (statement, _)) in late {
             self.connection.send_again(statement, net);
         }
-        for (_, (request, _)) in self.forwarded.extract_if(.., |_, (_, at)| *at + FORWARD_MS <= now)
-        {
+        for (_, (request, _)) in self.forwarded.extract_if(|_, (_, at)| *at + FORWARD_MS <= now) {
             net.note(Some(node), Situation::LostForward);
             let aborts = net.makes(Mistake::LostForwardAborted);
             request.reply(if aborts { Reply::Aborted } else { Reply::Unknown }, net);

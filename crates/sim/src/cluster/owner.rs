@@ -1,6 +1,6 @@
 //! An owner: its turns, its appends, and its end.
 
-use std::{collections::BTreeMap, mem, rc::Rc, sync::Arc};
+use std::{mem, rc::Rc, sync::Arc};
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -21,6 +21,7 @@ use super::{
     rows::{Append, Fence, Numbered, Part, Refusal, Tables},
     store::{Purpose, Statement},
 };
+use crate::sorted::SortedMap;
 
 /// The lease gets a batch so often.
 const HEARTBEAT_MS: u64 = 250;
@@ -49,7 +50,7 @@ pub struct Owner {
     transactions: Turns<Transaction>,
     locks: Turns<Lock>,
     calls: Calls,
-    callers: BTreeMap<RequestId, Request>,
+    callers: SortedMap<RequestId, Request>,
     runs: u64,
     since: u64,
     first_stamp: u64,
@@ -88,7 +89,7 @@ impl Owner {
             transactions,
             locks: Turns::open(Part::Locks, tables),
             calls: Calls::new(node, epoch, tables.clone(), active),
-            callers: BTreeMap::new(),
+            callers: SortedMap::new(),
             runs: 0,
             since: net.now,
             first_stamp: if continues { time_of_day.max(after_last) } else { time_of_day },

@@ -1,14 +1,11 @@
 //! The tables of the store, and what each statement does to them.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    rc::Rc,
-    sync::Arc,
-};
+use std::{collections::VecDeque, rc::Rc, sync::Arc};
 
 use handfast_log::{Batch, Entry};
 
 use super::Mistake;
+use crate::sorted::SortedMap;
 
 /// Batches of a partition that are not pruned.
 const BATCHES_KEPT: usize = 12;
@@ -57,7 +54,7 @@ pub struct Rows {
     /// The highest stamp of a batch.
     pub stamp: u64,
     pub position: u64,
-    pub streams: BTreeMap<Arc<str>, Rc<Stream>>,
+    pub streams: SortedMap<Arc<str>, Rc<Stream>>,
 }
 
 #[derive(Clone, Default)]
@@ -123,7 +120,7 @@ impl Rows {
             self.streams.retain(|_, stream| stream.is_open);
         }
         for change in append.batch.changes() {
-            let stream = Rc::make_mut(self.streams.entry(Arc::clone(&change.stream)).or_default());
+            let stream = Rc::make_mut(self.streams.get_or_default(Arc::clone(&change.stream)));
             for body in &change.records {
                 self.position += 1;
                 let version = stream.entries.last().map_or(1, |entry| entry.version + 1);
@@ -142,7 +139,7 @@ impl Rows {
 impl Tables {
     pub fn new() -> Self {
         let batches = [Numbered::default()].into();
-        let rows = Rc::new(Rows { batches, stamp: 0, position: 0, streams: BTreeMap::new() });
+        let rows = Rc::new(Rows { batches, stamp: 0, position: 0, streams: SortedMap::new() });
         let parts = [Rc::clone(&rows), Rc::clone(&rows), rows];
         let (epochs, ends) = (Rc::new(vec![Numbered::default()]), Rc::default());
         Self { epochs, ends, owner: None, is_released: true, parts }

@@ -4,8 +4,6 @@
 //! which parks the events after one that failed. KS: the persistent subscriptions of KurrentDB,
 //! which do not keep the order of a stream when an event is tried again.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     group::{Answer, Ask, Consumers, Effect, Input, Parked, Record, Waiting},
     id::RequestId,
@@ -19,6 +17,7 @@ use super::{
 use crate::{
     explore::Violation,
     single::{NodeOf, Request, STEP_MS},
+    sorted::SortedSet,
 };
 
 type Node = NodeOf<Case>;
@@ -50,9 +49,9 @@ const INPUTS_MAX: usize = 200;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Seen {
     /// The events that are handled or skipped.
-    handled: BTreeSet<u64>,
+    handled: SortedSet<u64>,
     /// The events that workers got, and those that they got again.
-    given: [BTreeSet<u64>; 2],
+    given: [SortedSet<u64>; 2],
 }
 
 impl Seen {
@@ -65,7 +64,7 @@ impl Seen {
         records: &[Record],
     ) -> Result<(), Violation> {
         let now = handled(case, after);
-        let new: BTreeSet<u64> = now.difference(&self.handled).copied().collect();
+        let new: SortedSet<u64> = now.difference(&self.handled).copied().collect();
         let may_be: &[u64] = match input {
             Input::Ask { ask: Ask::Done { events: Some(events), .. }, .. } => events,
             Input::Ask { ask: Ask::Failed { position, .. }, .. } if case.skips => &[*position],
@@ -146,35 +145,35 @@ pub(super) fn told(
 
 /// Checks a state.
 pub(super) fn check(case: &Case, state: &State) -> Result<(), Violation> {
-    let State { now, node, outside: Outside { workers, seen, reads }, .. } = state;
+    let State { now, node, outside: Outside { workers, seen, .. }, .. } = state;
     let now_ms = u64::from(*now) * STEP_MS;
     let handled = handled(case, node);
     if let Some(event) = seen.handled.difference(&handled).next() {
         return broken(ONCE, format!("event {event}"));
     }
-    let mut keys = BTreeSet::new();
+    let mut keys = SortedSet::new();
     for worker in workers {
         if let Stage::Works(work) = &worker.stage
             && work.until > now_ms
         {
-            let own: BTreeSet<_> = work.events.iter().map(|event| case.key(*event)).collect();
+            let own: SortedSet<_> = work.events.iter().map(|event| case.key(*event)).collect();
             if let Some(key) = own.iter().find(|key| !keys.insert(**key)) {
                 return broken(ALONE, format!("key {key}"));
             }
         }
     }
-    left(case, node, reads)
+    Ok(())
 }
 
 /// The events that are handled or skipped.
-fn handled(case: &Case, node: &Node) -> BTreeSet<u64> {
+fn handled(case: &Case, node: &Node) -> SortedSet<u64> {
     let events = case.events().filter(|(position, key)| node.saved.is_handled(key, *position));
     events.map(|(position, _)| position).collect()
 }
 
 /// Checks that one worker more, which never fails, gets all events that nobody has handled, but for
 /// those of parked keys.
-fn left(case: &Case, node: &Node, reads: &[Effect]) -> Result<(), Violation> {
+pub(super) fn left(case: &Case, node: &Node, reads: &[Effect]) -> Result<(), Violation> {
     if node.saved.group.is_none() {
         return Ok(());
     }

@@ -4,11 +4,12 @@
 //! All writes are additions. So the values after a set of transactions do not depend on their
 //! order, and the search for an order visits each set once.
 
-use std::collections::BTreeSet;
-
 use handfast_core::id::RunId;
 
-use crate::world::{Place, State, World};
+use crate::{
+    sorted::SortedSet,
+    world::{Place, State, World},
+};
 
 type Key<'a> = (Place, &'a str);
 
@@ -25,7 +26,7 @@ pub fn check(world: &World) -> Result<(), String> {
         return Ok(());
     }
     let all: Vec<_> = (0..world.facts.len()).filter_map(|at| committed(world, at)).collect();
-    if can_go_on(&all, 0, &mut BTreeSet::new()) {
+    if can_go_on(&all, 0, &mut SortedSet::new()) {
         return Ok(());
     }
     let names: Vec<_> = all.iter().map(|one| format!("t{}", one.transaction)).collect();
@@ -64,7 +65,7 @@ fn committed(world: &World, transaction: usize) -> Option<Committed<'_>> {
 }
 
 /// Whether all others can follow the transactions in `done`, which has a bit for each.
-fn can_go_on(all: &[Committed<'_>], done: u32, visited: &mut BTreeSet<u32>) -> bool {
+fn can_go_on(all: &[Committed<'_>], done: u32, visited: &mut SortedSet<u32>) -> bool {
     let is_done = |at: usize| done >> at & 1 == 1;
     let added = |key: Key<'_>| {
         let adds = (0..all.len()).filter(|at| is_done(*at)).flat_map(|at| &all[at].adds);

@@ -1,13 +1,12 @@
 //! Readers: each takes a cut, opens a snapshot at each of its databases, and may try again.
 
-use std::collections::BTreeMap;
-
 use handfast_core::gate::{Ticket, Turn};
 
 use super::{
     Mistake, Situation,
     world::{Event, World},
 };
+use crate::sorted::SortedMap;
 
 /// The longest time for which a try holds commits.
 pub(super) const HOLD_MS: u64 = 1_000;
@@ -61,7 +60,7 @@ pub(super) enum Read {
 
 pub(super) struct Cut {
     /// By database.
-    pub reads: BTreeMap<usize, Read>,
+    pub reads: SortedMap<usize, Read>,
     /// The step of the request.
     pub asked_in: usize,
     /// The number of the present try, or of the next.
@@ -70,13 +69,20 @@ pub(super) struct Cut {
     /// The owners that have taken the cut.
     taken: usize,
     /// The closed gates, by database and owner.
-    tickets: BTreeMap<(usize, usize), Ticket>,
+    tickets: SortedMap<(usize, usize), Ticket>,
 }
 
 impl Cut {
     pub fn new(databases: Vec<usize>) -> Self {
         let reads = databases.into_iter().map(|at| (at, Read::Waiting)).collect();
-        Self { reads, asked_in: 0, number: 0, is_trying: false, taken: 0, tickets: BTreeMap::new() }
+        Self {
+            reads,
+            asked_in: 0,
+            number: 0,
+            is_trying: false,
+            taken: 0,
+            tickets: SortedMap::new(),
+        }
     }
 
     pub fn is_read(&self) -> bool {
@@ -188,7 +194,10 @@ impl World {
             let owners = self.node.owners.len();
             let needed = if self.breaks(Mistake::OneOwnerSuffices) { 1 } else { owners };
             for database in self.cuts[at].waiting() {
-                let tickets = self.cuts[at].tickets.range((database, 0)..(database, owners));
+                let tickets = self.cuts[at]
+                    .tickets
+                    .iter()
+                    .filter(|((of, owner), _)| *of == database && *owner < owners);
                 let turns: Vec<_> = tickets
                     .map(|((_, owner), it)| self.node.owners[*owner].gates[database].turn(*it))
                     .collect();

@@ -2,9 +2,9 @@
 //!
 //! Its commits are numbered. A read, and a snapshot, is the number of commits that it has seen.
 
-use std::collections::BTreeMap;
-
 use handfast_core::gate::Key;
+
+use crate::sorted::SortedMap;
 
 /// The statements of a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl Branch {
 
 #[derive(Default)]
 pub(super) struct Database {
-    pub branches: BTreeMap<Key, Branch>,
+    pub branches: SortedMap<Key, Branch>,
     pub commits: usize,
     pub down_until_ms: u64,
 }
@@ -129,7 +129,7 @@ impl Database {
 
     /// Rolls back the pending branches that are `chosen`.
     pub fn roll_back(&mut self, mut chosen: impl FnMut(Key, &Branch) -> bool) {
-        for (key, branch) in &mut self.branches {
+        for (key, branch) in self.branches.iter_mut() {
             if branch.is_pending() && chosen(*key, branch) {
                 branch.stage = Stage::RolledBack;
             }

@@ -1,6 +1,6 @@
 //! When serializable transactions take their resource locks, and when they release them.
 
-use std::{collections::BTreeSet, mem};
+use std::mem;
 
 use handfast_core::{
     resource_locks::{Mode, ResourceLocks, Woken},
@@ -14,6 +14,7 @@ use super::{
     node::{Call, refusal},
     world::{DATABASES, Event, World},
 };
+use crate::sorted::SortedSet;
 
 const WAIT_MS: u64 = 3_600;
 
@@ -22,12 +23,12 @@ const WAIT_MS: u64 = 3_600;
 pub(super) struct Locks {
     /// All owners use the first. The second is for a mistake.
     tables: [ResourceLocks<usize, usize>; 2],
-    asked: BTreeSet<usize>,
-    granted: BTreeSet<usize>,
+    asked: SortedSet<usize>,
+    granted: SortedSet<usize>,
     /// The prepares that wait for the grant.
     waiting: Vec<Call>,
     /// The branches that are to commit, and are not known to have.
-    unapplied: BTreeSet<(usize, Index)>,
+    unapplied: SortedSet<(usize, Index)>,
 }
 
 impl World {
@@ -134,7 +135,7 @@ impl World {
         if !commits && self.breaks(Mistake::AbortKeepsLocks) {
             return;
         }
-        let unapplied = self.node.locks.unapplied.range((at, 0)..=(at, Index::MAX));
+        let unapplied = self.node.locks.unapplied.iter().filter(|(of, _)| *of == at);
         let kept: Vec<_> = unapplied.map(|(_, branch)| self.database_of(at, *branch)).collect();
         if !commits || kept.is_empty() || self.breaks(Mistake::ReleasesAtDecision) {
             return self.change_locks(at, |table| table.leave(&at));

@@ -1,6 +1,6 @@
 //! The node: turns of the production machine, its calls, and the way of commits through the gates.
 
-use std::{collections::BTreeSet, fmt, mem, sync::Arc};
+use std::{fmt, mem, sync::Arc};
 
 use handfast_core::{
     gate::{Gate, Key, Ticket},
@@ -20,6 +20,7 @@ use super::{
     locking::Locks,
     world::{DATABASES, Event, World},
 };
+use crate::sorted::SortedSet;
 
 const CALL_MS: u64 = 1_500;
 const VOTES_MS: u64 = 4_000;
@@ -76,7 +77,7 @@ impl fmt::Debug for Call {
 pub(super) struct Owner {
     pub gates: [Gate; DATABASES],
     /// The cuts that it has taken, and that another owner may not have. It takes no turn meanwhile.
-    pub paused_by: BTreeSet<usize>,
+    pub paused_by: SortedSet<usize>,
     inbox: Vec<(usize, Input)>,
 }
 
@@ -88,7 +89,7 @@ pub(super) struct Node {
     /// Commits that have entered their gates and are not sent, each with the time of that.
     pub held: Vec<(Call, Ticket, u64)>,
     calls: u64,
-    unanswered: BTreeSet<u64>,
+    unanswered: SortedSet<u64>,
 }
 
 impl Node {

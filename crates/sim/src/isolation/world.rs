@@ -1,7 +1,5 @@
 //! One world: what is asked in it, its faults, its network and its clock.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use handfast_core::transaction::Timer;
 
 use super::{
@@ -11,7 +9,11 @@ use super::{
     invariants,
     node::{Call, Node, Run},
 };
-use crate::{explore::Violation, random::Random};
+use crate::{
+    explore::Violation,
+    random::Random,
+    sorted::{SortedMap, SortedSet},
+};
 
 pub(super) const DATABASES: usize = 3;
 const ROWS: usize = 2;
@@ -52,12 +54,12 @@ pub(super) struct World {
     mistake: Option<Mistake>,
     pub now_ms: u64,
     /// By time, and then in the order in which they were planned.
-    planned: BTreeMap<(u64, u64), Event>,
+    planned: SortedMap<(u64, u64), Event>,
     plans: u64,
     /// One message in so many is slow, and fewer are lost; `None` if all are quick.
     slow_one_in: Option<usize>,
     pub steps: Vec<(u64, Event)>,
-    pub reached: BTreeSet<Situation>,
+    pub reached: SortedSet<Situation>,
     pub databases: [Database; DATABASES],
     pub node: Node,
     pub runs: Vec<Run>,
@@ -73,10 +75,10 @@ impl World {
             random,
             mistake,
             now_ms: 0,
-            planned: BTreeMap::new(),
+            planned: SortedMap::new(),
             plans: 0,
             steps: Vec::new(),
-            reached: BTreeSet::new(),
+            reached: SortedSet::new(),
             databases: Default::default(),
             node: Node::new(owners, 1),
             runs: Vec::new(),

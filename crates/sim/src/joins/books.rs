@@ -1,11 +1,9 @@
 //! The work at the databases and receivers, and the invariants, which judge by it.
 
-use std::collections::BTreeMap;
-
 use handfast_core::transaction::Index;
 
 use super::{Case, Party, State};
-use crate::explore::Violation;
+use crate::{explore::Violation, sorted::SortedMap};
 
 const ONCE: &str = "no work is done twice";
 const WHOLE: &str = "in the end all work is done, or none";
@@ -39,7 +37,7 @@ pub(super) enum Work {
 
 /// Work that was rolled back is not in them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Books(pub BTreeMap<BranchKey, Work>);
+pub(super) struct Books(pub SortedMap<BranchKey, Work>);
 
 impl Books {
     pub fn with(&self, work: Work) -> impl Iterator<Item = BranchKey> {

@@ -1,7 +1,5 @@
 //! The caller and the called services, as docs/reference/joining.md has them.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     plan::Joiner,
     transaction::{Answer, Command, CommitRequest},
@@ -12,15 +10,16 @@ use super::{
     books::{BranchKey, Work},
     node::TICKET_HASH,
 };
+use crate::sorted::SortedSet;
 
 /// One run of the caller's block.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Caller {
     own: Option<BranchKey>,
     /// The calls that have got a ticket.
-    sent: BTreeSet<Party>,
+    sent: SortedSet<Party>,
     /// The responses that its SDK has got.
-    received: BTreeSet<Response>,
+    received: SortedSet<Response>,
     /// Whether its SDK has sent `:commit` or `:abort`: true for a commit.
     asked: Option<bool>,
     /// The outcome that it was told: true for a commit.

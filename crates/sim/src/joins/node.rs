@@ -1,7 +1,5 @@
 //! The node: one transaction, its log, its timers, and the calls of its branches.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     id::{RequestId, RunId},
     machine::{Machine, Output},
@@ -18,7 +16,7 @@ use super::{
     Action, Check, Part, Party, State,
     books::{BranchKey, Work},
 };
-use crate::world::commits;
+use crate::{sorted::SortedSet, world::commits};
 
 pub(super) const TICKET_HASH: &str = "ticket";
 pub(super) const REQUEST: RequestId = RequestId(1);
@@ -33,8 +31,8 @@ pub(super) struct Node {
     pub epoch: u32,
     /// Whether the transaction waits for the operator after a restore.
     pub is_held: bool,
-    pub calls: BTreeSet<(Index, Call)>,
-    timers: BTreeSet<Timer>,
+    pub calls: SortedSet<(Index, Call)>,
+    timers: SortedSet<Timer>,
 }
 
 /// A call of a branch.

@@ -192,7 +192,7 @@ fn owner(input: &Input) -> Option<u64> {
 }
 
 /// Checks a state.
-pub(super) fn check(case: &Case, state: &State) -> Result<(), Violation> {
+pub(super) fn check(state: &State) -> Result<(), Violation> {
     let State { now, node, outside: Outside { clients, seen }, .. } = state;
     let now_ms = u64::from(*now) * STEP_MS;
     let works = clients.iter().filter_map(|client| match client.stage {
@@ -215,7 +215,7 @@ pub(super) fn check(case: &Case, state: &State) -> Result<(), Violation> {
     if node.saved.running().is_none() && !node.live.waiting.is_empty() {
         return broken(WAKE, format!("{:?} wait", node.live.waiting));
     }
-    alone(case.key, node)
+    Ok(())
 }
 
 /// Whether an operator has released the key, which its owner may not know.
@@ -226,7 +226,7 @@ fn is_released(node: &Node, run: Belief) -> bool {
 }
 
 /// Checks that timers alone end the run, answer all who wait, and let the key leave memory.
-fn alone(key: &Functions<Key>, node: &Node) -> Result<(), Violation> {
+pub(super) fn alone(key: &Functions<Key>, node: &Node) -> Result<(), Violation> {
     let mut node = node.clone();
     if std::mem::take(&mut node.asks_time) {
         node.turn(key, Input::Time(node.live.now));

@@ -5,8 +5,6 @@
 //! tokens. ZK: the lock recipe of Apache ZooKeeper. E: issue 22082 of etcd, in which a repeated
 //! release ended a later lock.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     lock::{Effect, End, Ended, Input, Lease, Lock, Mode, Record, Waiter, Wanted},
     machine::Machine,
@@ -20,6 +18,7 @@ use crate::{
     explore::Violation,
     mutants::Functions,
     single::{NodeOf, STEP_MS},
+    sorted::SortedSet,
 };
 
 type Node = NodeOf<Case>;
@@ -64,7 +63,7 @@ pub(super) struct Seen {
     /// The names of requests with a place in the queue, in the order in which they came.
     places: Vec<Box<str>>,
     /// Those that wait, as the outside was told.
-    waits: BTreeSet<Box<str>>,
+    waits: SortedSet<Box<str>>,
     /// The token of the last write to the guarded resource.
     written: u64,
 }
@@ -133,7 +132,7 @@ impl Seen {
         self.places
             .retain(|name| after.live.queue.iter().any(|waiter| waiter.wanted.request == *name));
         let waits = self.places.iter().filter(|name| is_there(after, name));
-        if !waits.collect::<BTreeSet<_>>().into_iter().eq(&self.waits) {
+        if !waits.collect::<SortedSet<_>>().into_iter().eq(&self.waits) {
             return broken(WAITS, format!("it knows of {:?}", self.waits));
         }
         let is_over = |token: &u64| !is_held(after, *token) && !self.ended.contains(token);
@@ -182,7 +181,7 @@ pub(super) fn check(case: &Case, state: &State) -> Result<(), Violation> {
     {
         return broken(WAKE, format!("{} waits", wanted.request));
     }
-    alone(case.lock, node)
+    Ok(())
 }
 
 /// Checks what the clients believe.
@@ -227,7 +226,7 @@ fn fit(modes: impl Iterator<Item = Mode> + Clone) -> bool {
 }
 
 /// Checks that timers alone make the lock free, answer all who wait, and let it leave memory.
-fn alone(lock: &Functions<Lock>, node: &Node) -> Result<(), Violation> {
+pub(super) fn alone(lock: &Functions<Lock>, node: &Node) -> Result<(), Violation> {
     let mut node = node.clone();
     if std::mem::take(&mut node.asks_time) {
         node.turn(lock, Input::Time(node.live.now));

@@ -1,7 +1,5 @@
 //! The node: one transaction, its log, its timers, and the driver that makes its calls.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     id::{RequestId, RunId},
     machine::{Machine, Output},
@@ -15,11 +13,11 @@ use handfast_core::{
 };
 
 use super::{
-    Check, Content, Ending, Event, Message, Part, State,
+    Action, Check, Content, Ending, Event, Message, Part, State,
     database::{Call, Work, refusal},
     invariants,
 };
-use crate::{explore::Violation, mutants::Functions, world::commits};
+use crate::{explore::Violation, mutants::Functions, sorted::SortedSet, world::commits};
 
 const RUN: RunId = RunId { epoch: 1, number: 1 };
 /// The request of a command. That of an addition is the branch's index.
@@ -31,7 +29,17 @@ pub(super) struct Node {
     pub live: Live,
     /// What a crash leaves of `saved`.
     pub durable: Saved,
-    pub timers: BTreeSet<Timer>,
+    pub timers: SortedSet<Timer>,
+}
+
+/// The result of a turn, beside the node's new state.
+#[derive(Default)]
+pub(super) struct Turned {
+    effects: Vec<Effect>,
+    /// Whether the node has died while the transaction was open.
+    has_died_open: bool,
+    /// The situation of an abort in this turn. The node's state keeps no reason.
+    abort: Option<String>,
 }
 
 impl Node {
@@ -124,62 +132,85 @@ impl Node {
 }
 
 impl Check {
-    pub(super) fn turn(&self, state: &mut State, event: &Event, ending: Ending) {
-        let input = match event {
+    /// An action in which the node takes part.
+    pub(super) fn turn(&self, state: &mut State, action: &Action) {
+        match action {
+            Action::Turn(Event::Answer(message), _) => _ = state.network.remove(message),
+            Action::Turn(Event::GiveUp(at), _) => {
+                state.left.delays -= u16::from(state.is_under_way(*at));
+            }
+            _ => {}
+        }
+        let turn = |node: &mut Node, action: &Action| self.turn_of_node(node, action);
+        let turned = self.turns.take(&mut state.node, action.clone(), turn);
+        if matches!(action, Action::Crash | Action::Turn(_, Ending::Dies)) {
+            state.left.crashes -= 1;
+            // Answers die with the connections. Calls may still arrive.
+            state.network.retain(Message::is_call);
+        }
+        if turned.has_died_open {
+            if state.node.commits() == Some(false) {
+                state.broken = Some(Violation::new(invariants::SURVIVES, "it is aborted"));
+            }
+            let is_prepared = state.databases.iter().any(|one| one.work == Work::Prepared);
+            self.reach_if(is_prepared, "a prepared session outlives a restart");
+        }
+        self.release(state, &turned);
+    }
+
+    /// The part of an action that depends only on the node.
+    fn turn_of_node(&self, node: &mut Node, action: &Action) -> Turned {
+        let (machine, mut turned) = (self.case.machine, Turned::default());
+        if *action == Action::Sync {
+            node.durable = node.saved.clone();
+            return turned;
+        }
+        if let Action::Turn(event, _) = action {
+            let (input, mut out) = (self.input(node, event), Output::new());
+            (machine.step)(&node.saved, &mut node.live, input, &mut out);
+            turned.effects = node.take(machine, out);
+        }
+        if matches!(action, Action::Crash | Action::Turn(_, Ending::Dies)) {
+            let (durable, mut out) = (std::mem::take(&mut node.durable), Output::new());
+            let is_open = |known: &Known| !known.sealed && known.decision.is_none();
+            turned.has_died_open = durable.known.as_ref().is_some_and(is_open);
+            *node = Node { saved: durable.clone(), durable, ..Node::default() };
+            if Transaction::is_open(&node.saved) {
+                (machine.restart)(&node.saved, &mut node.live, &mut out);
+            }
+            turned.effects = node.take(machine, out);
+        }
+        if let Some(Known { decision: Some(Decision::Abort(reason)), .. }) = &node.saved.known
+            && !reason.refusal.code.is_empty()
+        {
+            turned.abort = Some(format!("aborted: {}", reason.refusal.code));
+        }
+        node.simplify();
+        turned
+    }
+
+    fn input(&self, node: &mut Node, event: &Event) -> Input {
+        match event {
             Event::Add(at) => {
                 Input::Add { request: RequestId((*at).into()), branch: self.branch(*at) }
             }
             Event::Command(command) => {
                 Input::Command { request: COMMAND, command: command.clone(), reason: String::new() }
             }
-            Event::Answer(message) => {
-                state.network.remove(message);
-                answer(message.clone())
-            }
-            Event::GiveUp(at) => {
-                state.left.delays -= u16::from(state.is_under_way(*at));
-                answer(Message(*at, state.node.silence(*at)))
-            }
+            Event::Answer(message) => answer(message.clone()),
+            Event::GiveUp(at) => answer(Message(*at, node.silence(*at))),
             Event::Deadlock(at) => {
                 answer(Message(*at, Content::Vote(Vote::Lost(refusal("deadlock")))))
             }
             Event::Fire(timer) => {
-                state.node.timers.remove(timer);
+                node.timers.remove(timer);
                 Input::Fired(*timer)
             }
-        };
-        let (node, mut out) = (&mut state.node, Output::new());
-        (self.case.machine.step)(&node.saved, &mut node.live, input, &mut out);
-        let effects = node.take(self.case.machine, out);
-        match ending {
-            Ending::Whole => self.release(state, effects),
-            Ending::Dies => self.crash(state),
         }
     }
 
-    pub(super) fn crash(&self, state: &mut State) {
-        state.left.crashes -= 1;
-        let durable = std::mem::take(&mut state.node.durable);
-        let is_open = |known: &Known| !known.sealed && known.decision.is_none();
-        let was_open = durable.known.as_ref().is_some_and(is_open);
-        state.node = Node { saved: durable.clone(), durable, ..Node::default() };
-        // Answers die with the connections. Calls may still arrive.
-        state.network.retain(Message::is_call);
-        let (node, mut out) = (&mut state.node, Output::new());
-        if Transaction::is_open(&node.saved) {
-            (self.case.machine.restart)(&node.saved, &mut node.live, &mut out);
-        }
-        let effects = node.take(self.case.machine, out);
-        if was_open && node.commits() == Some(false) {
-            state.broken = Some(Violation::new(invariants::SURVIVES, "it is aborted"));
-        }
-        let is_prepared = state.databases.iter().any(|one| one.work == Work::Prepared);
-        self.reach_if(was_open && is_prepared, "a prepared session outlives a restart");
-        self.release(state, effects);
-    }
-
-    fn release(&self, state: &mut State, effects: Vec<Effect>) {
-        for effect in effects {
+    fn release(&self, state: &mut State, turned: &Turned) {
+        for effect in &turned.effects {
             let (branch, call) = match effect {
                 Effect::Prepare { branch, .. } => (branch, Call::Prepare),
                 Effect::Commit { branch, .. } => (branch, Call::Commit),
@@ -187,21 +218,17 @@ impl Check {
                 Effect::Call { branch, verb: Verb::Do, .. } => (branch, Call::Do),
                 Effect::Call { branch, .. } => (branch, Call::Undo),
                 Effect::Reply { request, answer } => {
-                    hear(state, request, &answer);
+                    hear(state, *request, answer);
                     continue;
                 }
                 _ => continue,
             };
-            state.network.insert(Message(branch, Content::Call(call)));
+            state.network.insert(Message(*branch, Content::Call(call)));
         }
-        match state.node.saved.known.as_ref().and_then(|known| known.decision.as_ref()) {
-            Some(Decision::Abort(reason)) if !reason.refusal.code.is_empty() => {
-                self.reach_if(true, &format!("aborted: {}", reason.refusal.code));
-            }
-            Some(Decision::Commit) => self.reach_if(state.added > 0, "committed"),
-            _ => {}
+        if let Some(situation) = &turned.abort {
+            self.reach_if(true, situation);
         }
-        state.node.simplify();
+        self.reach_if(state.added > 0 && state.node.commits() == Some(true), "committed");
     }
 
     fn branch(&self, at: Index) -> Branch {

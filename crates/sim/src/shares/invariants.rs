@@ -1,15 +1,13 @@
 //! What must hold in a spread cluster. The facts are those of an observer who sees everything.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::ops::Range;
 
 use handfast_core::{id::RunId, plan::Kind, share::Map};
 
 use super::{Situation, work::Gid};
 use crate::{
     explore::Violation,
+    sorted::{SortedMap, SortedSet},
     world::{Branch, State},
 };
 
@@ -35,7 +33,7 @@ pub const INVARIANTS: &[&str] = &[
 #[derive(Default)]
 struct Seen {
     /// The states of the branches of each run that has reached a resource.
-    runs: BTreeMap<RunId, [Option<State>; 2]>,
+    runs: SortedMap<RunId, [Option<State>; 2]>,
     /// Whether it committed, as its client heard.
     told: Option<bool>,
     /// The time of its last record.
@@ -55,10 +53,10 @@ pub struct Facts {
     /// The transactions that have a lock, when a call arrives.
     pub holders: Vec<Gid>,
     gids: Vec<Seen>,
-    gid_of: BTreeMap<RunId, Gid>,
-    joined_after_copy: BTreeSet<u32>,
+    gid_of: SortedMap<RunId, Gid>,
+    joined_after_copy: SortedSet<u32>,
     /// The deliveries in the queue: when the append of each began, and when it was committed.
-    queue: BTreeMap<Gid, Range<u64>>,
+    queue: SortedMap<Gid, Range<u64>>,
     /// The one of them that has been called.
     delivering: Option<Gid>,
 }
@@ -90,7 +88,7 @@ impl Facts {
 
     pub fn reached(&mut self, branch: Branch, before: State, state: State) {
         let gid = self.gid(branch.run);
-        let states = self.gids[gid.0].runs.entry(branch.run).or_default();
+        let states = self.gids[gid.0].runs.get_or_default(branch.run);
         states[usize::from(branch.index)] = Some(state);
         self.check(gid);
         let is_smooth = before != state && !state.is_aborted() || !self.is_undisturbed(gid);

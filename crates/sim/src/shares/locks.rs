@@ -1,8 +1,6 @@
 //! The locks of transactions: a table at the owner, which outlasts it, and the tries and sweeps of
 //! shares.
 
-use std::collections::BTreeMap;
-
 use handfast_core::{share::Blocks, transaction::Input};
 use handfast_log::Log as _;
 
@@ -13,6 +11,7 @@ use super::{
     work::Gid,
     world::Outside,
 };
+use crate::sorted::SortedMap;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
@@ -28,13 +27,13 @@ pub enum ToLocks {
 }
 
 /// The holder of each lock.
-pub type Table = BTreeMap<usize, Lease>;
+pub type Table = SortedMap<usize, Lease>;
 
 pub fn handle(table: &mut Table, call: ToLocks, net: &mut Network) {
     match call {
         ToLocks::Acquire(lease) => {
             let lock = lease.gid.lock().expect("only those with a lock ask");
-            let is_granted = *table.entry(lock).or_insert(lease) == lease;
+            let is_granted = *table.get_or_insert(lock, lease) == lease;
             net.send(Event::Share(lease.epoch, ToShare::Granted(lease, is_granted)));
         }
         ToLocks::Release(lease) if net.makes(Mistake::ReleasesByGid) => {
@@ -47,16 +46,15 @@ pub fn handle(table: &mut Table, call: ToLocks, net: &mut Network) {
 #[derive(Default)]
 pub struct Tries {
     /// By token, each with the time when it was sent.
-    asked: BTreeMap<u64, (Request, u64)>,
+    asked: SortedMap<u64, (Request, u64)>,
     /// The leases of open transactions.
-    held: BTreeMap<Gid, Lease>,
+    held: SortedMap<Gid, Lease>,
 }
 
 impl Tries {
     pub fn forget(&mut self, blocks: Blocks, net: &mut Network) {
         self.held.retain(|gid, _| !blocks.contains(gid.block()));
-        for (_, (asked, _)) in self.asked.extract_if(.., |_, it| blocks.contains(it.0.gid.block()))
-        {
+        for (_, (asked, _)) in self.asked.extract_if(|_, it| blocks.contains(it.0.gid.block())) {
             net.send(Event::Answer(asked, Reply::Stopping));
         }
     }
@@ -118,7 +116,7 @@ impl Share {
                 continue;
             }
             if self.is_open(lease.gid) {
-                self.tries.held.entry(lease.gid).or_insert(lease);
+                self.tries.held.get_or_insert(lease.gid, lease);
                 continue;
             }
             net.note(self.epoch, Situation::Swept);

@@ -1,7 +1,5 @@
 //! How a share takes blocks, and how it drains and gives them.
 
-use std::collections::BTreeMap;
-
 use handfast_core::{
     plan::Kind,
     share::{Blocks, Step, block},
@@ -18,6 +16,7 @@ use super::{
     work::Gid,
     world::Outside,
 };
+use crate::sorted::SortedMap;
 
 #[derive(Default)]
 pub struct Moves {
@@ -27,7 +26,7 @@ pub struct Moves {
     /// A take or a give has no answer yet.
     is_waiting: bool,
     /// An id from when each block left last.
-    left_at: BTreeMap<u8, u64>,
+    left_at: SortedMap<u8, u64>,
 }
 
 impl Moves {
@@ -142,7 +141,7 @@ impl Share {
         self.parked.retain(|gid, _| !is_gone(*gid));
         self.calls.retain(|_, (gid, ..)| !is_gone(*gid));
         self.tries.forget(blocks, net);
-        for (_, caller) in self.callers.extract_if(.., |_, caller| is_gone(caller.gid)) {
+        for (_, caller) in self.callers.extract_if(|_, caller| is_gone(caller.gid)) {
             net.send(Event::Answer(caller, Reply::Moved));
         }
     }

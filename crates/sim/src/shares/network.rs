@@ -1,6 +1,6 @@
 //! Virtual time, chance, and the messages that are under way.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use handfast_core::{
     share::{Blocks, Map},
@@ -16,7 +16,7 @@ use super::{
     store::Statement,
     work::Gid,
 };
-use crate::{random::Random, world::State};
+use crate::{random::Random, sorted::SortedMap, world::State};
 
 /// Faults end at this time.
 pub const CALM_MS: u64 = 8_000;
@@ -111,7 +111,7 @@ pub struct Network {
     pub weather: Weather,
     pub facts: Facts,
     mistake: Option<Mistake>,
-    events: BTreeMap<(u64, u64), Box<Event>>,
+    events: SortedMap<(u64, u64), Box<Event>>,
     ids: u64,
 }
 
@@ -125,7 +125,7 @@ impl Network {
         let (stale, slow) = (draw([0, 500, 900]), draw([0, 0, 300]));
         let leaves = if facts.is_planned { 70 } else { *random.pick(&[0, 20, 60]) };
         let weather = Weather { lost, late, torn, refused, stale, slow, leaves };
-        Self { now: 0, random, weather, facts, mistake, events: BTreeMap::new(), ids: 0 }
+        Self { now: 0, random, weather, facts, mistake, events: SortedMap::new(), ids: 0 }
     }
 
     pub fn makes(&self, mistake: Mistake) -> bool {

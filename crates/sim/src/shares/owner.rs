@@ -59,7 +59,7 @@ impl Owner {
         let ends_older = net.makes(Mistake::EndsOlderSessions);
         let keeps = net.makes(Mistake::KeepsSessions);
         let is_over = |epoch| !keeps && has_ended(epoch) || ends_older && epoch < self.claim.epoch;
-        for (_, epoch) in resources.sessions.extract_if(.., |_, epoch| is_over(*epoch)) {
+        for (_, epoch) in resources.sessions.extract_if(|_, epoch| is_over(*epoch)) {
             net.note(epoch, Situation::SessionEnded);
             net.facts.ended_session(epoch, &store.map);
         }

@@ -1,7 +1,7 @@
 //! The resources. Branch 0 of a two-phase commit is at a shard, which forgets old branches. Branch
 //! 1 is at a database that binds a prepared branch to its session.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use handfast_core::{id::RunId, plan::Kind, share::share_of};
 
@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     cluster::Order,
+    sorted::SortedMap,
     world::{Branch, Cast, Database, State},
 };
 
@@ -38,10 +39,10 @@ pub struct Resources {
     pub claim: Claim,
     pub prepared: BTreeSet<Branch>,
     /// The epoch that has a session for each branch. No other can finish it.
-    pub sessions: BTreeMap<Branch, u32>,
+    pub sessions: SortedMap<Branch, u32>,
     database: Database,
     finished: VecDeque<(u64, RunId)>,
-    floors: BTreeMap<u8, RunId>,
+    floors: SortedMap<u8, RunId>,
 }
 
 impl Resources {
@@ -81,7 +82,7 @@ impl Resources {
     fn is_below_floor(&mut self, branch: Branch, net: &Network) -> bool {
         let share = |run| if net.makes(Mistake::OneFloor) { 0 } else { share_of(run) };
         while let Some((_, run)) = self.finished.pop_front_if(|it| it.0 + REMEMBERS_MS < net.now) {
-            let floor = self.floors.entry(share(run)).or_insert(run);
+            let floor = self.floors.get_or_insert(share(run), run);
             *floor = run.max(*floor);
         }
         branch.index == 0 && self.floors.get(&share(branch.run)).is_some_and(|it| branch.run <= *it)

@@ -1,11 +1,6 @@
 //! A share: its turns, its callers, and its calls of resources.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    mem,
-    rc::Rc,
-    sync::Arc,
-};
+use std::{collections::VecDeque, mem, rc::Rc, sync::Arc};
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -30,6 +25,7 @@ use super::{
 };
 use crate::{
     cluster::{Order, branch_of},
+    sorted::SortedMap,
     world::State,
 };
 
@@ -46,11 +42,11 @@ pub struct Share {
     pub map: Map,
     pub moves: Moves,
     pub tries: Tries,
-    pub callers: BTreeMap<RequestId, Request>,
+    pub callers: SortedMap<RequestId, Request>,
     /// The calls that are under way, each with the time when it left.
-    pub calls: BTreeMap<u64, (Gid, Call, u64)>,
+    pub calls: SortedMap<u64, (Gid, Call, u64)>,
     /// The calls that wait for their turn in the queue, or for their block to stay.
-    pub parked: BTreeMap<Gid, Vec<Call>>,
+    pub parked: SortedMap<Gid, Vec<Call>>,
     /// What is sent when the store has acknowledged the turn.
     pub then: Vec<Event>,
     /// Whether the store has confirmed the claim at the resources.
@@ -89,9 +85,9 @@ impl Share {
             map: store.map.clone(),
             moves: Moves::default(),
             tries: Tries::default(),
-            callers: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            parked: BTreeMap::new(),
+            callers: SortedMap::new(),
+            calls: SortedMap::new(),
+            parked: SortedMap::new(),
             then: Vec::new(),
             is_checked: net.makes(Mistake::CallsUnchecked),
             is_closed: false,
@@ -326,7 +322,7 @@ impl Share {
             other => unreachable!("no transaction of this model asks for {other:?}"),
         };
         let call = Call { epoch: self.epoch, id: net.id(), branch: branch_of(run, index), order };
-        self.parked.entry(gid).or_default().push(call);
+        self.parked.get_or_default(gid).push(call);
         if gid.kind() == Kind::Deliver {
             self.ask(Statement::GiveTurn, net);
         } else if gid.kind() == Kind::Prepare || self.moves.serves(gid) {

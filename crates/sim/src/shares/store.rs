@@ -1,12 +1,6 @@
 //! The store: one server, which does each statement at once. [`crate::cluster`] has its replicas.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, btree_map},
-    ops::Range,
-    rc::Rc,
-    sync::Arc,
-};
+use std::{cell::RefCell, ops::Range, rc::Rc, sync::Arc};
 
 use handfast_core::{
     id::RunId,
@@ -22,6 +16,7 @@ use super::{
     resources::Claim,
     work::Gid,
 };
+use crate::sorted::SortedMap;
 
 /// A share that is silent for so long is ended.
 const LEASE_MS: u64 = 700;
@@ -57,9 +52,9 @@ pub struct Store {
     /// How far its clock is ahead of the true time.
     pub ahead_ms: u64,
     /// The numbers of the deliveries in the queue.
-    pub lane: BTreeMap<Gid, u64>,
+    pub lane: SortedMap<Gid, u64>,
     newest_ms: u64,
-    heartbeats: BTreeMap<u32, u64>,
+    heartbeats: SortedMap<u32, u64>,
 }
 
 impl Store {
@@ -170,9 +165,9 @@ impl Store {
             if queued.is_none_or(|places| places.is_empty()) {
                 self.lane.remove(&gid);
                 net.facts.dequeued(gid);
-            } else if let btree_map::Entry::Vacant(row) = self.lane.entry(gid) {
+            } else if !self.lane.contains_key(&gid) {
                 let by_clock = net.makes(Mistake::NumbersByClock);
-                row.insert(if by_clock { append.own_ms } else { append.position });
+                self.lane.insert(gid, if by_clock { append.own_ms } else { append.position });
                 let visible = net.id();
                 if net.facts.queued(gid, append.position..visible) {
                     net.note(epoch, Situation::Overtaken);

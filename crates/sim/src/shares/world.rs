@@ -1,7 +1,5 @@
 //! One world: its shares and all around them, its faults, its requests, and the loop over events.
 
-use std::collections::BTreeMap;
-
 use handfast_core::share::BLOCKS;
 use handfast_log::Log as _;
 
@@ -16,6 +14,7 @@ use super::{
     store::{Statement, Store},
     work::Gid,
 };
+use crate::sorted::SortedMap;
 
 const TICK_MS: u64 = 50;
 /// A request gets no answer after this time.
@@ -40,12 +39,12 @@ pub struct Outside {
 pub struct World {
     out: Outside,
     /// The processes, by epoch. Some of these epochs have ended.
-    shares: BTreeMap<u32, Share>,
+    shares: SortedMap<u32, Share>,
     /// So many are kept running.
     nodes: usize,
     owner: Owner,
     /// The requests that have no answer, each with the time when it was sent.
-    requests: BTreeMap<u64, (Gid, u64)>,
+    requests: SortedMap<u64, (Gid, u64)>,
     is_probing: bool,
 }
 

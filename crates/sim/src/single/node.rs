@@ -1,17 +1,24 @@
 //! The node: one machine, its log, and its timers.
 
-use std::{collections::BTreeSet, convert::Infallible, hash::Hash};
+use std::{convert::Infallible, hash::Hash};
 
 use handfast_core::{
     machine::{Machine, Output},
     time::{Now, Timer},
 };
 
-use crate::mutants::Functions;
+use crate::{mutants::Functions, sorted::SortedSet};
 
 /// A machine that is told the time with its inputs.
 pub trait Timed:
-    Machine<Timer = Timer, Evicted = Infallible, Saved: Hash, Live: Hash, Input: From<Timer>>
+    Machine<
+        Timer = Timer,
+        Evicted = Infallible,
+        Saved: Hash,
+        Live: Hash,
+        Input: From<Timer> + Hash,
+        Effect: Hash,
+    >
 {
     /// What a node does itself about an effect; `None` if the effect is for the outside.
     fn inside(effect: &Self::Effect) -> Option<Inside>;
@@ -33,6 +40,33 @@ pub enum Inside {
     TellTime,
 }
 
+/// What happens to a node whose machine has the input `I`.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Event<I> {
+    Input(I),
+    Fire(Timer),
+    /// It is told the time, after a start.
+    Time(Now),
+    /// Time has passed.
+    Pass(Now),
+    Crash,
+}
+
+impl<I: Clone + From<Timer>> Event<I> {
+    /// The input of the turn that it causes, if it causes one.
+    pub fn input<M: Timed<Input = I>>(&self) -> Option<I> {
+        match self {
+            Self::Input(input) => Some(input.clone()),
+            Self::Fire(timer) => Some((*timer).into()),
+            Self::Time(now) => Some(M::time(*now)),
+            Self::Pass(_) | Self::Crash => None,
+        }
+    }
+}
+
+/// The records of a turn, and its effects for the outside.
+pub(super) type Turned<M> = (Vec<<M as Machine>::Record>, Vec<<M as Machine>::Effect>);
+
 /// A machine as a partition runs it, with the saved state `S` and the live state `L`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Node<S, L> {
@@ -43,7 +77,7 @@ pub struct Node<S, L> {
     /// What a crash leaves of `saved`.
     pub durable: S,
     /// The timers that are armed.
-    pub timers: BTreeSet<Timer>,
+    pub timers: SortedSet<Timer>,
     /// Whether it waits to be told the time.
     pub asks_time: bool,
 }
@@ -60,8 +94,23 @@ impl<S: Clone + Default + Eq, L: Clone + Default + Eq> Node<S, L> {
         self.take(machine, out)
     }
 
+    pub(super) fn change<M: Timed<Saved = S, Live = L>>(
+        &mut self,
+        machine: &Functions<M>,
+        event: &Event<M::Input>,
+    ) -> Turned<M> {
+        match event {
+            Event::Input(_) => {}
+            Event::Fire(timer) => _ = self.timers.remove(timer),
+            Event::Time(_) => self.asks_time = false,
+            Event::Pass(now) => self.pass::<M>(*now),
+            Event::Crash => self.crash(machine),
+        }
+        event.input::<M>().map(|input| self.turn(machine, input)).unwrap_or_default()
+    }
+
     /// Loses what was not synced, and starts again.
-    pub(super) fn crash<M: Timed<Saved = S, Live = L>>(&mut self, machine: &Functions<M>) {
+    fn crash<M: Timed<Saved = S, Live = L>>(&mut self, machine: &Functions<M>) {
         let durable = std::mem::take(&mut self.durable);
         *self = Self { saved: durable.clone(), durable, ..Self::default() };
         if M::is_open(&self.saved) {
@@ -81,14 +130,9 @@ impl<S: Clone + Default + Eq, L: Clone + Default + Eq> Node<S, L> {
         self.asks_time || self.due(now).is_some()
     }
 
-    /// Whether [`Node::pass`] would change anything.
-    pub(super) fn lags(&self) -> bool {
-        self.live != L::default() || self.durable != self.saved
-    }
-
     /// Time has passed: lazy records are synced by now. The machine knows the time, as if an input
     /// that changes nothing had told it. So fewer states differ.
-    pub(super) fn pass<M: Timed<Saved = S, Live = L>>(&mut self, now: Now) {
+    fn pass<M: Timed<Saved = S, Live = L>>(&mut self, now: Now) {
         self.durable.clone_from(&self.saved);
         self.retire::<M>();
         if self.live != L::default() {

@@ -1,6 +1,6 @@
 //! What must hold, as seen by an observer who hears every call and every answer.
 
-use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use handfast_core::{
     plan::{CallContext, Kind},
@@ -11,7 +11,7 @@ use super::{
     Action, Check, Does, Op, Said, State, TICK_MS, Timeout, Truth, choices::ONE_SIGNAL,
     driver::OUTPUT,
 };
-use crate::explore::Violation;
+use crate::{explore::Violation, sorted::SortedMap};
 
 pub(super) const COUNTS: &str = "what was taken or kept counts, and only once";
 pub(super) const LATE: &str = "what is too late is told so, and has no effect";
@@ -54,7 +54,7 @@ pub(super) struct Seen {
     /// Whether a timer was armed for that.
     pub is_armed: bool,
     /// The calls that the node heard accepted, each with the time for its reply.
-    pub accepted: BTreeMap<Op, u64>,
+    pub accepted: SortedMap<Op, u64>,
     /// Whether a call of a delayed delivery could not leave.
     pub is_unsent: bool,
     /// Whether the node has heard that its service has begun the work.
@@ -103,7 +103,7 @@ impl State {
         holds: bool,
         invariant: &'static str,
         at: Index,
-        otherwise: &str,
+        otherwise: impl Display,
     ) {
         if !holds && self.broken.is_none() {
             self.broken = Some(Violation::new(invariant, format!("#{at}: {otherwise}")));
@@ -171,7 +171,7 @@ impl Check {
                     is_kept && (is_by_hand || matches!(why, Late::Aborted | Late::Skipped));
                 state.require(counted.is_none() || is_unused, COUNTS, at, "it has counted");
                 let is_true = self.is_too_late(state, at, *why);
-                state.require(is_true, LATE, at, &format!("it is not true that {why}"));
+                state.require(is_true, LATE, at, format_args!("it is not true that {why}"));
                 state.seen[usize::from(at)].is_closed = true;
                 self.reach("too late");
             }
@@ -179,7 +179,7 @@ impl Check {
                 let is_called = self.any_service(state, at, |it| !it.calls.is_empty());
                 state.require(is_called, COUNTS, at, "no call is under way");
             }
-            other => state.require(!is_final, COUNTS, at, &format!("the answer is {other:?}")),
+            other => state.require(!is_final, COUNTS, at, format_args!("the answer is {other:?}")),
         }
     }
 
@@ -333,7 +333,7 @@ impl Check {
                 _ => ORDER,
             };
             let is_same = found == wanted.map(|number| self.output(before, number)).as_ref();
-            state.require(is_same, invariant, before, &format!("its output is {found:?}"));
+            state.require(is_same, invariant, before, format_args!("its output is {found:?}"));
         }
     }
 

@@ -34,13 +34,15 @@ pub(super) enum Event {
 /// The number of the state after a turn, what has left, and how many records the turn has made.
 type Turned = (usize, Rc<[Effect]>, usize);
 
-/// Which promises to the runtime a state keeps.
+/// Which promises to the runtime a state keeps, and what else is computed once for it.
 #[derive(Clone, Copy)]
 pub(super) struct Kept {
     /// The machine is the same after an eviction.
     pub eviction: bool,
     /// If it says that it sleeps, a start need not load it before that time.
     pub sleep: bool,
+    /// Whether records wait for a sync.
+    pub has_notes: bool,
 }
 
 pub(super) struct Nodes {
@@ -52,7 +54,8 @@ pub(super) struct Nodes {
 impl Nodes {
     /// The node without a transaction has the number 0.
     pub fn new(machine: &'static Functions<Transaction>) -> Self {
-        let all = [(Rc::default(), Kept { eviction: true, sleep: true })].into_iter().collect();
+        let kept = Kept { eviction: true, sleep: true, has_notes: false };
+        let all = [(Rc::default(), kept)].into_iter().collect();
         Self { machine, all, turns: HashMap::default() }
     }
 
@@ -75,10 +78,14 @@ impl Nodes {
         let is_same = node.saved != node.durable
             || evicted.is_none_or(|it| (self.machine.restore)(&node.saved, it) == node.live);
         node.simplify();
-        let sleep = node.may_sleep(self.machine);
         let entry = self.all.entry(Rc::new(node));
         let turned = (entry.index(), effects.into(), records);
-        entry.or_insert(Kept { eviction: true, sleep }).eviction &= is_same;
+        let kept = entry.or_insert_with_key(|node| Kept {
+            eviction: true,
+            sleep: node.may_sleep(self.machine),
+            has_notes: node.saved != node.durable,
+        });
+        kept.eviction &= is_same;
         self.turns.entry(key).or_insert(turned).clone()
     }
 }

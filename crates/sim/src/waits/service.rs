@@ -1,10 +1,9 @@
 //! The service or database of a branch, behind a barrier, and the calls that are on their way.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use handfast_core::plan::{Kind, Verb};
 
 use super::{Does, Part};
+use crate::sorted::{SortedMap, SortedSet};
 
 /// A service accepts the same call so often, and then answers it at once. Otherwise a run without
 /// replies would have no last state.
@@ -54,11 +53,11 @@ pub(super) struct Service {
     /// If each do begins a job: whether the job succeeds that the driver has begun last.
     pub polled_job: Option<bool>,
     /// How often it has accepted each call. It may reply to these from then on.
-    pub accepted: BTreeMap<Op, u8>,
+    pub accepted: SortedMap<Op, u8>,
     /// The calls that the driver waits for, each with its answer if it has arrived; sorted.
     pub calls: Vec<(Op, Option<Said>)>,
     /// Calls that were given up, and may still arrive.
-    pub strays: BTreeSet<Op>,
+    pub strays: SortedSet<Op>,
 }
 
 impl Service {
@@ -115,7 +114,7 @@ impl Service {
         }
         let may_accept = part.does == Does::Later || op == Op::Poll;
         if may_accept && self.accepted.get(&op) != Some(&ACCEPTS_MAX) {
-            *self.accepted.entry(op).or_default() += 1;
+            *self.accepted.get_or_default(op) += 1;
             return Said::Accepted;
         }
         let is_refused = matches!(op, Op::Do | Op::Poll) && self.did == Some(false);

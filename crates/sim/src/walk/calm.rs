@@ -1,6 +1,6 @@
 //! The end of a world: no more faults, and everything must finish.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use crate::{
     explore::Violation,
@@ -21,7 +21,7 @@ pub(crate) fn settle(world: &mut World) -> Result<u64, Violation> {
     world.left.ballots = u16::MAX;
     world.left.takeovers = None;
     // Messages are faster than all timers here, so no model of timeouts is needed.
-    world.setup = Arc::new(Setup { patience: Patience::None, ..Setup::clone(&world.setup) });
+    world.setup = Rc::new(Setup { patience: Patience::None, ..Setup::clone(&world.setup) });
     let (hop, sync) = (Delay::exactly(1_000), Delay::exactly(0));
     let mut time = VirtualTime::new(world.clone(), hop, sync, 0);
     time.plan(0, Action::Heal);

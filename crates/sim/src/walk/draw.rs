@@ -1,6 +1,6 @@
 //! What is drawn from the seed: the world, the frequency of faults, and each step.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{plan::Kind, protocol::Algorithm, transaction::AckWhen};
 
@@ -237,7 +237,7 @@ impl Rates {
                 return Some(arrival(world, packet, random));
             }
             if random.one_in(2) {
-                return Some(Action::Lose(Arc::clone(packet)));
+                return Some(Action::Lose(Rc::clone(packet)));
             }
         }
         // Listing all steps takes longer, and is rarely needed.
@@ -256,7 +256,7 @@ impl Rates {
         let packet = random.pick(&world.network);
         Some(match world.arrives(packet) {
             true => arrival(world, packet, random),
-            false => Action::Lose(Arc::clone(packet)),
+            false => Action::Lose(Rc::clone(packet)),
         })
     }
 
@@ -268,10 +268,10 @@ impl Rates {
             }
         }
         if happens(self.drop, random) && world.left.drops > 0 && !world.network.is_empty() {
-            return Some(Action::Drop(Arc::clone(random.pick(&world.network))));
+            return Some(Action::Drop(Rc::clone(random.pick(&world.network))));
         }
         if happens(self.duplicate, random) && !world.network.is_empty() {
-            return Some(Action::Duplicate(Arc::clone(random.pick(&world.network))));
+            return Some(Action::Duplicate(Rc::clone(random.pick(&world.network))));
         }
         if happens(self.cut, random) && world.left.cuts > 0 {
             return Some(match world.cut_off {
@@ -313,7 +313,7 @@ impl Rates {
 
 fn arrival(world: &World, packet: &Packet, random: &mut Random) -> Action {
     let cast = *random.pick(world.casts(packet));
-    Action::Step(Step::Deliver(Arc::clone(packet), cast))
+    Action::Step(Step::Deliver(Rc::clone(packet), cast))
 }
 
 /// One of the listed actions, each with the same probability, without those that are delayed.

@@ -1,6 +1,6 @@
 //! Shortens the schedule of a failure (delta debugging, Zeller 1999).
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use super::{Failure, calm, check_nodes};
 use crate::{
@@ -14,7 +14,7 @@ const REPLAYS_MAX: usize = 4_000;
 pub(super) fn failure(
     violation: Violation,
     seed: u64,
-    setup: Arc<Setup>,
+    setup: Rc<Setup>,
     actions: Vec<Action>,
 ) -> Failure {
     // A replay checks all invariants after every step, so it may find another violation, and
@@ -47,8 +47,8 @@ pub(super) fn failure(
 
 /// Takes those steps of a schedule that are possible. Returns the first violation, and the steps
 /// that led to it.
-pub(crate) fn replay(setup: &Arc<Setup>, actions: &[Action]) -> Option<(Violation, Vec<Action>)> {
-    let mut world = World::new(Arc::clone(setup));
+pub(crate) fn replay(setup: &Rc<Setup>, actions: &[Action]) -> Option<(Violation, Vec<Action>)> {
+    let mut world = World::new(Rc::clone(setup));
     let mut done = Vec::new();
     for action in actions {
         if !world.can(action) {

@@ -1,6 +1,6 @@
 //! What the acceptors of Paxos commit have chosen, seen from outside. Nobody in the world sees it.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{id::RunId, protocol::paxos::Proposal};
 
@@ -9,7 +9,7 @@ use super::{Branch, Place, SHARD, World};
 impl World {
     /// Notes what a majority of acceptors has accepted in one ballot.
     pub(super) fn note_choices(&mut self) {
-        let setup = Arc::clone(&self.setup);
+        let setup = Rc::clone(&self.setup);
         for (transaction, spec) in setup.transactions.iter().enumerate() {
             let runs = if spec.has_acceptors() { self.facts[transaction].runs.len() } else { 0 };
             for run in 0..runs {

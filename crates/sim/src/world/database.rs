@@ -1,13 +1,12 @@
 //! A minimal database, which also stands for a service: the states of its branches.
 
-use std::collections::BTreeMap;
-
 use super::{Branch, Cast};
+use crate::sorted::SortedMap;
 
 /// A database. Branches that it never saw are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Database {
-    pub(super) branches: BTreeMap<Branch, State>,
+    pub(super) branches: SortedMap<Branch, State>,
 }
 
 /// The state of a branch at its participant.
@@ -70,21 +69,27 @@ impl Database {
 
     /// Prepares a branch, or holds its work open. A repeated call gets the first answer.
     pub fn prepare(&mut self, branch: Branch, cast: Cast, holds: bool) -> State {
-        *self.branches.entry(branch).or_insert(match cast {
-            Cast::Yes if holds => State::Held,
-            Cast::Yes => State::Prepared,
-            Cast::No => State::Aborted,
-            Cast::ReadOnly => State::ReadOnly,
-        })
+        *self.branches.get_or_insert(
+            branch,
+            match cast {
+                Cast::Yes if holds => State::Held,
+                Cast::Yes => State::Prepared,
+                Cast::No => State::Aborted,
+                Cast::ReadOnly => State::ReadOnly,
+            },
+        )
     }
 
     /// Does a step or takes a delivery. A repeated call gets the first answer, and what was undone
     /// before it came is refused.
     pub fn act(&mut self, branch: Branch, cast: Cast) -> State {
-        *self.branches.entry(branch).or_insert(match cast {
-            Cast::Yes | Cast::ReadOnly => State::Done,
-            Cast::No => State::Aborted,
-        })
+        *self.branches.get_or_insert(
+            branch,
+            match cast {
+                Cast::Yes | Cast::ReadOnly => State::Done,
+                Cast::No => State::Aborted,
+            },
+        )
     }
 
     /// Undoes a step. With `fences`, a step that never came is refused from now on.

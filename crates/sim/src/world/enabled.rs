@@ -1,6 +1,6 @@
 //! What can happen next.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{
     shard,
@@ -29,25 +29,25 @@ impl World {
     }
 
     /// The steps, and those that are faults only because somebody does not wait long enough.
-    pub fn steps(&self, put: &mut impl FnMut(Action)) {
+    pub fn steps(&self, put: &mut dyn FnMut(Action)) {
         for (at, packet) in self.network.iter().enumerate() {
             // It does not matter which of several copies arrives.
             if self.network[..at].contains(packet) {
                 continue;
             }
             if !self.arrives(packet) {
-                put(Action::Lose(Arc::clone(packet)));
+                put(Action::Lose(Rc::clone(packet)));
                 continue;
             }
             for cast in self.casts(packet) {
-                put(Action::Step(Step::Deliver(Arc::clone(packet), *cast)));
+                put(Action::Step(Step::Deliver(Rc::clone(packet), *cast)));
             }
         }
         self.steps_but_arrivals(put);
     }
 
     /// Those of [`World::steps`] that are not about a message under way.
-    pub fn steps_but_arrivals(&self, put: &mut impl FnMut(Action)) {
+    pub fn steps_but_arrivals(&self, put: &mut dyn FnMut(Action)) {
         (0..self.subjects()).for_each(|subject| self.steps_about(subject, put));
     }
 
@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Those of [`World::steps_but_arrivals`] that are about one of them.
-    pub fn steps_about(&self, subject: usize, put: &mut impl FnMut(Action)) {
+    pub fn steps_about(&self, subject: usize, put: &mut dyn FnMut(Action)) {
         let mut at = subject;
         if let Some(node) = self.nodes.get(at) {
             if node.is_up() {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    fn timers(&self, node: &Node, put: &mut impl FnMut(Action)) {
+    fn timers(&self, node: &Node, put: &mut dyn FnMut(Action)) {
         if node.has_notes() {
             put(Action::Step(Step::Flush(node.place)));
         }
@@ -128,7 +128,7 @@ impl World {
     }
 
     /// What can happen because somebody waits for a branch, or a branch for somebody.
-    fn waits(&self, branch: Branch, state: State, put: &mut impl FnMut(Action)) {
+    fn waits(&self, branch: Branch, state: State, put: &mut dyn FnMut(Action)) {
         let mut silence = |step, may_come| match may_come {
             false => put(Action::Step(step)),
             true if self.left.delays > 0 => put(Action::Delayed(step)),
@@ -195,7 +195,7 @@ impl World {
         !self.is_voting(branch.run) && known.is_none_or(|known| known.finished)
     }
 
-    fn people(&self, transaction: usize, put: &mut impl FnMut(Action)) {
+    fn people(&self, transaction: usize, put: &mut dyn FnMut(Action)) {
         let spec = &self.setup.transactions[transaction];
         let facts = &self.facts[transaction];
         if !self.coordinator(spec.coordinator).is_up() {
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    fn faults(&self, put: &mut impl FnMut(Action)) {
+    fn faults(&self, put: &mut dyn FnMut(Action)) {
         let mut put = |action| {
             if self.can(&action) {
                 put(action);
@@ -279,8 +279,8 @@ impl World {
         };
         for (at, packet) in self.network.iter().enumerate() {
             if !self.network[..at].contains(packet) && self.arrives(packet) {
-                put(Action::Drop(Arc::clone(packet)));
-                put(Action::Duplicate(Arc::clone(packet)));
+                put(Action::Drop(Rc::clone(packet)));
+                put(Action::Duplicate(Rc::clone(packet)));
             }
         }
         let mortals = self.nodes.iter().filter(|node| self.setup.may_die(node.place));

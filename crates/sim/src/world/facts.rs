@@ -1,14 +1,12 @@
 //! What an observer who hears everything knows about a transaction. Nobody in the world does.
 
-use std::collections::BTreeSet;
-
 use handfast_core::{
     id::RunId,
     protocol::paxos::{Proposal, Value},
 };
 
 use super::Branch;
-use crate::explore::Violation;
+use crate::{explore::Violation, sorted::SortedSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Facts {
@@ -26,15 +24,15 @@ pub struct Facts {
     /// The first durable decision: on which run, and whether to commit.
     pub decided: Option<(RunId, bool)>,
     /// Paxos commit: what leaders proposed to acceptors.
-    pub proposed: BTreeSet<(RunId, Proposal)>,
+    pub proposed: SortedSet<(RunId, Proposal)>,
     /// Paxos commit: what acceptors accepted, with their numbers.
-    pub accepted: BTreeSet<(RunId, Proposal, usize)>,
+    pub accepted: SortedSet<(RunId, Proposal, usize)>,
     /// Paxos commit: what a majority of acceptors accepted in one ballot.
-    pub chosen: BTreeSet<(RunId, Value)>,
+    pub chosen: SortedSet<(RunId, Value)>,
     /// Two-phase message: its caller's local transaction committed, or can never commit.
     pub local: Option<bool>,
     /// What its branches at shards have returned with their votes: a value for each `get`.
-    pub reads: BTreeSet<(Branch, Vec<i64>)>,
+    pub reads: SortedSet<(Branch, Vec<i64>)>,
     /// A rule that the driver of the coordinator saw broken.
     pub broken: Option<Violation>,
 }

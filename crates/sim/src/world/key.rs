@@ -4,7 +4,7 @@
 //! was aborted; and how often something was tried, which only makes waits longer (up to
 //! [`protocol::SILENT_MAX`], after which a shard takes its coordinator for dead).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use handfast_core::{
     id::RunId,
@@ -14,6 +14,7 @@ use handfast_core::{
 };
 
 use super::{Node, Place, SHARD, STEP_TRIES_MAX, Search, Timer};
+use crate::sorted::SortedSet;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct NodeKey {
@@ -21,8 +22,8 @@ pub(crate) struct NodeKey {
     is_up: bool,
     /// Only a coordinator's matters: its runs are named by it.
     epoch: Option<u32>,
-    active: BTreeSet<RunId>,
-    pub(super) timers: BTreeSet<Timer>,
+    active: SortedSet<RunId>,
+    pub(super) timers: SortedSet<Timer>,
     pub(super) search: Search,
     pub(super) durable: Vec<(Arc<str>, transaction::Saved)>,
     pub(super) in_memory: Vec<(Arc<str>, transaction::Saved, transaction::Live)>,

@@ -1,6 +1,6 @@
 //! What the coordinators know, and the states of the branches.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{
     id::RunId,
@@ -141,7 +141,7 @@ impl World {
     /// A database does something with a branch. Nothing happens if the branch is at a shard.
     pub(super) fn at_database(&mut self, branch: Branch, act: impl FnOnce(&mut Database)) {
         let Place::Database(number) = self.setup.branch(branch).at else { return };
-        act(Arc::make_mut(&mut self.databases[usize::from(number)]));
+        act(Rc::make_mut(&mut self.databases[usize::from(number)]));
     }
 }
 

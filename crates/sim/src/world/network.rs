@@ -1,6 +1,6 @@
 //! The messages of a world.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{
     protocol,
@@ -11,7 +11,7 @@ use handfast_core::{
 use super::{Branch, Place, Setup};
 
 /// A message under way. It may arrive now, or after any other; be lost; be doubled.
-pub type Packet = Arc<Message>;
+pub type Packet = Rc<Message>;
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

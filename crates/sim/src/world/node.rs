@@ -3,10 +3,7 @@
 //! What a node does depends only on its state and on what happens to it. So an exhaustive check
 //! takes each turn only once, see `memo`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{rc::Rc, sync::Arc};
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -28,6 +25,7 @@ use crate::{
     explore::Violation,
     invariants::driving,
     mutants::{Outside, Shard, Transaction},
+    sorted::{SortedMap, SortedSet},
 };
 
 /// The stream of a shard's machine.
@@ -41,11 +39,11 @@ pub struct Node {
     /// Its machine is in the stream [`SHARD`].
     pub shard: Process<Shard>,
     /// Armed timers, and after how many ms each fires.
-    pub timers: BTreeMap<Timer, u64>,
+    pub timers: SortedMap<Timer, u64>,
     /// How often it was started.
     pub epoch: u32,
     /// Runs that were begun or read back, and are not closed.
-    pub active: BTreeSet<RunId>,
+    pub active: SortedSet<RunId>,
     pub search: Search,
 }
 
@@ -89,6 +87,14 @@ impl From<Timer> for Event {
     }
 }
 
+/// What happens to a node between its turns.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Change {
+    /// It writes the records that wait for a sync.
+    Flush,
+    Crash,
+}
+
 /// What leaves a node.
 #[derive(Clone)]
 pub enum Out {
@@ -109,9 +115,9 @@ impl Node {
             place,
             transactions: Process::default(),
             shard: Process::default(),
-            timers: BTreeMap::new(),
+            timers: SortedMap::new(),
             epoch: 1,
-            active: BTreeSet::new(),
+            active: SortedSet::new(),
             search: Search::None,
         };
         if let Place::Shard(number) = place {
@@ -135,12 +141,17 @@ impl Node {
         self.transactions.syncs() + self.shard.syncs()
     }
 
-    pub(super) fn flush(&mut self) {
-        self.transactions.flush();
-        self.shard.flush();
+    pub(super) fn change(&mut self, change: Change) {
+        match change {
+            Change::Flush => {
+                self.transactions.flush();
+                self.shard.flush();
+            }
+            Change::Crash => self.crash(),
+        }
     }
 
-    pub(super) fn crash(&mut self) {
+    fn crash(&mut self) {
         self.transactions.crash();
         self.shard.crash();
         self.active.clear();
@@ -275,7 +286,7 @@ impl Node {
                 unreachable!("branches with rules have their own model")
             }
         };
-        out.push(Out::Send(Arc::new(message)));
+        out.push(Out::Send(Rc::new(message)));
     }
 
     fn release_of_shard(&mut self, effect: shard::Effect, out: &mut Vec<Out>) {
@@ -291,7 +302,7 @@ impl Node {
             shard::Effect::Inquire { branch } => Some(Message::Inquiry(Branch::of(&branch))),
             shard::Effect::Send { to, message } => Some(peer_message(self.place, &to, message)),
         };
-        out.extend(message.map(|message| Out::Send(Arc::new(message))));
+        out.extend(message.map(|message| Out::Send(Rc::new(message))));
     }
 
     /// Drops timers that would change nothing when they fire, see `prune`.

@@ -1,6 +1,6 @@
 //! What callers and operators do.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{
     id::RunId,
@@ -49,7 +49,7 @@ impl World {
     }
 
     fn begin(&mut self, transaction: usize, death: Option<Death>) {
-        let setup = Arc::clone(&self.setup);
+        let setup = Rc::clone(&self.setup);
         let spec = &setup.transactions[transaction];
         let attempt = self.facts[transaction].runs.len();
         let epoch = self.coordinator(spec.coordinator).epoch;

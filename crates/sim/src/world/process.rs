@@ -1,10 +1,12 @@
 //! A process: the production partition over a log in memory, which can crash and start again.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use handfast_core::machine::Machine;
 use handfast_log::Memory;
 use handfast_runtime::{Addressed, Effects, Partition, Staged};
+
+use crate::sorted::SortedMap;
 
 /// When a node dies within a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,7 +26,7 @@ pub struct Process<M: Machine> {
     up: Option<Partition<M, Memory>>,
     disk: Memory,
     /// What a crash would leave of each machine. It is kept beside the log, to compare the two.
-    durable: BTreeMap<Arc<str>, M::Saved>,
+    durable: SortedMap<Arc<str>, M::Saved>,
     /// Turns that had to wait for a sync.
     syncs: u32,
 }
@@ -155,6 +157,6 @@ impl<M: Machine> Default for Process<M> {
     /// A process that has never run, and is up.
     fn default() -> Self {
         let (up, _) = Partition::open(Memory::default()).expect(OPENS);
-        Self { up: Some(up), disk: Memory::default(), durable: BTreeMap::new(), syncs: 0 }
+        Self { up: Some(up), disk: Memory::default(), durable: SortedMap::new(), syncs: 0 }
     }
 }

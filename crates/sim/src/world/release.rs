@@ -1,6 +1,6 @@
 //! Turns of nodes, and what follows from them.
 
-use std::{rc::Rc, sync::Arc};
+use std::rc::Rc;
 
 use handfast_core::{
     id::{RequestId, RunId},
@@ -27,7 +27,7 @@ impl World {
 
     /// One turn of a node.
     pub(super) fn turn(&mut self, place: Place, event: Event, death: Option<Death>) {
-        let setup = Arc::clone(&self.setup);
+        let setup = Rc::clone(&self.setup);
         let at = self.index(place).expect("databases take no turns");
         let out: Rc<[Out]> = match self.memo.clone() {
             Some(memo) => {
@@ -35,7 +35,7 @@ impl World {
                 self.nodes[at] = after;
                 out
             }
-            None => Arc::make_mut(&mut self.nodes[at]).turn(&setup, event, death).into(),
+            None => Rc::make_mut(&mut self.nodes[at]).turn(&setup, event, death).into(),
         };
         out.iter().for_each(|out| self.release(out));
         self.coverage.reach_if(death.is_some(), Goal::Torn);
@@ -50,7 +50,7 @@ impl World {
                 if let Message::Peer(from, _, message) = &**packet {
                     self.overhear(*from, message);
                 }
-                self.send_packet(Arc::clone(packet));
+                self.send_packet(Rc::clone(packet));
             }
             Out::Reply(transaction, request, answer) => self.hear(*transaction, *request, answer),
             Out::Again(run, next) => {
@@ -124,12 +124,12 @@ impl World {
     }
 
     pub(super) fn send(&mut self, message: Message) {
-        self.send_packet(Arc::new(message));
+        self.send_packet(Rc::new(message));
     }
 
     fn send_packet(&mut self, packet: Packet) {
         // A repeated call adds nothing while the first is under way. Copies are a separate fault.
-        let is_equal = |other: &Packet| Arc::ptr_eq(other, &packet) || *other == packet;
+        let is_equal = |other: &Packet| Rc::ptr_eq(other, &packet) || *other == packet;
         if !self.setup.prunes || !self.network.iter().any(is_equal) {
             self.network.push(packet);
         }

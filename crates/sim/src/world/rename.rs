@@ -1,7 +1,7 @@
 //! Symmetry: worlds in which equal branches have exchanged their indices. Each has the votes, the
 //! messages and the participant of another, and everything happens there as it does here.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use handfast_core::{
     orphans::Listed,
@@ -90,7 +90,7 @@ impl Renamed for Packet {
             // These are about a whole transaction.
             Message::Ask(_) | Message::AskedBack(..) | Message::Peer(..) => {}
         }
-        Arc::new(message)
+        Rc::new(message)
     }
 }
 

@@ -1,9 +1,7 @@
 //! Workers that increment one number under a lock, in virtual time.
 
-use std::collections::BTreeMap;
-
 use super::{FAULT_ONE_IN, TTL_US};
-use crate::{lab::Options, random::Random, virtual_time::Delay};
+use crate::{lab::Options, random::Random, sorted::SortedMap, virtual_time::Delay};
 
 pub(super) const WORKERS: usize = 5;
 /// The time between reading and writing.
@@ -46,7 +44,7 @@ pub(super) struct Time<M> {
     pub sync: Delay,
     hop: Delay,
     /// By time. Of two events at the same time, the one with the lower number happens first.
-    events: BTreeMap<(u64, u64), Event<M>>,
+    events: SortedMap<(u64, u64), Event<M>>,
     last: u64,
 }
 
@@ -58,7 +56,7 @@ impl<M> Time<M> {
             random: Random::new(options.seed),
             sync: varied(options.sync_us),
             hop: varied(options.round_trip_us / 2),
-            events: BTreeMap::new(),
+            events: SortedMap::new(),
             last: 0,
         }
     }
