@@ -16,9 +16,9 @@ SECRET = "conformance-secret-0123456789"
 
 def eventually(look: Callable[[], T]) -> T:
     """Returns the first true result. Databases and the node have no event to wait for."""
-    end, pause = time.monotonic() + PATIENCE, 0.01
+    end, pause = time.monotonic() + PATIENCE, 0.05
     while not (found := look()):
         assert time.monotonic() < end, "it never happened"
         time.sleep(pause)
-        pause = min(pause * 1.5, 0.2)
+        pause = min(pause * 2, 0.25)
     return found

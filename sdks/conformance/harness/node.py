@@ -41,7 +41,7 @@ class Node:
         lines = [
             f'cluster = "{self.cluster}"',
             f'listen = "127.0.0.1:{self.port}"',
-            "recovery_interval_ms = 200",
+            "recovery_interval_ms = 1000",
             "test_clock = true",
             '[auth.tokens.suite]\nrole = "operate"\ntoken_file = "token"',
             '[auth.tokens.writer]\nrole = "write"\ntoken_file = "write"',

@@ -1,5 +1,6 @@
 """An HTTP server that records requests, passes them on, and loses what it is told to lose."""
 
+import socket
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -56,7 +57,14 @@ class Relay:
         ThreadingHTTPServer.request_queue_size = 128
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, args=[0.05], daemon=True).start()
+        self.is_closed = False
+        self.acceptor = threading.Thread(target=self.accept, daemon=True)
+        self.acceptor.start()
+
+    def accept(self) -> None:
+        """Unlike `serve_forever`, it does not poll for its end."""
+        while not self.is_closed:
+            self.server.handle_request()
 
     def reset(self) -> None:
         self.target: str | None = None
@@ -64,7 +72,9 @@ class Relay:
         self.requests: list[Request] = []
 
     def close(self) -> None:
-        self.server.shutdown()
+        self.is_closed = True
+        socket.create_connection(("127.0.0.1", self.server.server_port)).close()
+        self.acceptor.join()
         self.server.server_close()
 
     def forward(self, request: Request) -> httpx.Response:

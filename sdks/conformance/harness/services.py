@@ -21,7 +21,7 @@ class Programs:
         self._servers: dict[tuple[str, str], tuple[Program, str]] = {}
 
     def callers(self, language: str, count: int) -> list[Program]:
-        running = [one for one in self._callers[language] if one.process.poll() is None]
+        running = [one for one in self._callers[language] if one.is_running()]
         running += [Program(language, self._node_url) for _ in range(count - len(running))]
         self._callers[language] = running
         return running[:count]
@@ -29,7 +29,7 @@ class Programs:
     def server(self, language: str, token: str = TOKEN) -> tuple[Program, str]:
         """A program that serves, and its address."""
         found = self._servers.get((language, token))
-        if found is None or found[0].process.poll() is not None:
+        if found is None or not found[0].is_running():
             program = Program(language, self._node_url, token)
             fields = {"database": self._database_url, "secret": SECRET}
             port = program.run("serve", **fields, timeout_ms=PATIENCE * 1000)["port"]

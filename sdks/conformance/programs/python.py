@@ -6,13 +6,16 @@ One text serves both: without `asyncio`, no coroutine here ever suspends.
 import asyncio
 import contextlib
 import functools
+import importlib
 import os
+import sys
 import threading
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import anyio
+import python_forks
 import python_history
 import python_sagas
 import sqlalchemy
@@ -399,6 +402,10 @@ OPS += [start, wait, signal, cancel, snapshot, cut]
 OPS += [apply_flow, flows, flow, flow_runs, flow_run, delete_flow]
 OPS += [*python_sagas.OPS, *python_history.OPS]
 
+# What the libraries import at the first request or connection.
+LATE_IMPORTS = ["httpcore", "sqlalchemy.dialects.mysql", "sqlalchemy.dialects.postgresql"]
+LATE_IMPORTS += ["aiomysql", "asyncpg"] if IS_ASYNC else ["psycopg", "pymysql"]
+
 
 async def main() -> None:
     ops = {op.__name__: op for op in OPS}
@@ -421,4 +428,8 @@ async def main() -> None:
 if __name__ == "__main__":
     # PyMySQL would load all root certificates for each connection, although it checks none.
     os.environ["SSL_CERT_FILE"] = os.devnull
+    if "forks" in sys.argv[1:]:
+        for name in LATE_IMPORTS:
+            importlib.import_module(name)
+        python_forks.become_a_copy()
     (asyncio.run if IS_ASYNC else run_blocking)(main())

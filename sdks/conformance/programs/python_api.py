@@ -19,7 +19,7 @@ from sqlalchemy.orm import sessionmaker
 import handfast
 from handfast import json
 
-IS_ASYNC = sys.argv[1:] == ["asyncio"]
+IS_ASYNC = "asyncio" in sys.argv[1:]
 DRIVERS = {
     "postgres": "postgresql+asyncpg" if IS_ASYNC else "postgresql+psycopg",
     "mysql": "mysql+aiomysql" if IS_ASYNC else "mysql+pymysql",

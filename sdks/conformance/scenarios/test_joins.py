@@ -110,7 +110,7 @@ class Transfer:
     def go(self):
         if self.gate:
             self.gate.opened.set()
-        elif self.caller.process.poll() is None:
+        elif self.caller.is_running():
             self.caller.write("{}")
 
     def outcome(self):

@@ -1,10 +1,11 @@
 // What all commands share. The protocol is in sdks/conformance/README.md.
 
+import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
 import { type Connection, Handfast, type Pool, stringifyJson, type wire } from "handfast";
-import mysql from "mysql2/promise";
-import pg from "pg";
+import type mysql from "mysql2/promise";
+import type pg from "pg";
 
 /** Application code that catches every error. */
 export interface Action {
@@ -125,12 +126,16 @@ export function client({ timeout_ms, traceparent, literal, token }: Command): Ha
   });
 }
 
+/** Loads the driver only now, because many programs need none. */
+function newPool(url: string): Pool {
+  const load = createRequire(import.meta.url);
+  if (url.startsWith("mysql")) return (load("mysql2/promise") as typeof mysql).createPool(url);
+  const { Pool } = load("pg") as typeof pg;
+  return new Pool({ connectionString: url }).on("error", () => undefined);
+}
+
 export function poolOf(url: string): Pool {
-  const pool =
-    pools.get(url) ??
-    (url.startsWith("mysql")
-      ? mysql.createPool(url)
-      : new pg.Pool({ connectionString: url }).on("error", () => undefined));
+  const pool = pools.get(url) ?? newPool(url);
   pools.set(url, pool);
   return pool;
 }

@@ -13,15 +13,15 @@ import {
 import { type Command, client, readLine, write } from "./command.js";
 import * as flows from "./flows.js";
 import * as history from "./history.js";
-import * as sagas from "./sagas.js";
 import * as services from "./services.js";
 import * as transactions from "./transactions.js";
 
-const operations: Record<string, (hf: Handfast, command: Command) => Promise<object>> = {
+type Operations = Record<string, (hf: Handfast, command: Command) => Promise<object>>;
+
+const operations: Operations = {
   ...transactions,
   ...services,
   ...flows,
-  ...sagas,
   ...history,
 };
 
@@ -38,7 +38,10 @@ function failure(error: unknown): object {
 for (;;) {
   const command = parseJson(await readLine()) as Command;
   try {
-    const operation = operations[command.op];
+    // Most programs need neither Express nor Zod, which are slow to load.
+    const isForSagas = command.op.startsWith("code_");
+    const known: Operations = isForSagas ? await import("./sagas.js") : operations;
+    const operation = known[command.op];
     if (!operation) throw new Error(`there is no operation \`${command.op}\``);
     write(await operation(client(command), command));
   } catch (error) {

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 
-import express from "express";
+import type { Request, Response } from "express";
 import {
   type CalledTransaction,
   type Connection,
@@ -92,11 +92,7 @@ type JoinedBody = Pick<Command, "joins" | "actions" | "fail"> & {
   stops_url?: string;
 };
 
-async function joined(
-  tx: CalledTransaction,
-  request: express.Request,
-  response: express.Response,
-): Promise<void> {
+async function joined(tx: CalledTransaction, request: Request, response: Response): Promise<void> {
   const [body, actions] = [request.body as JoinedBody, new Actions()];
   const pause = async (at: string) =>
     body.stops_url && (await fetch(`${body.stops_url}/${at}`)).text();
@@ -113,6 +109,7 @@ async function joined(
 }
 
 export async function serve(hf: Handfast, { database, secret }: Command): Promise<object> {
+  const { default: express } = await import("express");
   const pool = poolOf(database);
   await barrier.createTable(pool);
   const all = steps({ pool, secret });
