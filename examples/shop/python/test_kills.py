@@ -117,7 +117,7 @@ def log_file(tmp_path_factory):
 def shop(log_file):
     server = os.environ.get("HANDFAST_TEST_POSTGRES", "").partition(",")[0]
     server = os.environ.get("SHOP_POSTGRES", server)
-    env = {**os.environ, "SHOP_POSTGRES": server, "SHOP_PORT": "0", "SHOP_JOB_SECONDS": "0.2"}
+    env = {**os.environ, "SHOP_POSTGRES": server, "SHOP_PORT": "0", "SHOP_JOB_SECONDS": "1"}
     start = os.environ.get("SHOP_START") or Path(__file__).with_name("start")
     with (
         log_file.open("w") as log,
