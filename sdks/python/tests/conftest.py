@@ -1,11 +1,15 @@
 """A test that needs a server has `postgres` or `mysql` among its fixtures or parameters."""
 
+import contextlib
+import gc
 import os
 
 import pytest
 from databases import VARIABLES, fresh
-from libraries import app, worlds  # noqa: F401
 from recorder import Recorder
+
+from handfast import barrier
+from handfast.testing import Node
 
 
 def pytest_collection_modifyitems(config, items):
@@ -19,6 +23,11 @@ def pytest_collection_modifyitems(config, items):
     ]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in left_out]
+
+
+def pytest_collection_finish():
+    # The imported modules stay until the end, so no garbage collection needs to visit them.
+    gc.freeze()
 
 
 @pytest.fixture
@@ -56,3 +65,37 @@ def recorder():
     recorder = Recorder()
     yield recorder
     recorder.close()
+
+
+@pytest.fixture(scope="session")
+def worlds():
+    with contextlib.ExitStack() as stack:
+        made = {}
+
+        def world(kind):
+            if kind not in made:
+                database, bus = stack.enter_context(fresh(kind)), Recorder()
+                stack.callback(bus.close)
+                database.run("CREATE TABLE item (name varchar(40) PRIMARY KEY)")
+                with contextlib.closing(database.connect()) as connection:
+                    barrier.install(connection)
+                    connection.commit()
+                node = stack.enter_context(Node({"db": database.url, "bus": f"service+{bus.url}"}))
+                made[kind] = database, node, bus
+            return made[kind]
+
+        yield world
+
+
+@pytest.fixture
+async def app(worlds, kind, library, monkeypatch):
+    # Imported here, because many files of tests need neither SQLAlchemy nor Django.
+    from libraries import App, connect, done
+
+    # These tests are coroutines only so that one text serves both kinds of libraries.
+    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
+    async with contextlib.AsyncExitStack() as stack:
+        world = worlds(kind)
+        app = App(world, library, await connect(stack, world[0], library))
+        yield app
+        await done(app.hf.close())

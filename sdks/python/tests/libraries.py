@@ -8,16 +8,14 @@ import django
 import psycopg
 import pytest
 import sqlalchemy as sa
-from databases import fresh
 from django.conf import settings
 from django.db import connections
 from django.db import transaction as django_transaction
-from recorder import Recorder, ended
+from recorder import ended
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from handfast import AsyncHandfast, Handfast, barrier
-from handfast.testing import Node
+from handfast import AsyncHandfast, Handfast
 
 ALCHEMY = ["session", "connection", "async_session", "async_connection", "async_psycopg_session"]
 PSYCOPG = ["psycopg", "psycopg_autocommit", "async_psycopg"]
@@ -51,26 +49,6 @@ async def entered(block):
     async with contextlib.AsyncExitStack() as stack:
         is_async = hasattr(block, "__aenter__")
         yield await done((stack.enter_async_context if is_async else stack.enter_context)(block))
-
-
-@pytest.fixture(scope="session")
-def worlds():
-    with contextlib.ExitStack() as stack:
-        made = {}
-
-        def world(kind):
-            if kind not in made:
-                database, bus = stack.enter_context(fresh(kind)), Recorder()
-                stack.callback(bus.close)
-                database.run("CREATE TABLE item (name varchar(40) PRIMARY KEY)")
-                with contextlib.closing(database.connect()) as connection:
-                    barrier.install(connection)
-                    connection.commit()
-                node = stack.enter_context(Node({"db": database.url, "bus": f"service+{bus.url}"}))
-                made[kind] = database, node, bus
-            return made[kind]
-
-        yield world
 
 
 class App:
@@ -163,14 +141,3 @@ async def connect(stack, database, library):
         db = session(engine) if "session" in library else await done(engine.connect())
     stack.push_async_callback(lambda: done(db.close()))
     return db
-
-
-@pytest.fixture
-async def app(worlds, kind, library, monkeypatch):
-    # These tests are coroutines only so that one text serves both kinds of libraries.
-    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
-    async with contextlib.AsyncExitStack() as stack:
-        world = worlds(kind)
-        app = App(world, library, await connect(stack, world[0], library))
-        yield app
-        await done(app.hf.close())
