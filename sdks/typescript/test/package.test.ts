@@ -52,5 +52,6 @@ test("the packed package works in an empty directory", (t) => {
   for (const file of ["user.mts", "user.cts"]) writeFileSync(join(empty, file), imports);
   const types = ["--typeRoots", join(root, "node_modules/@types"), "--types", "node"];
   const flags = ["--noEmit", "--strict", "--module", "node16", "--target", "es2022", ...types];
-  run(empty, join(root, "node_modules/.bin/tsc"), ...flags, "user.mts", "user.cts");
+  const tsc = join(root, "node_modules/.bin/tsc");
+  run(empty, tsc, ...flags, "--skipDefaultLibCheck", "user.mts", "user.cts");
 });

@@ -6,10 +6,12 @@ import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { delimiter, join } from "node:path";
 
-import { chromium } from "playwright-core";
-
 import { until } from "./program.js";
 import { TOKENS } from "./stage.js";
+
+const require = createRequire(import.meta.url);
+// `import` would first scan Playwright's megabytes of source for the names that it exports.
+const { chromium } = require("playwright-core");
 
 export const LOOKS = {
   light: { colorScheme: "light", viewport: { width: 1280, height: 800 } },
@@ -129,7 +131,7 @@ class Tab {
   /** What axe finds on the page as it is, a line for each rule. */
   violations = async (onlyRules) => {
     if (!(await this.page.evaluate("'axe' in window"))) {
-      const source = createRequire(import.meta.url).resolve("axe-core/axe.min.js");
+      const source = require.resolve("axe-core/axe.min.js");
       await this.page.evaluate(await readFile(source, "utf8"));
     }
     const found = await this.page.evaluate(async (runOnly) => {
