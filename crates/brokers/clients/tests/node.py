@@ -22,10 +22,11 @@ def unique():
 
 
 def until(find):
-    end = time.monotonic() + PATIENCE_SECONDS
+    end, pause = time.monotonic() + PATIENCE_SECONDS, 0.1
     while not (found := find()):
         assert time.monotonic() < end, "it has not happened in time"
-        time.sleep(0.1)
+        time.sleep(pause)
+        pause = min(pause * 1.2, 0.5)
     return found
 
 
@@ -87,13 +88,15 @@ class Node:
         return http.open(self.url + "/metrics").read().decode()
 
     def events(self, prefix, at_least=0):
-        def read():
-            found, path = [], f"GET /v1/events?limit=1000&prefix={prefix}&after="
-            while page := self.api(f"{path}{found[-1]['position'] if found else 0}").get("events"):
-                found += page
-            return len(found) >= at_least and [found]
+        found, path = [], f"GET /v1/events?limit=1000&prefix={prefix}&after="
 
-        return until(read)[0]
+        def has_read_enough():
+            while page := self.api(f"{path}{found[-1]['position'] if found else 0}").get("events"):
+                found.extend(page)
+            return len(found) >= at_least
+
+        until(has_read_enough)
+        return found
 
     def append(self, *events):
         answer = self.api("POST /v1/events:append", {"events": events})
