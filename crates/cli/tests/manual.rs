@@ -48,6 +48,8 @@ const LANGUAGES: [&str; 4] = ["Python", "TypeScript", "Java", "Go"];
 const PRELUDE: &str = r#"set -e -o pipefail
 export HANDFAST_LISTEN=127.0.0.1:7400 HANDFAST_SERVER=http://127.0.0.1:7400
 ready() {
+    # Without curl at first, whose start costs far more.
+    until (: < "/dev/tcp/127.0.0.1/$1") 2> /dev/null; do sleep 0.1; done
     until curl -s -o /dev/null -w '%{http_code}' "127.0.0.1:$1/readyz" | grep -qv '000\|503'
     do sleep 0.1; done
 }
@@ -59,6 +61,8 @@ free_ports() {
     done
 }
 cargo() { PROGRAM=$3 PORTS=$PORTS handfast-manual "${@:4}"; }
+# The programs end before optimised code pays for its compilation.
+java() { command java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "$@"; }
 sdks() {
     "$SDKS/python/check" install
     "$SDKS/typescript/check" build
@@ -70,6 +74,8 @@ sdks() {
     ln -s "$SDKS/conformance/programs/java/target/lib" lib
     cp "$SDKS"/go/tests/go.{mod,sum} .
     go mod edit -replace="handfast=$SDKS/go"
+    # Nothing more is downloaded, and each start of Node.js would read these certificates.
+    unset NODE_EXTRA_CA_CERTS
 }
 "#;
 
