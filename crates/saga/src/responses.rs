@@ -28,8 +28,7 @@ const SUCCESSES: [u16; 7] = [200, 201, 203, 204, 205, 206, 207];
 const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
 /// The flags that tell whether a call has succeeded. Others, such as `paid`, tell a state, which a
 /// successful undo reverses.
-const SUCCESS_FLAGS: [&str; 8] =
-    ["ok", "success", "successful", "succeeded", "result", "status", "accepted", "approved"];
+const SUCCESS_FLAGS: [&str; 6] = ["ok", "success", "successful", "succeeded", "result", "status"];
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -212,9 +211,12 @@ pub fn failure_by_rules_of_act<'a>(
     response: &dyn Response,
     input: &str,
 ) -> Option<Match<'a>> {
-    let status = Some(response.status()).filter(|it| it / 100 == 2 && *it != 202)?;
+    if response.status() / 100 != 2 || response.status() == 202 {
+        return None;
+    }
     let done = Vec::from_iter(of_act.iter().copied().filter(|it| it.meaning == Meaning::Done));
-    let mut conditions = done.iter().copied().filter(|it| it.defines_success_of(status));
+    // Whatever 2xx they name: a do often responds with 201, and its undo with 200.
+    let mut conditions = done.iter().copied().filter(Rule::defines_success);
     let failed = conditions.find(|it| fields_read(&[*it], response).iter().any(reports_failure))?;
     let is_confirmed = matches!(matching(&done, response, input), Some(Match::Rule(_)));
     (!is_confirmed).then_some(Match::Unconfirmed(failed))
@@ -229,7 +231,7 @@ fn reports_failure((name, value): &(String, Value)) -> bool {
         Value::Null => false,
         Value::Bool(true) => holds_errors,
         Value::Bool(false) => SUCCESS_FLAGS.contains(&name),
-        Value::String(text) if holds_errors => !text.is_empty(),
+        Value::String(text) if holds_errors => !matches!(text.as_str(), "" | "0"),
         Value::String(text) => FAILED_STATES.iter().any(|it| text.eq_ignore_ascii_case(it)),
         Value::Number(number) => holds_errors && number.as_u64() != Some(0),
         Value::Array(items) => holds_errors && !items.is_empty(),

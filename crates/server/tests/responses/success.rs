@@ -115,6 +115,19 @@ async fn the_condition_of_a_resource_says_nothing_about_an_undo_without_a_false_
 }
 
 #[tokio::test]
+async fn an_undo_may_respond_with_the_approval_that_it_has_withdrawn() {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /no" => (422, Json::Null),
+        call => (200, json!({ "approved": call == "POST /card" })),
+    });
+    let service = service.await;
+    let world = world(&service);
+    let card = step("card", json!({ "responses": done(json!(["body.approved"])) }));
+    run(&world, "a", &[card, step("no", json!({}))]).await;
+    ends(&world, "a", "aborted").await;
+}
+
+#[tokio::test]
 async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_level() {
     // The gid chooses the body of the undo's response.
     let service = Service::start(|heard| match (&*heard.call, heard.gid.split_once('.')) {
@@ -161,6 +174,21 @@ async fn the_condition_of_a_do_judges_an_undo_that_reports_a_failure_at_every_le
             ends(&world, &gid, "aborted").await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_condition_about_201_notices_an_undo_that_fails_with_200() {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /no" => (422, Json::Null),
+        "POST /card" => (201, json!({ "ok": true })),
+        _ => (200, json!({ "ok": false })),
+    });
+    let service = service.await;
+    let world = world(&service);
+    let mut card = step("card", json!({ "responses": done(json!(["status == 201 && body.ok"])) }));
+    card["undo_retry"]["attempts"] = 2.into();
+    run(&world, "a", &[card, step("no", json!({}))]).await;
+    until(&world, "a", |it| it["branches"][0]["state"] == "stuck").await;
 }
 
 #[tokio::test]
