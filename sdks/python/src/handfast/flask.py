@@ -74,8 +74,9 @@ class Steps(BaseSteps):
 def _without_status(answer: object) -> object:
     """Flask's `return {"error": ...}, 409` would count as done, with a list as its output."""
     match answer:
-        case tuple([dict(), int(status), *_]) if 400 <= status < 600:
-            raise Misuse("a handler cannot return a status: raise `Refused`, or any other error")
+        case tuple([dict() | list() | str() | None, int(status), *_]) if 400 <= status < 600:
+            cure = "raise `Refused` or any other error, or return a list if this is an output"
+            raise Misuse(f"a handler cannot return a status: {cure}")
     return answer
 
 

@@ -230,9 +230,11 @@ def test_an_external_function_s_scoped_session_commits_without_db(engine, databa
 
 
 def test_a_status_of_flask_is_no_output(engine, database):
-    def refuses(db):
-        db.execute(text(DEBIT))
-        return {"error": "no credit"}, 409
+    for body in ({"error": "no credit"}, "no credit", ["no credit"], None):
 
-    assert "raise `Refused`" in cause(handled(engine, refuses))
+        def refuses(db, body=body):
+            db.execute(text(DEBIT))
+            return body, 409
+
+        assert "raise `Refused`" in cause(handled(engine, refuses)), body
     assert credit(database) == 1000
