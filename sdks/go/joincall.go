@@ -17,6 +17,9 @@ const (
 	noBranches       = "none"
 )
 
+// noReport is the error of a call whose response does not say which branches it has added.
+type noReport struct{ error }
+
 // joinCall is a call to another service that has got a ticket. The mutex of its Tx guards it.
 type joinCall struct {
 	ticket string
@@ -98,8 +101,8 @@ func (tx *Tx) noteResponse(call *joinCall, response *http.Response) error {
 		tx.failure = cmp.Or(tx.failure, err)
 		return err
 	case !hasReport && status == http.StatusConflict:
-		doom = call.mistake("has the status 409 without `Handfast-Joined`, so it may have been " +
-			"late, or have arrived twice: retry the whole transaction")
+		doom = noReport{call.mistake("has the status 409 without `Handfast-Joined`, so it may " +
+			"have been late, or have arrived twice: retry the whole transaction")}
 	case len(branches) > 0 && status >= 400:
 		doom = call.mistake("has failed with the status %d after it had added branches", status)
 	case len(branches) > 0:
@@ -135,9 +138,9 @@ func (tx *Tx) unaccountedCall() error {
 			return call.mistake("was still running when the block returned: wait for its response")
 		}
 		if !call.isAccounted {
-			return call.mistake("has ended with the status %d, and its service has not joined: "+
-				"correct the address, send the same Request again, or retry the whole transaction",
-				call.response.StatusCode)
+			return noReport{call.mistake("has ended with the status %d, and its service has not "+
+				"joined: correct the address, send the same Request again, or retry the whole "+
+				"transaction", call.response.StatusCode)}
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,13 @@ import (
 
 // How long a request that tidies up is retried after the caller has cancelled.
 const afterCancel = 2 * time.Second
+
+// The reasons of aborts. The text of the block's error may hold the application's secrets, so the
+// node gets none.
+const (
+	blockFailed   = "the application's block failed"
+	callNotJoined = "a call to another service has not joined"
+)
 
 // opener makes the requests of the one run that has opened a transaction.
 type opener struct {
@@ -167,7 +175,7 @@ func (o *opener) commit(ctx context.Context, joined []string) (Result, error) {
 	switch {
 	case err != nil:
 		// Without an abort, rows would stay locked until the deadline.
-		return Result{GID: o.gid}, o.abort(ctx, err, false)
+		return Result{GID: o.gid}, o.abort(ctx, err, false, joined)
 	case seen.isRunning() && seen.view.State == "committing":
 		// It is decided, and only a database is slow to apply it.
 		return Result{GID: o.gid, view: seen.view}, nil
@@ -180,7 +188,7 @@ func (o *opener) commit(ctx context.Context, joined []string) (Result, error) {
 		return o.result(seen)
 	}
 	// The request may not have arrived. The node takes an abort only if it has not decided.
-	result, err := o.result(o.client.askForAbort(ctx, o.gid, nil, false))
+	result, err := o.result(o.client.askForAbort(ctx, o.gid, nil, blockFailed, false))
 	if aborted, ok := err.(*AbortedError); ok {
 		aborted.cause = transport.Cause(ctx)
 	}
@@ -189,8 +197,12 @@ func (o *opener) commit(ctx context.Context, joined []string) (Result, error) {
 
 // abort is for a run whose commit request, if any, has certainly had no effect. Nobody else can
 // commit it, so the abort is certain even if the node does not respond.
-func (o *opener) abort(ctx context.Context, cause error, hasConflict bool) error {
-	seen := o.client.askForAbort(ctx, o.gid, nil, hasConflict)
+func (o *opener) abort(ctx context.Context, cause error, hasConflict bool, joined []string) error {
+	reason := blockFailed
+	if _, ok := errors.AsType[noReport](cause); ok {
+		reason = callNotJoined
+	}
+	seen := o.client.askForAbort(ctx, o.gid, nil, reason, hasConflict)
 	if seen.isCommitted() {
 		return &UnknownError{o.gid, "somebody else committed it before its block was done"}
 	}
@@ -198,6 +210,9 @@ func (o *opener) abort(ctx context.Context, cause error, hasConflict bool) error
 	if o.isAborted = seen.isAborted(); o.isAborted {
 		aborted = abortOf(seen.view)
 		aborted.Retryable = aborted.Retryable || hasConflict
+		if name := unreportedBranch(seen.view, joined); name != "" {
+			aborted.Code, aborted.Branch, aborted.Retryable = "unreported_branch", name, true
+		}
 	}
 	if same, ok := cause.(*AbortedError); ok && same.GID == o.gid {
 		return same
@@ -210,12 +225,25 @@ func (o *opener) abort(ctx context.Context, cause error, hasConflict bool) error
 	return aborted
 }
 
+// unreportedBranch returns the branch for which a commit would have aborted, after the abort for a
+// call. With another reason, the block has failed, or a service or the node has aborted first.
+func unreportedBranch(view *wire.Transaction, joined []string) string {
+	if view.Reason == nil || !strings.HasPrefix(view.Reason.Message, callNotJoined) {
+		return ""
+	}
+	for _, branch := range view.Branches {
+		if branch.JoinedBy != "" && !slices.Contains(joined, branch.Name) {
+			return branch.Name
+		}
+	}
+	return ""
+}
+
 // askForAbort returns the other outcome if the transaction is decided.
 func (c *Client) askForAbort(
-	ctx context.Context, gid string, header http.Header, retryable bool,
+	ctx context.Context, gid string, header http.Header, reason string, retryable bool,
 ) outcome {
-	// The text of the block's error may hold the application's secrets, so the node gets none.
-	body := wire.AbortTransaction{Reason: "the application's block failed", Retryable: retryable}
+	body := wire.AbortTransaction{Reason: reason, Retryable: retryable}
 	response := c.postDetached(ctx, pathOf(gid)+":abort", body, header)
 	seen, _ := outcomeOf(gid, response)
 	// The token of a called service may not read the transaction.

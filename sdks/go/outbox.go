@@ -87,7 +87,8 @@ func (b *outbox[T]) finish(ctx context.Context, failure error) (Result, error) {
 		case err != nil:
 			return result, &UnknownError{gid, "the node will ask the database: " + failure.Error()}
 		case !isCommitted:
-			return result, b.opener.abort(ctx, failure, b.hasConflict || conn.IsConflict(failure))
+			hasConflict := b.hasConflict || conn.IsConflict(failure)
+			return result, b.opener.abort(ctx, failure, hasConflict, nil)
 		case b.isMarked && !b.hasWorked:
 			const why = "a statement committed the local transaction before it failed: %v"
 			return result, &UnknownError{gid, fmt.Sprintf(why, failure)}

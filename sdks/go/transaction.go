@@ -111,7 +111,9 @@ func (o *opener) run(ctx context.Context, block func(context.Context, *Tx) error
 	blockCtx, cancel := context.WithTimeout(ctx, cmp.Or(o.request.Deadline, defaultDeadline))
 	defer cancel()
 	tx := &Tx{gid: o.gid, member: o, named: o.request.Sessions}
-	abort := func(cause error, hasConflict bool) error { return o.abort(ctx, cause, hasConflict) }
+	abort := func(cause error, hasConflict bool) error {
+		return o.abort(ctx, cause, hasConflict, tx.joined)
+	}
 	if err := tx.prepare(blockCtx, block, abort); err != nil {
 		return Result{GID: o.gid}, err
 	}

@@ -177,10 +177,14 @@ impl Open {
     /// The command had no effect: for example, the node does not know the gid, or cannot be
     /// reached.
     pub async fn commit(&self) -> Result<Outcome, Error> {
-        match self.missing_work().filter(|_| !self.has_ask) {
-            None => self.submit().await,
-            Some(why) => self.abort(&why).await,
+        let Some(why) = self.missing_work().filter(|_| !self.has_ask) else {
+            return self.submit().await;
+        };
+        let mut outcome = self.abort(&why).await?;
+        if let Outcome::Aborted(abort) = &mut outcome {
+            self.progress.lock().mark_unreported(abort, &why);
         }
+        Ok(outcome)
     }
 
     /// Commits a two-phase message. Call this when the local transaction has committed. If you add

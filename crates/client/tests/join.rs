@@ -5,7 +5,7 @@ use std::future::pending;
 use axum::{Router, body::Body, routing::post};
 use futures_util::FutureExt as _;
 use handfast_client::{
-    Message, NotDone, Open,
+    Message, NotDone, Open, Outcome,
     join::{Callee, Error, JoinLayer},
 };
 use hyper::{HeaderMap, Request, StatusCode};
@@ -127,6 +127,25 @@ async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
         })
         .await;
         assert_eq!(verb, expected, "{named}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_response_is_retryable_unless_the_service_has_aborted_first() {
+    let own = "the call that has added `call1:a` got 502 (by shop)";
+    for (message, expected) in [(own, ("unreported_branch", true)), ("no", ("caller_abort", false))]
+    {
+        let mut ended = aborted();
+        ended["reason"] = json!({ "code": "caller_abort", "message": message, "retryable": false });
+        ended["branches"] = json!([{ "name": "call1:a", "resource": "shop", "id": "1",
+            "state": "prepared", "joined_by": "call1" }]);
+        let script = Script::new(vec![opened_with(json!({})), answer(200, ended)]).await;
+        let run = script.client().transaction("t-1").run_with(async |tx| {
+            drop(tx.headers());
+            tx.joined(StatusCode::BAD_GATEWAY, &headers(&[("handfast-joined", "call1:a")]))
+        });
+        let Outcome::Aborted(abort) = run.await.unwrap().outcome else { panic!("not aborted") };
+        assert_eq!((abort.code.as_str(), abort.retryable), expected);
     }
 }
 

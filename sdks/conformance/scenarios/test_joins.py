@@ -246,11 +246,8 @@ def test_the_caller_fails_at_every_stop(world, held, fault):
 def test_the_caller_reads_the_writes_of_both_services(world, caller, transfer, name):
     ended = transfer.run(caller)
     read = f"SELECT balance FROM account WHERE name = '{name}'"
-    assert (told(ended), world.ledger.run(read), world.shop.run(read)) == (
-        "committed",
-        [(90,)],
-        [(110,)],
-    )
+    found = told(ended), world.ledger.run(read), world.shop.run(read)
+    assert found == ("committed", [(90,)], [(110,)])
     sent = world.network.commit_body(name)
     assert (sent["ack"], len(sent["joined"])) == ("applied", 2)
     assert "call1:shop" in sent["joined"]
@@ -325,8 +322,7 @@ def test_a_call_after_the_deadline_does_nothing(world, caller, transfer):
     world.pass_deadlines()
     assert transfer.outcome() == "aborted"
     transfer.go()
-    ended = caller.read()
-    assert (told(ended), transfer.outcome()) == ("aborted", "aborted")
+    assert told(caller.read()) == transfer.outcome() == "aborted"
     assert world.network.responses[transfer.gid].status_code == 409
 
 
@@ -344,7 +340,7 @@ def test_a_call_without_the_right_ticket_does_nothing(world, caller, transfer, n
     assert told(caller.read()) == transfer.outcome() == "committed"
 
 
-@pytest.mark.parametrize("status", [None, 502, 200])
+@pytest.mark.parametrize("status", [None, 502, 409, 200])
 def test_a_lost_response_aborts(world, caller, transfer, status):
     """The caller gets no response, or that of a gateway without `Handfast-Joined`."""
 
@@ -356,6 +352,8 @@ def test_a_lost_response_aborts(world, caller, transfer, status):
     ended = transfer.run(caller)
     assert world.network.responses[transfer.gid].status_code == 200
     assert told(ended) == transfer.outcome() == "aborted"
+    if status in (502, 409):
+        assert (ended["code"], ended.get("retryable")) == ("unreported_branch", True)
 
 
 def gateway(status, joined=None):
@@ -474,6 +472,7 @@ def test_a_failed_service_aborts_although_the_caller_commits(world, caller, tran
     ended = transfer.run(caller)
     assert (told(ended), ended["raised"], transfer.outcome()) == ("aborted", ["call"], "aborted")
     assert "handfast-joined" not in world.network.responses[transfer.gid].headers
+    assert (ended["code"], ended.get("retryable")) == ("caller_abort", None)
 
 
 @pytest.mark.parametrize("at_prepare", [False, True])

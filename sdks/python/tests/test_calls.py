@@ -127,6 +127,30 @@ async def test_a_response_without_a_report_aborts_although_caught(app, caller, r
 
 
 @ONE
+@pytest.mark.parametrize(("status", "commits"), [(302, False), (307, True)])
+async def test_a_followed_redirect_must_keep_the_method(app, caller, status, commits):
+    def respond(request):
+        if request.url.path == "/old":
+            return httpx.Response(status, headers={"Location": "/new"})
+        return httpx.Response(200, headers={"Handfast-Joined": "none"})
+
+    web = httpx.AsyncClient(transport=httpx.MockTransport(respond), follow_redirects=True)
+    with contextlib.nullcontext() if commits else pytest.raises(Aborted, match="GET"), caller:
+        caller.joined(await web.post("http://127.0.0.1/old", headers=caller.headers()))
+
+
+@ONE
+async def test_a_lost_response_runs_the_block_again(app):
+    def block(tx):
+        with app.hf.join(tx.headers()) as service:
+            service.deliver("bus", "T")
+        tx.joined(httpx.Response(502) if tx.gid == app.gid else service.response_headers)
+        return tx.gid
+
+    assert app.hf.retry(app.gid, block) == f"{app.gid}:try2"
+
+
+@ONE
 async def test_a_call_needs_its_response(app, caller):
     with pytest.raises(RuntimeError, match=r"pass each response to `tx\.joined`"), caller:
         caller.headers()

@@ -31,6 +31,11 @@ export abstract class Member {
   /** Asks for the abort. If the transaction is decided, returns that outcome. Never throws. */
   abstract abort(reason: string, retryable?: boolean): Promise<Outcome>;
 
+  /** As {@link abort}, for a call that has not reported its branches. */
+  abortForCall(reason: string, retryable: boolean): Promise<Outcome> {
+    return this.abort(reason, retryable);
+  }
+
   /** The value of `Handfast-Join` for this run's call with this number, counted from 1. */
   abstract joinHeader(callNumber: number): string;
 

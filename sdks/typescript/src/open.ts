@@ -1,6 +1,6 @@
 /** The requests of one run of an open transaction. */
 
-import { type AbortedError, ProblemError } from "./errors.js";
+import { AbortedError, ProblemError } from "./errors.js";
 import { Member, type Verb, statementsIn } from "./member.js";
 import {
   Committed,
@@ -123,6 +123,20 @@ export class Open extends Member {
 
   async abort(reason: string, retryable = false): Promise<Outcome> {
     return this.decide("abort", { reason, retryable } satisfies wire.AbortTransaction, 0);
+  }
+
+  /** If a service has added a branch without a report, the code is that of a commit. */
+  override async abortForCall(sent: string, retryable: boolean): Promise<Outcome> {
+    const seen = await this.abort(sent, retryable);
+    const message = seen.transaction?.reason?.message ?? "";
+    // The node adds who has asked. With another reason, a service or the node was first.
+    if (seen.outcome !== "aborted" || !message.startsWith(sent)) return seen;
+    const branch = seen.transaction.branches?.find(
+      (one) => one.joined_by && !this.joinedBranches.has(one.name),
+    )?.name;
+    if (branch === undefined) return seen;
+    const reason = { code: "unreported_branch", message, branch, retryable: true };
+    return this.#note(new AbortedError({ ...seen.transaction, reason }));
   }
 
   joinHeader(callNumber: number): string {

@@ -83,7 +83,11 @@ export class Run {
     await Promise.all(sessions.map((session) => session.giveUp()));
     const hasConflict = isConflict(error) || sessions.some((session) => session.hasConflict);
     const isOfCall = error instanceof UnaccountedCall;
-    const seen = await member.abort(reason, hasConflict || (isOfCall && error.retryable));
+    const retryable = hasConflict || (isOfCall && error.retryable);
+    // A block that has passed no response at all is more likely wrong than unlucky.
+    const seen = await (isOfCall && this.#calls.hasResponse
+      ? member.abortForCall(reason, retryable)
+      : member.abort(reason, retryable));
     // Before the prepare, the sessions are rolled back whatever the node says.
     if (isOwn || seen.outcome === "aborted") this.ending = "aborted";
     if (seen.outcome === "committed") {

@@ -311,6 +311,17 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
     }
   });
 
+  test("the GET after a redirect does not count for its POST", async () => {
+    app.post("/moved", (_, response) => response.redirect("/list"));
+    app.get("/list", (_, response) => response.set("handfast-joined", "none").end());
+    const url = `${servers.express.url}/moved`;
+    const viaAxios = (_: string, headers: object) => axios.post(url, {}, { headers, proxy: false });
+    for (const client of [post, viaAxios]) {
+      const failing = order(newId(), async (tx) => tx.joined(await client(url, tx.headers())));
+      await assert.rejects(failing, { name: "AbortedError", message: /into a GET/ });
+    }
+  });
+
   test("two responses without branches to one call do not count for another", async () => {
     await using hangsUp = await serve((request) => request.destroy());
     const busy = route(() => Promise.resolve(429));

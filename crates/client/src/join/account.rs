@@ -16,6 +16,9 @@ pub(crate) struct CallAccount {
     pub count: u32,
     /// Whether the block has ended, so that a further call would be left out.
     pub is_closed: bool,
+    /// Whether the block has passed any response to `joined`.
+    pub has_response: bool,
+    was_ticket_ignored: bool,
     joined: BTreeSet<u32>,
     /// For each `none` that names no call, the number of calls when it came.
     unnamed: Vec<u32>,
@@ -37,6 +40,7 @@ impl CallAccount {
     pub fn note_not_joined(&mut self, status: StatusCode) {
         // 409 may mean that the headers were used twice, and that only the other request has run.
         if status.is_success() {
+            self.was_ticket_ignored = true;
             self.fail(NotJoined.to_string());
         } else if status == StatusCode::CONFLICT || self.first_waiting().is_none() {
             self.fail(format!(
@@ -49,6 +53,12 @@ impl CallAccount {
     /// No later response makes up for this.
     pub fn fail(&mut self, why: String) {
         self.failure.get_or_insert(why);
+    }
+
+    /// Whether a missing report may be bad luck. Without any response, or with a success that has
+    /// not joined, a program is more likely wrong.
+    pub fn may_have_lost_report(&self) -> bool {
+        self.has_response && !self.was_ticket_ignored
     }
 
     /// Why the block must not commit. A call's name is `stem` and its number.

@@ -66,6 +66,7 @@ impl Open {
         // A redirect or a server's error is not the handler's own response.
         let is_own = !nones.is_empty() && (status.is_success() || status.is_client_error());
         let mut progress = self.progress.lock();
+        progress.calls.has_response = true;
         match branches.first() {
             Some(branch) if status.as_u16() >= 400 => {
                 progress.calls.fail(format!("the call that has added `{branch}` got {status}"));

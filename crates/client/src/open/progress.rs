@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    Open,
+    Abort, Open,
     join::{CallAccount, CallRefusal},
     wire::{BeginTransaction, Branch, Session},
 };
@@ -103,6 +103,23 @@ impl Progress {
                 "the session `{name}` at `{resource}` was named, but never joined: join and \
                  prepare it, or do not name it when the transaction opens"
             ))
+        }
+    }
+
+    /// Gives the abort for missing work the code that a commit has for a branch without a report.
+    pub fn mark_unreported(&self, abort: &mut Abort, sent_reason: &str) {
+        // The node adds who has asked. With another reason, a service or the node was first.
+        let is_own = abort.message.starts_with(sent_reason);
+        if !is_own || !self.unconfirmed.is_empty() || !self.calls.may_have_lost_report() {
+            return;
+        }
+        let mut branches = abort.transaction.branches.iter();
+        let unreported =
+            branches.find(|it| it.joined_by.is_some() && !self.reported.contains(&it.name));
+        if let Some(branch) = unreported {
+            abort.branch = Some(branch.name.clone());
+            abort.code = "unreported_branch".into();
+            abort.retryable = true;
         }
     }
 

@@ -60,6 +60,7 @@ type BranchView struct {
 	Kind       string          `json:"kind"`
 	State      string          `json:"state"`
 	After      []string        `json:"after"`
+	JoinedBy   string          `json:"joined_by"`
 	Skipped    string          `json:"skipped"`
 	Refusal    *AbortReason    `json:"refusal"`
 	Output     json.RawMessage `json:"output"`

@@ -7,6 +7,7 @@ import re
 import threading
 from typing import Any
 
+from . import wire
 from ._tickets import CALL_BYTES_MAX, JOIN, JOINED, JOINED_CALL, NO_BRANCHES, by_name
 
 
@@ -65,6 +66,8 @@ class Calls:
             if id(headers) in self._seen:
                 return None
             self._seen[id(headers)] = headers
+            if _has_become_get(response):
+                self._failure = self._failure or "a redirect has turned a call into a GET"
             if branches:
                 return self._note_branches(status, branches)
             # A redirect or a server's error is not the handler's own response.
@@ -123,6 +126,31 @@ class Calls:
             if self._failure is None and (waiting := self._waiting()):
                 return f"the call `{waiting[0]}` has no response with `{JOINED}`"
             return self._failure
+
+    def mark_unreported(self, seen: wire.Transaction, sent_reason: str) -> None:
+        """Gives the abort for a call the code that `:commit` has for a branch without a report."""
+        reason = seen.get("reason")
+        # The node adds who has asked. With another reason, a service or the node was first.
+        if reason is None or not reason["message"].startswith(sent_reason):
+            return
+        for view in seen.get("branches", []):
+            if "joined_by" in view and view["name"] not in self.reported:
+                reason["code"], reason["retryable"] = "unreported_branch", True
+                reason["branch"] = view["name"]
+                return
+
+
+def _has_become_get(response: Any) -> bool:
+    """After a 301, 302 or 303, a GET takes the place of a POST, and does not do its work."""
+
+    def method(one: Any) -> object:
+        return (getattr(one, "request_info", None) or one.request).method
+
+    return any(
+        (getattr(earlier, "status_code", None) or earlier.status) in (301, 302, 303)
+        and method(earlier) != method(response)
+        for earlier in getattr(response, "history", None) or ()
+    )
 
 
 class CallNotJoined(RuntimeError):

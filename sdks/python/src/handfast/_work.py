@@ -402,10 +402,13 @@ class Work:
         path, patience = f"{self._path}:abort", None if isinstance(error, Exception) else 0
         call = await self.link.call("POST", path, body, headers=headers, patience=patience)
         try:
-            return seen_in(self.link, self.gid, call)
+            seen = seen_in(self.link, self.gid, call)
         except (HandfastError, Unknown) as failure:
             log.warning("`%s` is left to abort at its deadline: %s", self.gid, failure)
             return None
+        if what and isinstance(error, CallNotJoined):
+            self._require_calls().mark_unreported(seen, reason)
+        return seen
 
 
 async def settle(local: Local) -> None:

@@ -26,6 +26,7 @@ const NAMES_MAX = 4;
 const NOT_JOINED =
   "the response lacks `Handfast-Joined`, so the service may have committed by itself: send " +
   "`tx.headers()` with the call, and put its handler behind Handfast's middleware for joins";
+const BECAME_GET = "a redirect has turned a call into a GET: correct the call's address";
 const NOT_REPORTED =
   "await each call inside the block, and pass its response to `tx.joined(response)`; after a " +
   "timeout, retry the whole transaction";
@@ -42,7 +43,8 @@ export class UnaccountedCall extends HandfastError {
 
 /** What the responses of axios, got and `node:http` keep of their request. */
 interface WithRequest {
-  config?: { headers?: AnyHeaders };
+  config?: { headers?: AnyHeaders; method?: string };
+  request?: { method?: string };
   req?: { getHeader?(name: string): unknown };
 }
 
@@ -60,6 +62,11 @@ function sentCall({ config, req }: WithRequest): string | undefined {
   return typeof value === "string" ? parseJoin(value)?.call : undefined;
 }
 
+/** A response of axios has the first request in `config`, and the last in `request`. */
+function hasBecomeGet({ config, request }: WithRequest): boolean {
+  return request?.method === "GET" && (config?.method ?? "GET").toUpperCase() !== "GET";
+}
+
 /** Whether the called service, or one that it has called, has added this branch. */
 function belongsTo(call: string, name: string): boolean {
   return name.startsWith(`${call}:`) || name.startsWith(`${call}.`);
@@ -67,6 +74,8 @@ function belongsTo(call: string, name: string): boolean {
 
 /** See `headers` and `joined` of a transaction. */
 export class Calls {
+  /** Whether the block has passed any response to `joined`. */
+  hasResponse = false;
   /** The names of all calls, of those with branches, and of those with a `none` of their own. */
   readonly #calls: string[] = [];
   readonly #joined = new Set<string>();
@@ -104,6 +113,8 @@ export class Calls {
       if (!value && isSuccess) throw new HandfastError(NOT_JOINED);
       if (this.#seen.has(headers)) return response;
       this.#seen.add(headers);
+      this.hasResponse = true;
+      if (hasBecomeGet(response as WithRequest)) this.#failure ??= new UnaccountedCall(BECAME_GET);
       const [names, call] = [parseJoined(value ?? ""), sentCall(response as WithRequest)];
       if (names.length > 0) this.#noteBranches(names, status);
       else if (!value || !(isSuccess || isRefusal(status))) this.#noteNotJoined(call, status);
@@ -119,6 +130,9 @@ export class Calls {
 
   /** Why the transaction must not commit, if a call is the reason. */
   failure(): UnaccountedCall | undefined {
+    if ([...this.#fetches.values()].some((progress) => progress.hasBecomeGet)) {
+      this.#failure ??= new UnaccountedCall(BECAME_GET);
+    }
     const open = this.#open();
     if (this.#failure || open.length === 0) return this.#failure;
     const status = this.#lastStatus;

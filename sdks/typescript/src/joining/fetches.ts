@@ -7,16 +7,20 @@ import { subscribe } from "node:diagnostics_channel";
 
 import { JOIN, JOINED } from "./headers.js";
 
-/** What `fetch` has done with the headers of one call. Other clients leave both false. */
+/** What `fetch` has done with the headers of one call. Other clients leave all false. */
 export interface FetchProgress {
   isSent: boolean;
   hasJoined: boolean;
+  /** After a 301, 302 or 303, a GET takes the place of a POST, and does not do its work. */
+  hasBecomeGet: boolean;
+  /** The method of the last request, if its response was such a redirect. */
+  redirectedMethod?: unknown;
 }
 
 /** The headers of a request are one text or a list, depending on the version of undici. */
 interface Exchange {
-  request: { headers: unknown };
-  response?: { headers: unknown };
+  request: { headers: unknown; method?: unknown };
+  response?: { headers: unknown; statusCode?: number };
 }
 
 const JOIN_VALUE = new RegExp(String.raw`(?:^|[\n,])${JOIN}[:,] ?([\w.:/-]+)`, "i");
@@ -33,8 +37,11 @@ function note(message: unknown): void {
   if (progress && response) {
     progress.hasJoined ||=
       !Array.isArray(headers) || headers.some((one) => String(one).toLowerCase() === JOINED);
+    const isRedirect = [301, 302, 303].includes(response.statusCode ?? 0);
+    progress.redirectedMethod = isRedirect ? request.method : undefined;
   } else if (progress) {
     [progress.isSent, progress.hasJoined] = [true, false];
+    progress.hasBecomeGet ||= (progress.redirectedMethod ?? request.method) !== request.method;
   }
 }
 
@@ -44,7 +51,7 @@ export function watchFetches(join: string): FetchProgress {
     for (const event of ["create", "headers"]) subscribe(`undici:request:${event}`, note);
     isSubscribed = true;
   }
-  const progress = { isSent: false, hasJoined: false };
+  const progress = { isSent: false, hasJoined: false, hasBecomeGet: false };
   watched.set(join, progress);
   return progress;
 }

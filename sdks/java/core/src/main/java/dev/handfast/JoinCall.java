@@ -21,10 +21,20 @@ public final class JoinCall {
 
   static final String NO_BRANCHES = "none";
 
+  /** A call's response does not say which branches its service has added. */
+  static final class NoReportException extends IllegalStateException {
+    private static final long serialVersionUID = 1;
+
+    NoReportException(String message) {
+      super(message);
+    }
+  }
+
   private final Transaction tx;
   private final String name;
   private final Map<String, String> headers;
   private volatile String obstacle;
+  private volatile boolean hasResponse;
 
   JoinCall(Transaction tx, String ticket, Map<String, String> trace) {
     Map<String, String> all = new HashMap<>(trace);
@@ -76,12 +86,13 @@ public final class JoinCall {
     }
     String why = event + " and has not joined: check the address, and that service's log";
     obstacle = why;
+    hasResponse = true;
     if (status >= 400) {
       tx.errorStatus = status;
     }
     // After a 409, another request with these headers may have done other work than this one.
     if (status == 409 || !branches.isEmpty()) {
-      tx.fail(new IllegalStateException(why));
+      tx.fail(new NoReportException(why));
     }
   }
 
@@ -91,8 +102,12 @@ public final class JoinCall {
   }
 
   /** Why the call keeps the transaction from committing, or null. */
-  String obstacle() {
-    return obstacle;
+  IllegalStateException obstacle() {
+    String why = obstacle;
+    if (why == null) {
+      return null;
+    }
+    return hasResponse ? new NoReportException(why) : new IllegalStateException(why);
   }
 
   /** Reports that there is no response. The transaction then aborts. */

@@ -106,7 +106,11 @@ final class NodeCalls {
   /** Returns the other outcome if the transaction is decided. */
   Outcome askForAbort(String gid, Map<String, String> ticket, boolean isRetryable) {
     // The text of the block's exception may hold the application's secrets, so the node gets none.
-    Object body = Map.of("reason", "the application's block failed", "retryable", isRetryable);
+    return askForAbort(gid, ticket, "the application's block failed", isRetryable);
+  }
+
+  Outcome askForAbort(String gid, Map<String, String> ticket, String reason, boolean isRetryable) {
+    Object body = Map.of("reason", reason, "retryable", isRetryable);
     Response response = postToTidyUp(pathOf(gid) + ":abort", body, ticket);
     Outcome seen = Outcome.of(gid, response);
     // The token of a called service may not read the transaction.

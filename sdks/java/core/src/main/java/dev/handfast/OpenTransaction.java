@@ -72,7 +72,7 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
     ending.lock();
     try {
       if (!hasEnded()) {
-        aborted = opener.abort(cause, rollBack(cause));
+        aborted = opener.abort(cause, rollBack(cause), reported());
       } else if (aborted == null) {
         throw result == null ? unknown : new IllegalStateException(result.toString());
       }

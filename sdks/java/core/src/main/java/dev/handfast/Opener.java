@@ -15,6 +15,7 @@ import java.util.function.Predicate;
 final class Opener implements Member {
   // How long the node holds back its response for `ack: applied`.
   private static final Duration APPLY_WAIT = Duration.ofSeconds(5);
+  private static final String CALL_NOT_JOINED = "a call to another service has not joined";
 
   private final Handfast client;
   private final NodeCalls calls;
@@ -77,7 +78,7 @@ final class Opener implements Member {
     if (isTaken || !seen.isRunning()) {
       return result(seen, true);
     } else if (Interrupts.isSet()) {
-      throw abort(interrupted(), false);
+      throw abort(interrupted(), false, List.of());
     }
     opened = seen.view();
     return null;
@@ -176,7 +177,7 @@ final class Opener implements Member {
     Outcome seen = Outcome.of(gid, response);
     if (seen.refusal() != null) {
       // Without an abort, rows would stay locked until the deadline.
-      throw abort(seen.refusal(), false);
+      throw abort(seen.refusal(), false, joined);
     } else if (seen.isRunning() && seen.view().text("state").equals("committing")) {
       // It is decided, and only a database is slow to apply it.
       return new Result(gid, false, seen.view(), client.codec());
@@ -202,8 +203,11 @@ final class Opener implements Member {
    * Aborts a run whose commit request, if any, has certainly had no effect. Nobody else can commit
    * it, so the abort is certain even if the node does not respond.
    */
-  AbortedException abort(Throwable cause, boolean hasConflict) {
-    Outcome seen = calls.askForAbort(gid, Map.of(), hasConflict);
+  AbortedException abort(Throwable cause, boolean hasConflict, List<String> joined) {
+    Outcome seen =
+        cause instanceof JoinCall.NoReportException
+            ? calls.askForAbort(gid, Map.of(), CALL_NOT_JOINED, hasConflict)
+            : calls.askForAbort(gid, Map.of(), hasConflict);
     if (seen.isCommitted()) {
       throw new UnknownOutcomeException(
           gid, "somebody else committed it before its block was done");
@@ -212,11 +216,32 @@ final class Opener implements Member {
     if (cause instanceof AbortedException same && same.gid().equals(gid)) {
       return same;
     }
+    String unreported = isAborted ? unreportedBranch(seen.view(), joined) : null;
+    if (unreported != null) {
+      Map<String, Object> reason =
+          Map.of("code", "unreported_branch", "message", CALL_NOT_JOINED, "branch", unreported);
+      return new AbortedException(gid, new JsonObject(reason), true, cause);
+    }
     Throwable known = cause;
     if (cause instanceof UnknownOutcomeException unknown && gid.equals(unknown.gid())) {
       // The result of a step was unknown, but that of the transaction no longer is.
       known = Interrupts.isSet() ? interrupted() : new IOException(unknown.why);
     }
     return isAborted ? seen.abort(hasConflict, known) : AbortedException.unconfirmed(gid, known);
+  }
+
+  /** The branch for which a commit would have aborted, after the abort for a call; or null. */
+  private static String unreportedBranch(JsonObject view, List<String> joined) {
+    JsonObject reason = view.object("reason");
+    // With another reason, the block has failed, or a service or the node has aborted first.
+    if (reason == null || !reason.text("message").startsWith(CALL_NOT_JOINED)) {
+      return null;
+    }
+    return view.objects("branches").stream()
+        .filter(branch -> !branch.text("joined_by").isEmpty())
+        .map(branch -> branch.text("name"))
+        .filter(name -> !joined.contains(name))
+        .findFirst()
+        .orElse(null);
   }
 }

@@ -114,7 +114,7 @@ public final class Outbox {
       }
       // The response to COMMIT may be lost. The database knows, and bars a mark that is missing.
       if (!Interrupts.deferred(() -> hasCommitted(failure))) {
-        throw opener.abort(cause, hasConflict);
+        throw opener.abort(cause, hasConflict, tx.reported());
       } else if (isMarked && !hasWorked) {
         throw unknown("a statement committed the local transaction before it failed: " + failure);
       }

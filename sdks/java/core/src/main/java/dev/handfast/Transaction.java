@@ -311,11 +311,11 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   final void finish() throws Exception {
     seal();
     Throwable cause = failure().orElse(null);
-    Optional<String> obstacle = callObstacle();
+    Optional<IllegalStateException> obstacle = callObstacle();
     if (cause != null) {
       throw cause instanceof Exception exception ? exception : new ExecutionException(cause);
     } else if (obstacle.isPresent()) {
-      throw new IllegalStateException(obstacle.get());
+      throw obstacle.get();
     } else if (Interrupts.isSet()) {
       throw Opener.interrupted();
     }
@@ -354,7 +354,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     return !reported.isEmpty() || callObstacle().isPresent();
   }
 
-  private Optional<String> callObstacle() {
+  private Optional<IllegalStateException> callObstacle() {
     return joinCalls.stream().map(JoinCall::obstacle).filter(Objects::nonNull).findFirst();
   }
 }

@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
+import org.springframework.dao.ConcurrencyFailureException;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
@@ -315,6 +316,19 @@ class JoinTest extends ShopTestBase {
               }
               return status;
             });
+  }
+
+  @Test
+  void aLostResponseIsWorthAnotherTry() {
+    routes.work = this::take;
+    Work work =
+        () -> {
+          JoinCall call = transactions.current().call();
+          assertEquals(200, postWith(call.headers(), null));
+          call.responded(502, List.of());
+        };
+    assertThrows(ConcurrencyFailureException.class, () -> in.required(work));
+    assertBooks(100, 10);
   }
 
   @Test
