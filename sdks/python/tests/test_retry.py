@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 import sqlalchemy as sa
+from sqlalchemy import orm
 
 from handfast import Aborted, AlreadyCommitted, AsyncHandfast, Handfast
 
@@ -30,7 +31,7 @@ def test_the_victim_of_a_deadlock_runs_again(world):
 
     def transfer(first):
         def work(tx):
-            db = tx.join("db", sa.orm.Session(engine))
+            db = tx.join("db", orm.Session(engine))
             for row in (first, 1 - first):
                 db.execute(sa.text(f"UPDATE {table} SET n = n + 1 WHERE id = {row}"))
                 if row == first and ":try" not in tx.gid:
