@@ -132,7 +132,7 @@ async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
 
 #[tokio::test]
 async fn a_lost_response_is_retryable_unless_the_service_has_aborted_first() {
-    let own = "the call that has added `call1:a` got 502 (by shop)";
+    let own = "the call that has added `call1:a` got 502 Bad Gateway (by shop)";
     for (message, expected) in [(own, ("unreported_branch", true)), ("no", ("caller_abort", false))]
     {
         let mut ended = aborted();
