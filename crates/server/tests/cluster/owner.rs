@@ -110,7 +110,8 @@ async fn locks_follow_their_transaction_and_a_waiter_follows_the_owner() {
     let begin = json!({ "gid": first, "locks": ["l"], "wait": "none", "branches": [step("book")] });
     assert_eq!(a.post(PATH, begin).await.status, 202);
     let b = join(&store, 2, &flags).await;
-    assert_eq!(b.get(&format!("{PATH}/{first}")).await.body["locks"], json!(["l"]));
+    // A view waits only briefly for the owner's list of locks, which a busy machine can miss.
+    b.shows(&format!("{PATH}/{first}"), |it| it.body["locks"] == json!(["l"])).await;
     let waiter = json!({ "gid": second, "locks": ["k", "l"], "lock_wait_ms": 25_000,
         "ack": "applied", "branches": [step("pay")] });
     let meanwhile = async {
