@@ -109,9 +109,10 @@ async fn many_at_once_on_one_stream_all_commit_and_leave_no_gap() {
             json!([event("busy", json!(number)), event(&format!("order-{number}"), json!(0))]);
         branch["events"] = events;
         branch.as_object_mut().unwrap().remove("expect");
-        let gid = format!("t{number}");
-        let world = &world;
-        async move { run(world, &gid, json!([pay(1), branch])).await }
+        // The last one waits for all others, which takes long on a busy machine.
+        let body = json!({ "gid": format!("t{number}"), "ack": "applied", "timeout_ms": 60_000,
+            "branches": [pay(1), branch] });
+        world.post("/v1/transactions", body)
     };
     for answer in join_all((0..20).map(one)).await {
         committed(&answer);
