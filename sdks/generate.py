@@ -101,7 +101,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="write nothing")
     check = parser.parse_args().check
     wanted = {
-        ROOT / "sdks/python/src/handfast/_sql.py": python(),
+        ROOT / "sdks/python/src/handfast/_db/sql.py": python(),
         ROOT / "sdks/typescript/src/sql.ts": typescript(),
         ROOT / "sdks/go/internal/sqltext/sqltext.go": go(),
         ROOT / JAVA_RESOURCES / "internal/barrier/sql.properties": java(),

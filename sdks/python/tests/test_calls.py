@@ -10,7 +10,7 @@ from django.db import transaction as django_transaction
 from libraries import ALL, POSTGRES, Item, both, done, entered, over
 
 from handfast import Aborted, Handfast, JoinRefused
-from handfast._link import Link
+from handfast._link.node_calls import Link
 
 pytestmark = pytest.mark.anyio
 

@@ -7,7 +7,7 @@ from typing import Any, Literal, TypedDict, cast
 from urllib.parse import quote
 
 from ._io import block
-from ._link import Link
+from ._link.node_calls import Link
 
 AuditResult = Literal["done", "accepted", "refused", "unknown"]
 

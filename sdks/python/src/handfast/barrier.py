@@ -18,8 +18,8 @@ from typing import Any, Literal
 
 from . import json
 from ._call import LOCAL, BadCall, Call, Kind
-from ._db import Db, adapt, adapt_blocking, blocking, finish, resolved
-from ._sql import BARRIER
+from ._db.connection import Db, adapt, adapt_blocking, blocking, finish, resolved
+from ._db.sql import BARRIER
 from .fence import FencedOff
 
 __all__ = [

@@ -8,17 +8,18 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Generic, TypedDict, TypeVar, cast
 
-from . import _durations, wire
-from ._link import present
+from . import wire
+from ._fields import durations
+from ._link.node_calls import present
 from .template import Template
 
 R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Any])
 
 _DURATIONS_IN = {
-    "poll": _durations.OF_POLL,
-    "retry": _durations.OF_RETRY,
-    "undo_retry": _durations.OF_RETRY,
+    "poll": durations.OF_POLL,
+    "retry": durations.OF_RETRY,
+    "undo_retry": durations.OF_RETRY,
 }
 
 Time = float | timedelta | str | Template
@@ -99,10 +100,10 @@ class Delivers(Generic[R]):
         return self._add(name, resource, kind="deliver", responses=responses, **fields)
 
     def _add(self, name: str, resource: str | None, **fields: Any) -> R:
-        fields = _durations.in_api_form(fields, _durations.OF_BRANCH)
+        fields = durations.in_api_form(fields, durations.OF_BRANCH)
         for field, names in _DURATIONS_IN.items():
             if isinstance(fields.get(field), Mapping):
-                fields[field] = _durations.in_api_form(fields[field], names)
+                fields[field] = durations.in_api_form(fields[field], names)
         if isinstance(until := fields.get("until"), datetime):
             if until.utcoffset() is None:
                 raise ValueError(f"`{name}.until` has no time zone: give it a `tzinfo`")

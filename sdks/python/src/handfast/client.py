@@ -7,15 +7,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from . import _waiting, outcome, wire
-from ._async_client import AsyncHandfast
-from ._called import Called
+from . import outcome, wire
+from ._blocks.called_service import Called
+from ._blocks.join_headers import Headers
+from ._blocks.open_transaction import Open, Sessions
+from ._blocks.outbox import OpenOutbox
+from ._blocks.retry import retry
+from ._client import waiting_runs
+from ._client.async_client import AsyncHandfast
 from ._io import BlockingIo, block
-from ._link import link_to, millis, present
-from ._open import Open, Sessions
-from ._outbox import OpenOutbox
-from ._retry import retry
-from ._tickets import Headers
+from ._link.node_calls import link_to, millis, present
 from .audit import AuditEntry, entries
 from .branches import AnyCall, Time
 from .cut import Snapshot
@@ -220,7 +221,7 @@ class Handfast:
         A signal that comes early is kept, and a repeated one counts once. One that the wait does
         not `accept` is `ignored`.
         """
-        return block(_waiting.tell(self._link, gid, "signal", name=name, data=data))
+        return block(waiting_runs.tell(self._link, gid, "signal", name=name, data=data))
 
     def reply(
         self,
@@ -229,17 +230,17 @@ class Handfast:
         output: Any = None,
         *,
         refused: str | None = None,
-        op: _waiting.Op = "do",
+        op: waiting_runs.Op = "do",
     ) -> wire.Receipt:
         """Reports the result of a step that has answered 202. Raises `TooLate`.
 
         `branch` is its name or id. `refused` is the reason, if it is not done and never will be.
         """
-        return block(_waiting.reply(self._link, gid, branch, output, refused, op))
+        return block(waiting_runs.reply(self._link, gid, branch, output, refused, op))
 
     def cancel(self, gid: str, branch: str) -> wire.Receipt:
         """Cancels a delayed delivery. Raises `TooLate` if it may have left."""
-        return block(_waiting.tell(self._link, gid, "cancel", branch=branch))
+        return block(waiting_runs.tell(self._link, gid, "cancel", branch=branch))
 
     def get(self, gid: str) -> wire.Transaction:
         """The state of a transaction, with its branches and timeline."""

@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, TypedDict, TypeVar
 
 from ._io import block
-from ._link import Link, escape, millis
+from ._link.node_calls import Link, escape, millis
 from ._local import Local, local_of, roll_back
 from .errors import HandfastError, Unknown
 from .outcome import VOTES_MS

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Generic
 
-from ._decider import AsOf, Codec, Executed, Loaded, S, Snapshots, Streams
+from ._events.streams import AsOf, Codec, Executed, Loaded, S, Snapshots, Streams
 from ._io import block
 from .client import AsyncHandfast, Handfast
 from .errors import IdTaken, Unreadable

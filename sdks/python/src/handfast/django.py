@@ -16,10 +16,10 @@ from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
-from ._django_joins import RequestAtomic, mark_error_response, read_body
+from ._frameworks.django_joins import RequestAtomic, mark_error_response, read_body
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
-from ._steps import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
+from ._steps.handlers import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
 from .barrier import Settled
 from .client import Handfast
 from .joining import require_kind, respond

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from . import json
 from ._call import Fence
 from ._io import Backoff, Flow, block
-from ._link import Call, Link, escape, millis, present
-from ._renewal import may_pass
+from ._link.lease_renewal import may_pass
+from ._link.node_calls import Call, Link, escape, millis, present
 from .errors import BadRequest, HandfastError, NotFound, Unknown
 
 if TYPE_CHECKING:

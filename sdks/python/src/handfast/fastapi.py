@@ -12,13 +12,14 @@ from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Respo
 from fastapi.concurrency import run_in_threadpool
 from pydantic import BaseModel
 
-from . import _http, _streamed_body
+from . import _http
 from ._call import Call
-from ._db import is_async_source
-from ._fastapi_joins import Background, mark_error_response, read_body, tasks_of
+from ._db.connection import is_async_source
+from ._frameworks import streamed_body
+from ._frameworks.fastapi_joins import Background, mark_error_response, read_body, tasks_of
 from ._http import declared_length, of_asgi
 from ._io import block
-from ._steps import BaseSteps, Work
+from ._steps.handlers import BaseSteps, Work
 from .client import AsyncHandfast, Handfast
 from .joining import require_kind, respond
 from .saga import Saga
@@ -154,7 +155,7 @@ async def _run_joined(
         else:
             # FastAPI makes the response later, with the status and headers of `defaults`.
             response = defaults
-            values.append(_streamed_body.read(value) if inspect.isgenerator(value) else value)
+            values.append(streamed_body.read(value) if inspect.isgenerator(value) else value)
             route_status = getattr(request.scope.get("route"), "status_code", None)
             if route_status and not defaults.status_code:
                 defaults.status_code = route_status

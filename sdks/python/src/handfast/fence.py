@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 from ._call import Fence
-from ._db import Db, adapt, adapt_blocking, finish
-from ._sql import FENCE
+from ._db.connection import Db, adapt, adapt_blocking, finish
+from ._db.sql import FENCE
 
 __all__ = ["Fence", "FencedOff", "guard", "guard_async", "install", "install_async"]
 

@@ -11,12 +11,12 @@ from typing import Any
 import flask
 from werkzeug.exceptions import RequestEntityTooLarge
 
-from . import _streamed_body
+from ._blocks.late_work import LateWork
+from ._frameworks import streamed_body
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
-from ._late_work import LateWork
 from ._local.watch import Misuse
-from ._steps import BaseSteps, Work
+from ._steps.handlers import BaseSteps, Work
 from .client import Handfast
 from .joining import require_kind, respond
 from .saga import Saga
@@ -146,7 +146,7 @@ def _read_body(response: flask.Response) -> None:
     is_file = response.direct_passthrough and not isinstance(body, Generator)
     if response.is_streamed and not is_file:
         try:
-            response.response = _streamed_body.read(body)
+            response.response = streamed_body.read(body)
         finally:
             getattr(body, "close", lambda: None)()
 

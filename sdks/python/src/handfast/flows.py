@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from typing import Literal, TypedDict, cast
 
+from ._fields.templates import DefinitionStrings
 from ._io import block
-from ._link import Link, escape
-from ._places import DefinitionStrings
+from ._link.node_calls import Link, escape
 from .audit import because
 from .wire import Message, SagaFinding
 

@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
-from ._db import blocking, resolved
+from ._db.connection import blocking, resolved
 from ._io import Backoff, block
-from ._link import Link, escape, millis, present
-from ._renewal import Renewal, may_pass
+from ._link.lease_renewal import Renewal, may_pass
+from ._link.node_calls import Link, escape, millis, present
 from .errors import HandfastError, ProblemError, Unknown
 from .events import Event
 

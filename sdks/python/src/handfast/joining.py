@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from . import json, wire
-from ._called import Called
+from ._blocks.called_service import Called
+from ._blocks.join_headers import JOINED, JOINED_CALL, NO_BRANCHES, Headers
 from ._http import Response
 from ._io import block
-from ._tickets import JOINED, JOINED_CALL, NO_BRANCHES, Headers
 from .branches import Delivers
 from .errors import JoinRefused
 from .transaction import AsyncJoins, Joins

@@ -14,9 +14,9 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
+from ._fields.locks import AcquireLock, Lease, RenewedLeases
 from ._io import Backoff, block
-from ._leases import AcquireLock, Lease, RenewedLeases
-from ._link import Link, escape
+from ._link.node_calls import Link, escape
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
 from .fence import Fence
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from . import json, wire
-from ._durations import seconds_of
+from ._fields.durations import seconds_of
+from ._fields.templates import DefinitionStrings, Strings
 from ._io import Answer, Backoff
-from ._link import Call, Link, escape, present
-from ._places import DefinitionStrings, Strings
+from ._link.node_calls import Call, Link, escape, present
 from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 from . import barrier, json, outcome
 from ._call import Call, checked_name
-from ._db import blocking, transaction, transaction_async
-from ._incoming import BadMessage, Incoming
+from ._db.connection import blocking, transaction, transaction_async
+from ._events.incoming import BadMessage, Incoming
 from ._io import block
-from ._link import Link
+from ._link.node_calls import Link
 from .branches import Branches, refuse_rounded
 from .events import NewEvent, _append
 from .template import Template

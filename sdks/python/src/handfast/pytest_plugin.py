@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from ._steps import BaseSteps
+from ._steps.handlers import BaseSteps
 from .client import Handfast
 from .testing import Node, SagaTest
 

@@ -7,10 +7,10 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ._db import Db, blocking, is_async_source, resolved
+from ._db.connection import Db, blocking, is_async_source, resolved
+from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
 from ._io import Backoff, block
-from ._link import Link, present
-from ._versions import Mismatch, Replaced, Row, Versions
+from ._link.node_calls import Link, present
 from .errors import BadRequest, Forbidden
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 

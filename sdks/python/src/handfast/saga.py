@@ -7,10 +7,11 @@ import re
 from collections.abc import Callable
 from typing import Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from . import _durations, _types, json, wire
-from ._functions import OWN_PARAMETERS, Function, Source
-from ._link import present
-from ._places import DefinitionStrings
+from . import _types, json, wire
+from ._fields import durations
+from ._fields.templates import DefinitionStrings
+from ._link.node_calls import present
+from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from .branches import Adds, Time, exact
 
 __all__ = ["Saga", "Step"]
@@ -207,7 +208,7 @@ class Saga(Adds[None]):
 
     def _retry(self, own: dict[str, Any]) -> dict[str, Any]:
         given = {*own, *self._fields.get("defaults", {}).get("retry", {})}
-        given |= {f"{name}_ms" for name in given & {*_durations.OF_RETRY}}
+        given |= {f"{name}_ms" for name in given & {*durations.OF_RETRY}}
         return {name: value for name, value in _RETRY.items() if name not in given} | own
 
     def _sources(self, has_items: bool, is_after_abort: bool, has_if: bool) -> dict[str, Source]:

@@ -6,9 +6,9 @@ from collections.abc import Coroutine
 from typing import Any, Generic, TypeVar
 
 from . import wire
+from ._blocks.open_transaction import Open
+from ._blocks.work import Work
 from ._io import block
-from ._open import Open
-from ._work import Work
 from .branches import Adds
 from .outcome import Committed
 

@@ -12,7 +12,7 @@ from sqlalchemy.orm import sessionmaker
 from sqlalchemy.pool import NullPool
 
 from handfast import barrier, fence
-from handfast._db import adapt, is_async_source, resolved, transaction_async
+from handfast._db.connection import adapt, is_async_source, resolved, transaction_async
 
 KINDS = ["postgres", "mysql", "sqlite"]
 LIBRARIES = ["driver", "session", "async_session"]

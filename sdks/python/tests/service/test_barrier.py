@@ -11,7 +11,7 @@ from psycopg.rows import dict_row
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from handfast import Call, Fence, FencedOff, Refused, barrier, fence
-from handfast._db import finish, resolved, transaction
+from handfast._db.connection import finish, resolved, transaction
 
 
 async def send(bed, gid, kind, amount=0, then=None, held=None):

@@ -11,7 +11,7 @@ import pytest
 from beds import add, any_database, bed, credit, install
 
 from handfast import AsyncHandfast, AsyncReadModel, BadRequest, Handfast, NotFound, ReadModel
-from handfast._db import finish, resolved
+from handfast._db.connection import finish, resolved
 from handfast.events import Appended, Event, NewEvent
 from handfast.groups import Settings
 from handfast.read_model import Mismatch

@@ -20,7 +20,7 @@ import handfast.django
 import handfast.fastapi
 import handfast.flask
 from handfast import LATER, Refused, Saga
-from handfast._db import adapt, finish, resolved
+from handfast._db.connection import adapt, finish, resolved
 
 pytestmark = pytest.mark.anyio
 

@@ -17,7 +17,7 @@ from test_functions import DEBIT, cause, headers, in_flask, new_saga, served
 
 import handfast.flask
 from handfast import Refused
-from handfast._db import resolved
+from handfast._db.connection import resolved
 
 pytestmark = pytest.mark.anyio
 

@@ -17,7 +17,7 @@ from handfast import (
     Refused,
     json,
 )
-from handfast._db import finish, resolved
+from handfast._db.connection import finish, resolved
 from handfast.barrier import BarrierError
 from handfast.participant import BadMessage, Reply
 

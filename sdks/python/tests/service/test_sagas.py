@@ -29,7 +29,7 @@ from handfast import (
     barrier,
     sql,
 )
-from handfast._db import finish
+from handfast._db.connection import finish
 from handfast.flask import Steps
 from handfast.testing import Node, binary
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from .._db import ENDS_EARLY
+from .._db.connection import ENDS_EARLY
 from .running import RunningStep, address
 
 # Constants of SQLite's authorizer. Python can be built without the module sqlite3.

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._db import resolved
+from .._db.connection import resolved
 from .watch import Watch, caller
 
 _PORTS = {"postgres": 5432, "mysql": 3306}

@@ -17,7 +17,7 @@ from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import ORMExecuteState, Session, SessionTransaction
 from sqlalchemy.util import ScopedRegistry, ThreadLocalRegistry, greenlet_spawn
 
-from .._db import _in_transaction
+from .._db.connection import _in_transaction
 from .running import RunningStep, address, running_step
 from .sqlalchemy_guards import Guards
 from .statements import parse

@@ -12,8 +12,8 @@ from urllib.parse import unquote
 from .._call import BadCall, idempotency_key
 from .._http import Request, Response
 from .._io import Backoff
-from .._link import Link, escape, millis, present
-from .._renewal import may_pass
+from .._link.lease_renewal import may_pass
+from .._link.node_calls import Link, escape, millis, present
 from ..errors import BadRequest, HandfastError, ProblemError, Unknown
 from ._answers import accepted, refusal, replayed
 from ._fingerprint import caller, fingerprint, of_route

@@ -9,11 +9,11 @@ import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from .._db import blocking, resolved
+from .._db.connection import blocking, resolved
 from .._http import Request, Response
 from .._io import Backoff, block
-from .._link import Link, escape, present
-from .._renewal import Renewal, may_pass
+from .._link.lease_renewal import Renewal, may_pass
+from .._link.node_calls import Link, escape, present
 from ..errors import HandfastError, ProblemError, Unknown
 from ._answers import NOT_STORED, End, end_of, refusal, stored
 from ._fingerprint import sized

@@ -1,0 +1,1 @@
+"""The runs of blocks: transactions, outboxes and called services, and the retry of a block."""

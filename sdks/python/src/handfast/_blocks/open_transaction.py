@@ -1,0 +1,234 @@
+"""An open transaction, from the start of a block to its outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import uuid
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from .. import wire
+from .._db.driver_errors import is_conflict, is_of_a_database
+from .._io import Answer, Backoff
+from .._link.node_calls import Call, Link, present
+from ..branches import refuse_rounded
+from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
+from ..outcome import (
+    Committed,
+    begin,
+    gid_or_new,
+    lock_time,
+    output_of,
+    seen_in,
+    trace,
+    unknown,
+    vote_time,
+)
+from .added_branch import Addition
+from .service_calls import Calls
+from .work import Work
+
+Sessions = Iterable[str] | Mapping[str, str]
+"""Resources, or the resource for each name."""
+
+# How long a task that is cancelled during the commit still waits for the outcome, in seconds.
+_LAST_WAIT = 1.0
+# How long the node waits for the databases under `ack: applied`, in seconds.
+_APPLY_WAIT = 5.0
+
+
+class Open(Work):
+    """The run of a block that opens the transaction. Only it sends `:commit`, at its end."""
+
+    def __init__(
+        self,
+        link: Link,
+        gid: str | None,
+        traceparent: str | None = None,
+        sessions: Sessions | None = None,
+        **fields: Any,
+    ) -> None:
+        if isinstance(sessions, str):
+            raise TypeError(f"`sessions` is a list of resources: write [{sessions!r}]")
+        super().__init__(link, gid_or_new(link, gid))
+        self._is_made = gid is None
+        self.result: Committed | None = None
+        self.aborted: Aborted | None = None
+        self.has_other_owner = False
+        self._traceparent = traceparent
+        self._fields = self._strings.request(present(**fields))
+        # The owner tells a repeat of a request from another run under the same gid.
+        self._owner = uuid.uuid4().hex
+        self._declared: dict[str, str] = (
+            dict(sessions) if isinstance(sessions, Mapping) else {r: r for r in sessions or ()}
+        )
+        self._statements: dict[str, wire.Session] = {}
+        self._has_database_branch = False
+
+    async def enter(self) -> None:
+        self._begin()
+        refuse_rounded(self._fields.get("input"), "input")
+        body = {**self._fields, "gid": self.gid, "open": True, "owner": self._owner}
+        if "ask" not in body:
+            body.setdefault("joinable", True)
+        if self._declared:
+            body["sessions"] = self._declared
+        headers, own = self._trace(), lock_time(self._fields)
+        path = "/v1/transactions"
+        try:
+            opening = begin(self.link, path, body, self._is_made, headers=headers, own=own)
+            self.gid, call = await opening
+        except asyncio.CancelledError as error:
+            self.link.io.spawn(self._abort_unseen(body, own, error))
+            raise
+        problem = call.last.problem() if isinstance(call.last, Answer) else None
+        if problem and problem["code"] == "other_content":
+            self.has_other_owner = True
+            self._note((await self._outcome()).transaction)
+        seen = seen_in(self.link, self.gid, call)
+        # Errors keep the transaction, and must not show its ticket.
+        if ticket := seen.pop("join", None):
+            self._calls = Calls(ticket, "call")
+        self._statements = seen.pop("sessions", {})
+        self._note(seen)
+        self._is_open = True
+
+    async def _abort_unseen(self, body: dict[str, Any], own: float, error: BaseException) -> None:
+        """Frees the locks of a transaction that a cancelled request has opened."""
+        with contextlib.suppress(HandfastError, Unknown):
+            await self.link.json("GET", self._path, patience=0)
+            # This fails if the gid belongs to another run.
+            await self.link.json("POST", "/v1/transactions", body, own=own, patience=0)
+            await self._abort(error, None)
+
+    def _trace(self) -> dict[str, str]:
+        return trace(self._traceparent)
+
+    def _note(self, seen: wire.Transaction) -> None:
+        self.outcome = seen["outcome"]
+        if self.outcome == "committed":
+            self.result = Committed(seen)
+            raise AlreadyCommitted(seen)
+        if self.outcome == "aborted":
+            self.aborted = Aborted(seen)
+            raise self.aborted
+
+    async def add(self, branch: wire.Branch) -> Any:
+        output = await super().add(branch)
+        self._has_database_branch |= "sql" in branch
+        return output
+
+    async def _post(self, branch: Any, own: float = 0) -> Call:
+        return await self.link.call("POST", f"{self._path}/branches", branch, own=own)
+
+    async def _send(self, addition: Addition) -> Any:
+        link, name, own, body = self.link, addition.name, addition.seconds, addition.body
+        backoff = Backoff(0.02, 1, own + link.timeout)
+        was_doubtful = name in self._doubtful
+        self._doubtful.add(name)
+        call = await self._post(body, own)
+        try:
+            seen = seen_in(link, self.gid, call)
+        except HandfastError:
+            if not was_doubtful:
+                self._doubtful.discard(name)
+            raise
+        self._note(seen)
+        while (view := _ready(seen, name)) is None:
+            if not await backoff.wait(link.io):
+                raise unknown(link, self.gid, f"`{name}` was not done in time", seen)
+            with contextlib.suppress(HandfastError):
+                seen = await link.json("GET", self._path, patience=0)
+                # The transaction's deadline ends a wait, so only a silent node ends this one.
+                if seen.get("waiting"):
+                    backoff.extend(own + link.timeout - backoff.left())
+            self._note(seen)
+        self._doubtful.discard(name)
+        return output_of(view)
+
+    async def _session(self, branch: wire.SessionBranch, own: float = 0) -> wire.Session:
+        name, self._has_database_branch = branch["name"], True
+        if (declared := self._declared.get(name, branch["resource"])) != branch["resource"]:
+            raise ValueError(f"`sessions` gives `{name}` the resource `{declared}`: join that one")
+        # Under `serializable`, the node first waits for the database's lock.
+        own = vote_time(self._fields) if "isolation" in self._fields else own
+        return self._statements.get(name) or await super()._session(branch, own)
+
+    def _check_complete(self) -> None:
+        if self.aborted:
+            raise self.aborted
+        super()._check_complete()
+        if missing := self._declared.keys() - self._locals.keys():
+            cure = "call `tx.join` for it, or leave it out of `sessions`"
+            raise RuntimeError(f"the session `{min(missing)}` was named but never joined: {cure}")
+
+    async def finish(self) -> None:
+        await self._prepare()
+        try:
+            await self._decide()
+        except asyncio.CancelledError:
+            # The request may not have left, and prepared branches keep their locks.
+            job = self.link.io.spawn(self._decide_unattended())
+            await self.link.io.shielded(self.link.io.ended(job, _LAST_WAIT))
+            raise
+        finally:
+            await self.link.io.shielded(self._end_locals())
+
+    async def _decide(self) -> None:
+        self.result = self.result or await self._commit()
+
+    async def _decide_unattended(self) -> None:
+        with contextlib.suppress(HandfastError, Unknown):
+            await self._decide()
+
+    async def _commit(self) -> Committed:
+        own = 0 if "ask" in self._fields else vote_time(self._fields)
+        body: dict[str, Any] = {"owner": self._owner}
+        if self._calls and self._calls.reported:
+            body["joined"] = sorted(self._calls.reported)
+        if self._has_database_branch or "joined" in body:
+            # The caller's next read expects its writes.
+            body["ack"], own = "applied", own + _APPLY_WAIT
+        call = await self.link.call("POST", f"{self._path}:commit", body, own=own)
+        try:
+            seen = seen_in(self.link, self.gid, call)
+        except HandfastError as error:
+            # The command had no effect, but the transaction has not ended either.
+            raise unknown(self.link, self.gid, str(error)) from error
+        result = await self._outcome(seen)
+        self.outcome = "committed"
+        return result
+
+    async def _abort(self, error: BaseException, what: str | None) -> None:
+        if self.outcome != "unknown" or (seen := await self._send_abort(error, what)) is None:
+            return
+        is_interrupt = not isinstance(error, Exception)
+        self.outcome = seen["outcome"]
+        if self.outcome == "committed" and not is_interrupt:
+            raise unknown(self.link, self.gid, "somebody else has committed it", seen) from error
+        was_unknown = isinstance(error, Unknown) and error.gid == self.gid
+        if self.outcome == "aborted" and not is_interrupt:
+            aborted = self.aborted = Aborted(seen)
+            # The node may have aborted first, for a reason that is not retryable.
+            aborted.retryable |= is_conflict(error)
+            # After a deadlock or the deadline, a driver knows only that its connection is gone.
+            was_cut_off = aborted.code != "caller_abort" and is_of_a_database(error)
+            if what or was_unknown or was_cut_off:
+                raise aborted from error
+
+
+def _ready(seen: wire.Transaction, name: str) -> wire.BranchView | None:
+    """The branch, once it is as far as it gets before `:commit`."""
+    views = {view["name"]: view for view in seen.get("branches", [])}
+    view = views.get(name)
+    if view is None or view["state"] in ("done", "resolved", "skipped") or "refusal" in view:
+        return view
+    # A step behind a branch that prepares has its turn after `:commit`.
+    before, todo = set[str](), [name]
+    while todo:
+        earlier = set(views[todo.pop()].get("after", [])) & views.keys()
+        todo += earlier - before
+        before |= earlier
+    is_late = any(views[other].get("kind", "prepare") == "prepare" for other in before)
+    return view if view.get("kind") != "step" or is_late else None

@@ -1,0 +1,1 @@
+"""Parts of the clients in `client`."""

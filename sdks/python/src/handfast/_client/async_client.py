@@ -1,0 +1,250 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+
+from .. import outcome, wire
+from .._blocks.called_service import Called
+from .._blocks.join_headers import Headers
+from .._blocks.open_transaction import Open, Sessions
+from .._blocks.outbox import OpenOutbox
+from .._blocks.retry import retry
+from .._io import AsyncIo
+from .._link.node_calls import link_to, millis, present
+from ..audit import AuditEntry, async_entries
+from ..branches import AnyCall, Time
+from ..cut import AsyncSnapshot
+from ..flows import AsyncFlows
+from ..joining import AsyncJoined
+from ..lock import AsyncLock
+from ..outcome import Committed, Started
+from ..saga import Saga
+from ..transaction import AsyncOutbox, AsyncTransaction
+from . import waiting_runs
+
+if TYPE_CHECKING:
+    from ..events import AsyncEvents
+    from ..groups import AsyncGroup
+
+T = TypeVar("T")
+
+
+class AsyncHandfast:
+    """`Handfast` for asyncio."""
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        token: str | Path | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        timeout: float = 10,
+        literal_strings: bool = False,
+    ) -> None:
+        self._link = link_to(AsyncIo, url, token, ca_file, timeout, literal_strings)
+
+    def transaction(
+        self,
+        gid: str | None = None,
+        *,
+        deadline: Time = 60,
+        input: Any = None,
+        locks: Sequence[str] | None = None,
+        isolation: Literal["serializable"] | None = None,
+        sessions: Sessions | None = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> AsyncTransaction:
+        """As `Handfast.transaction`."""
+        fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
+        run = Open(self._link, gid, traceparent, sessions, isolation=isolation, **fields)
+        return AsyncTransaction(run)
+
+    async def retry(
+        self,
+        gid: str,
+        work: Callable[[AsyncTransaction], Awaitable[T]],
+        *,
+        attempts: int = 5,
+        **options: Any,
+    ) -> T:
+        """As `Handfast.retry`."""
+        return await retry(gid, lambda name: self.transaction(name, **options), work, attempts)
+
+    def join(self, headers: Headers) -> AsyncJoined:
+        """As `Handfast.join`."""
+        return AsyncJoined(Called(self._link, headers))
+
+    def snapshot(self, resources: Sequence[str], *, keep: float = 60) -> AsyncSnapshot:
+        """As `Handfast.snapshot`."""
+        return AsyncSnapshot(self._link, resources, keep)
+
+    def outbox(
+        self,
+        db: Any,
+        gid: str | None = None,
+        *,
+        ask: tuple[str, AnyCall],
+        deadline: Time = 30,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> AsyncOutbox:
+        """As `Handfast.outbox`."""
+        asked = {"resource": ask[0], "call": ask[1]}
+        fields = {
+            "deadline": deadline,
+            "ask": asked,
+            "traceparent": traceparent,
+            **fields,
+        }
+        return AsyncOutbox(OpenOutbox(self._link, gid, db, is_async=True, **fields))
+
+    async def submit(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        isolation: wire.TransactionIsolation | None = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """As `Handfast.submit`."""
+        fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
+        flow = outcome.submit(self._link, branches, traceparent, **fields)
+        return outcome.committed(self._link, await flow)
+
+    async def apply_saga(
+        self,
+        definition: wire.SagaDefinition,
+        *,
+        reason: str | None = None,
+        literal_strings: bool | None = None,
+    ) -> wire.Saga:
+        """As `Handfast.apply_saga`."""
+        return await outcome.apply_saga(self._link, definition, reason, literal_strings)
+
+    async def delete_saga(self, name: str) -> None:
+        """As `Handfast.delete_saga`."""
+        await outcome.delete_saga(self._link, name)
+
+    async def run_saga(
+        self,
+        name: str | Saga,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        within: float = 60,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Committed:
+        """As `Handfast.run_saga`."""
+        fields = {"gid": gid, "input": input, **fields}
+        flow = outcome.run_saga(self._link, name, within, traceparent, **fields)
+        return outcome.committed(self._link, await flow)
+
+    async def start(
+        self,
+        branches: Iterable[wire.Branch],
+        gid: str | None = None,
+        *,
+        input: Any = None,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `Handfast.start`."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(await outcome.submit(self._link, branches, traceparent, **fields))
+
+    async def start_saga(
+        self,
+        name: str | Saga,
+        input: Any = None,
+        gid: str | None = None,
+        *,
+        traceparent: str | None = None,
+        **fields: Any,
+    ) -> Started:
+        """As `Handfast.start_saga`."""
+        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        return outcome.started(await outcome.run_saga(self._link, name, 0, traceparent, **fields))
+
+    async def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
+        """As `Handfast.signal`."""
+        return await waiting_runs.tell(self._link, gid, "signal", name=name, data=data)
+
+    async def reply(
+        self,
+        gid: str,
+        branch: str,
+        output: Any = None,
+        *,
+        refused: str | None = None,
+        op: waiting_runs.Op = "do",
+    ) -> wire.Receipt:
+        """As `Handfast.reply`."""
+        return await waiting_runs.reply(self._link, gid, branch, output, refused, op)
+
+    async def cancel(self, gid: str, branch: str) -> wire.Receipt:
+        """As `Handfast.cancel`."""
+        return await waiting_runs.tell(self._link, gid, "cancel", branch=branch)
+
+    async def get(self, gid: str) -> wire.Transaction:
+        """As `Handfast.get`."""
+        return cast(wire.Transaction, await self._link.json("GET", outcome.path_of(gid)))
+
+    async def wait(self, gid: str, timeout: float = 60) -> Committed:
+        """As `Handfast.wait`."""
+        return await outcome.wait(self._link, gid, timeout)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl: float = 30,
+        wait: float = 30,
+        mode: wire.LockMode | None = None,
+        owner: str | None = None,
+        delay: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+        cancel: bool = True,
+    ) -> AsyncLock:
+        """As `Handfast.lock`. With `cancel`, a loss cancels the block."""
+        request = present(ttl_ms=millis(ttl), mode=mode, owner=owner, delay_ms=millis(delay))
+        return AsyncLock(self._link, name, wait, request, on_lost, cancel=cancel)
+
+    @property
+    def events(self) -> AsyncEvents:
+        """The event store."""
+        from ..events import AsyncEvents
+
+        return AsyncEvents(self)
+
+    def group(self, name: str) -> AsyncGroup:
+        """A consumer group."""
+        from ..groups import AsyncGroup
+
+        return AsyncGroup(self, name)
+
+    @property
+    def flows(self) -> AsyncFlows:
+        """The flows that the node follows."""
+        return AsyncFlows(self._link)
+
+    def audit(self, **filters: str | int) -> AsyncIterator[AuditEntry]:
+        """As `Handfast.audit`."""
+        return async_entries(self._link, filters)
+
+    async def close(self) -> None:
+        """Closes the connections."""
+        await self._link.io.close()
+
+    async def __aenter__(self) -> AsyncHandfast:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

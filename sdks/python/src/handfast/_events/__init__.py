@@ -1,0 +1,1 @@
+"""Parts of deciders, participants and read models."""

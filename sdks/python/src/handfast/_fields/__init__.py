@@ -1,0 +1,1 @@
+"""Writes the fields of requests as the API takes them."""

@@ -1,0 +1,1 @@
+"""Runs a request of a web framework in its caller's transaction."""

@@ -1,0 +1,295 @@
+"""One call: it is attempted until there is an answer, and repeated only where that is safe.
+
+A call never forgets that an earlier attempt may have arrived, at whichever address.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+import ssl
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from os import PathLike
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import httpx
+
+from .. import json
+from .._io import Answer, AsyncIo, Backoff, BlockingIo, Fault, Io
+from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
+from .bearer_token import Token
+
+# After this time without an answer, the node is asked whether it runs at all.
+SLOW = 0.5
+PROBE_WITHIN = 1.5
+# The least time between two probes of an address, however many calls wait for it.
+PROBE_EVERY = 1.0
+
+
+def escape(text: str) -> str:
+    """Makes a name one segment of a path."""
+    return text.replace(".", "%2E") if text in (".", "..") else quote(text, safe="")
+
+
+def present(**fields: Any) -> dict[str, Any]:
+    """The fields that are not `None`."""
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def millis(seconds: float | None) -> int | None:
+    return None if seconds is None else round(seconds * 1000)
+
+
+def addresses(urls: str) -> list[str]:
+    """Checks a list of addresses with commas between them."""
+    # Before any part is quoted in an error: a password may hold a comma.
+    if "@" in urls:
+        raise ValueError("an address holds no user or password: use `token`")
+    host, slash, path = urls.partition("://")[2].partition("/")
+    is_one = slash and "," not in host and "://" not in path
+    bases = [url.strip().rstrip("/") for url in ([urls] if is_one else urls.split(","))]
+    for base in bases:
+        try:
+            url = httpx.URL(base)
+        except httpx.InvalidURL:
+            url = httpx.URL()
+        if url.scheme not in ("http", "https") or not url.host or url.query or url.fragment:
+            raise ValueError(f"`{base}` is no address: use http://host:port or https://host")
+    return bases
+
+
+def tls(bases: list[str], ca_file: str | PathLike[str] | None) -> ssl.SSLContext:
+    if ca_file is not None:
+        return ssl.create_default_context(cafile=ca_file)
+    if any(base.lower().startswith("https") for base in bases):
+        return httpx.create_ssl_context()
+    # Reading the public authorities is slow, and nothing here needs them.
+    return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+@dataclass(frozen=True)
+class Call:
+    """The last attempt's result, and whether any attempt may have had an effect unseen."""
+
+    last: Answer | Fault
+    may_have_acted: bool
+
+
+class _Next(enum.Enum):
+    ENOUGH = enum.auto()
+    LATER = enum.auto()
+    ELSEWHERE = enum.auto()
+    LOST = enum.auto()
+
+
+def _next(method: str, last: Answer | Fault) -> _Next:
+    if isinstance(last, Fault):
+        return _Next.LOST if last.sent else _Next.ELSEWHERE
+    if last.status < 500 and last.status not in (408, 429):
+        return _Next.ENOUGH
+    problem = last.problem()
+    # Only a node's own answer proves that nothing happened. A 503 of a proxy does not.
+    if problem is None:
+        return _Next.ENOUGH if last.status == 429 else _Next.LOST
+    code = problem["code"]
+    # The node has tried for as long as the request allows.
+    if code == "no_snapshot":
+        return _Next.ENOUGH
+    if last.status in (429, 503):
+        return _Next.LATER if last.status == 429 or code == "busy" else _Next.ELSEWHERE
+    if last.status == 500 and code not in ("not_written", "unknown"):
+        would_come_again = method == "GET" and not problem.get("retryable")
+        if would_come_again or code == "events_unreadable":
+            return _Next.ENOUGH
+    return _Next.LOST
+
+
+class Link:
+    """The way to a node and its standbys."""
+
+    def __init__(self, io: Io, bases: list[str], token: str | Path | None, timeout: float) -> None:
+        if not timeout >= 0:
+            raise ValueError("`timeout` is a number of seconds, 0 or more")
+        self.io = io
+        self.bases = bases
+        self.timeout = timeout
+        self.at = 0
+        self.literal_strings = False
+        # How the token's gids must begin; empty until the node has refused one.
+        self.gid_prefix = ""
+        self._headers = {"user-agent": "handfast-python/0.3.0"}
+        self._token = None if token is None else Token(token)
+        self._probed = [float("-inf")] * len(bases)
+        self._silences = [0] * len(bases)
+
+    async def json(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
+        """Makes a `call`, and returns the JSON of its success."""
+        return self.parsed(await self.call(method, path, body, **options), method)
+
+    def parsed(self, call: Call, method: str = "POST") -> Any:
+        """The JSON of a success; `None` if it has no body. Raises the `error` otherwise."""
+        last = call.last
+        if isinstance(last, Fault) or not 200 <= last.status < 300:
+            raise self.error(call)
+        try:
+            return json.loads(last.body) if last.body else None
+        except ValueError as error:
+            kind = NotHandfast if method == "GET" else Unknown
+            raise kind(f"the answer of {','.join(self.bases)} is not JSON: {error}") from None
+
+    def error(self, call: Call) -> HandfastError | Unknown:
+        """What a call without success means."""
+        last, url = call.last, ",".join(self.bases)
+        if isinstance(last, Fault):
+            kind = Unknown if call.may_have_acted else Unreachable
+            return kind(f"no answer from {url}: {last.why}")
+        problem = last.problem()
+        error: HandfastError
+        if problem is None:
+            error = NotHandfast(f"{url} is not a Handfast node: HTTP status {last.status}")
+        else:
+            error = error_of(problem, last.status)
+        # That nothing has happened is true only of the last attempt.
+        says_nothing = problem is None or last.status in (401, 403, 408, 429) or last.status >= 500
+        return Unknown(str(error)) if call.may_have_acted and says_nothing else error
+
+    async def call(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        query: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        own: float = 0,
+        patience: float | None = None,
+        attempt: float | None = None,
+        once: bool = False,
+        reads: bool = False,
+    ) -> Call:
+        """Attempts a request until it is answered, or `patience` is over (0: one round).
+
+        Up to `own` seconds, which the node itself may need, do not count. With `once`, the request
+        is sent again only while it is certain that no node has acted on it. With `reads`, it
+        changes nothing, so that a lost answer leaves nothing unknown.
+        """
+        patience = self.timeout if patience is None else patience
+        attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
+        content = self.encoded(body)
+        backoff = Backoff(0.05, 1, patience)
+        at, within, arrived, failed = self.at, attempt, False, list[str]()
+        while True:
+            request = self.request(at, method, path, content, query=query, headers=headers)
+            sent = time.monotonic()
+            last = await self._unless_silent(at, request, within)
+            own -= backoff.extend(min(own, time.monotonic() - sent) if patience else 0)
+            then = _next(method, last)
+            arrived |= then is _Next.LOST
+            moves = then in (_Next.ELSEWHERE, _Next.LOST)
+            why = last.why if isinstance(last, Fault) else f"HTTP status {last.status}"
+            failed.append(f"{self.bases[at]}: {why}")
+            if moves:
+                at = self.leave(at)
+            else:
+                self.at = at
+            if then is _Next.ENOUGH or (arrived and once):
+                break
+            is_round_over = not moves or len(failed) == len(self.bases)
+            # A standby does not know when another node will be back.
+            is_asked = then is _Next.LATER or (len(self.bases) == 1 and then is not _Next.LOST)
+            asked = last.retry_after() if is_asked and isinstance(last, Answer) else None
+            if is_round_over and not await backoff.wait(self.io, asked or None):
+                break
+            if patience and not backoff.left():
+                break
+            # An attempt without time would turn a certain refusal into an unknown result.
+            within = min(attempt, max(own + backoff.left(), 1)) if patience else attempt
+            if is_round_over:
+                failed = []
+        if isinstance(last, Fault) and len(self.bases) > 1:
+            last = Fault("; ".join(failed), last.sent)
+        return Call(last, arrived and method != "GET" and not reads)
+
+    @staticmethod
+    def encoded(body: Any) -> bytes | None:
+        return body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+
+    def request(
+        self,
+        at: int,
+        method: str,
+        path: str,
+        content: bytes | None = None,
+        *,
+        query: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> httpx.Request:
+        """A request for the address with the index `at`."""
+        sent = {**self._headers, **(headers or {})}
+        if self._token:
+            sent.setdefault("authorization", self._token.header())
+        if content is not None:
+            sent.setdefault("content-type", "application/json")
+        params = present(**query) if query else None
+        url = self.bases[at] + path
+        return httpx.Request(method, url, params=params, headers=sent, content=content)
+
+    def leave(self, at: int) -> int:
+        """The address after one that failed. Calls that fail together move on only once."""
+        following = (at + 1) % len(self.bases)
+        if self.at == at:
+            self.at = following
+        return following
+
+    async def _unless_silent(
+        self, at: int, request: httpx.Request, within: float
+    ) -> Answer | Fault:
+        """A paused process closes no connection, and looks like a node that waits for a lock."""
+        if len(self.bases) == 1:
+            return await self.io.exchange(request, within)
+        job = self.io.spawn(self.io.exchange(request, within))
+        try:
+            if await self.io.ended(job, SLOW):
+                return job.result()
+            silences = self._silences[at]
+            while silences == self._silences[at]:
+                if time.monotonic() >= self._probed[at] + PROBE_EVERY:
+                    self._probed[at] = time.monotonic()
+                    self.io.spawn(self._probe(at))
+                if await self.io.ended(job, 0.1):
+                    return job.result()
+            return Fault("the node does not even answer `/healthz`")
+        finally:
+            job.cancel()
+
+    async def _probe(self, at: int) -> None:
+        answer = await self.io.exchange(self.request(at, "GET", "/healthz"), PROBE_WITHIN)
+        if isinstance(answer, Fault):
+            self.leave(at)
+            self._silences[at] += 1
+
+
+def link_to(
+    io: type[BlockingIo | AsyncIo],
+    url: str | None,
+    token: str | Path | None,
+    ca_file: str | PathLike[str] | None,
+    timeout: float,
+    literal_strings: bool,
+) -> Link:
+    # The token of the environment goes only to the address of the environment.
+    if url is None:
+        variable = os.environ.get
+        url = variable("HANDFAST_SERVER") or "http://127.0.0.1:7400"
+        ca_file = ca_file or variable("HANDFAST_CA_FILE") or None
+        if token is None:
+            file = variable("HANDFAST_TOKEN_FILE")
+            token = Path(file) if file else variable("HANDFAST_TOKEN") or None
+    bases = addresses(url)
+    link = Link(io(tls(bases, ca_file)), bases, token, timeout)
+    link.literal_strings = literal_strings
+    return link

@@ -1,0 +1,126 @@
+"""A function of a saga: what its parameters ask for, and how a call fills them in."""
+
+from __future__ import annotations
+
+import inspect
+import types
+import typing
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from .. import _types, json
+from .._call import Call
+from .._db.connection import resolved
+from .._local.watch import Misuse
+from ..barrier import LATER, Refused
+from ..template import Template
+
+OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
+_UNTYPED = ("db", "key", "gid", "call")
+
+
+class BadInput(Refused):
+    """The body does not fit the function's types, so the function has not run."""
+
+
+@dataclass(frozen=True)
+class Source:
+    """A value that a parameter can ask for by its name."""
+
+    hint: Any = Any
+    """The type of a parameter without an annotation."""
+    null_if: str | None = None
+    """When there is no value, so that an annotation must allow `None`."""
+
+
+class Function:
+    """A do, an undo or a delivery. Raises `TypeError` if a parameter cannot be filled in."""
+
+    def __init__(self, work: Callable[..., Any], name: str, sources: Mapping[str, Source]) -> None:
+        self.work, self.name, self._input = work, name, sources["input"].hint
+        self.is_async = inspect.iscoroutinefunction(work)
+        signature = inspect.signature(work)
+        self.returns = self._hint("return", signature.return_annotation, Any)
+        self._hints: dict[str, Any] = {}
+        for one in signature.parameters.values():
+            is_keyword = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
+            if one.name not in sources or not is_keyword:
+                raise TypeError(
+                    f"`{name}` has the parameter `{one.name}`, which is no earlier branch with an "
+                    f"output. It can take these, by keyword: {', '.join(sources)}"
+                )
+            self._hints[one.name] = self._parameter_hint(one, sources[one.name])
+
+    @property
+    def takes_db(self) -> bool:
+        return "db" in self._hints
+
+    def _parameter_hint(self, parameter: inspect.Parameter, source: Source) -> Any:
+        if parameter.name in _UNTYPED:
+            return Any
+        hint = self._hint(parameter.name, parameter.annotation, None)
+        if hint is None:
+            is_input = parameter.name == "input"
+            return source.hint if is_input else typing.Optional[source.hint]  # noqa: UP045
+        if source.null_if and not _types.allows_none(hint):
+            raise TypeError(
+                f"`{parameter.name}` of `{self.name}` is None if {source.null_if}: "
+                "add `| None` to its type, and handle that"
+            )
+        return hint
+
+    def _hint(self, name: str, annotation: Any, default: Any) -> Any:
+        if annotation is inspect.Parameter.empty:
+            return default
+        # One at a time, because the type of `db` is often imported only for type checkers.
+        holder = types.SimpleNamespace(__annotations__={name: annotation})
+        names = getattr(inspect.unwrap(self.work), "__globals__", {})
+        try:
+            hint = typing.get_type_hints(holder, names)[name]
+            _types.schema_of(hint)
+        except (NameError, TypeError) as error:
+            raise TypeError(f"the type of `{name}` in `{self.name}`: {error}") from error
+        return hint
+
+    def body(self, *, has_items: bool, is_after_abort: bool) -> dict[str, Any]:
+        """The body of its call in the definition."""
+        fields = ["input", *["item", "index"] * has_items, *["reason"] * is_after_abort]
+        body: dict[str, Any] = {name: Template("{{" + name + "}}") for name in fields}
+        end = "?}}" if is_after_abort else "}}"
+        if needs := [name for name in self._hints if name not in OWN_PARAMETERS]:
+            body["outputs"] = {name: Template("{{" + name + end) for name in needs}
+        return body
+
+    async def run(self, call: Call, db: Any, output: bytes | None) -> bytes:
+        """Runs the function, and returns its output as JSON. `output` is that of an undo's do."""
+        try:
+            arguments = self._arguments(call, db, output)
+        except _types.Misfit as misfit:
+            # The same body would come with every retry.
+            raise BadInput({"code": "bad_input", "detail": str(misfit)[:1000]}) from misfit
+        result = await resolved(self.work(**arguments))
+        if result is LATER:
+            raise Misuse(
+                f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
+                "an output, and let the saga `wait` for a signal that the job sends when it ends"
+            )
+        # An empty body is no output, and null would look like a step that was skipped.
+        if result is None and not _types.names_none(self.returns):
+            _types.load(self.returns, None, f"the result of {self.name}")
+            return b"{}"
+        text = json.dumps(_types.plain(result))
+        # Once it is committed, a wrong output would make the undo stuck.
+        _types.load(self.returns, json.loads(text), f"the result of {self.name}")
+        return text.encode()
+
+    def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
+        body = call.json
+        values = {**body.get("outputs", {}), **body, "output": output and json.loads(output)}
+        values |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
+        # A run with input that only Python refuses ends at its first function.
+        if "input" not in self._hints and call.kind == "do":
+            _types.load(self._input, body.get("input"), "input")
+        return {
+            name: _types.load(hint, values.get(name), name) for name, hint in self._hints.items()
+        }

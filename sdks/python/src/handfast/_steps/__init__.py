@@ -1,0 +1,1 @@
+"""Serves Handfast's calls of steps, apart from any web framework."""

@@ -1,0 +1,80 @@
+"""Start-up of a process with sagas in code: are its definitions stored, and is none missing?"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .._link.node_calls import Link, escape, present
+from ..errors import MissingHandlers, NotFound, OpenRuns
+from ..saga import Saga
+
+_log = logging.getLogger("handfast")
+_GIDS_MAX = 5
+
+
+async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> list[OpenRuns]:
+    """Checks first, so that a process that does not start has stored nothing."""
+    if not sagas:
+        raise RuntimeError("no saga is mounted: call `mount` first")
+    lines = await link.json("GET", "/v1/sagas")
+    stored = {(line["name"], version) for line in lines for version in line["versions"]}
+    for saga in sagas:
+        if (saga.name, saga.version) in stored:
+            await link.json("POST", f"/v1/sagas/{escape(saga.name)}:compare", saga.definition())
+    missing: list[OpenRuns] = []
+    newer: list[OpenRuns] = []
+    for name, version in sorted(stored - {(saga.name, saga.version) for saga in sagas}):
+        if name in ignore or f"{name}@{version}" in ignore:
+            continue
+        if runs := await _open_runs(link, name, version, sagas):
+            own = [saga.version for saga in sagas if saga.name == name]
+            (newer if own and version > max(own) else missing).append(runs)
+    if missing:
+        raise MissingHandlers(missing)
+    for runs in newer:
+        _log.warning("%s; other instances must serve them", runs)
+    for saga in sagas:
+        if (saga.name, saga.version) not in stored:
+            await _store(link, saga)
+    return newer
+
+
+async def _store(link: Link, saga: Saga) -> None:
+    path = f"/v1/sagas/{escape(saga.name)}"
+    await link.json("PUT", path, saga.definition(), headers=saga._headers())
+
+
+async def _stored(link: Link, name: str, version: int) -> Any:
+    saga = await link.json("GET", f"/v1/sagas/{escape(name)}", query={"version": version})
+    return saga["definition"]
+
+
+async def _open_runs(link: Link, name: str, version: int, own: Sequence[Saga]) -> OpenRuns | None:
+    """The open runs of a version, if it has functions where this process serves."""
+    gids: list[str] = []
+    query = {"saga": f"{name}@{version}", "state": "open", "limit": _GIDS_MAX}
+    page: dict[str, Any] = {"next": None}
+    while not gids and "next" in page:
+        page = present(
+            **await link.json("GET", "/v1/transactions", query={**query, "after": page["next"]})
+        )
+        gids = [run["gid"] for run in page["transactions"]]
+        if page.get("unchecked"):
+            _log.warning("runs of `%s` may be open at a node that is away", query["saga"])
+    if not gids:
+        return None
+    try:
+        branches = (await _stored(link, name, version))["branches"]
+    except NotFound:
+        return None
+    routes = {(saga.resource, f"POST {saga.prefix}/{name}/{version}") for saga in own}
+    steps = [branch["name"] for branch in branches if _route(branch) in routes]
+    return OpenRuns(name, version, steps, gids) if steps else None
+
+
+def _route(branch: Mapping[str, Any]) -> tuple[str, str]:
+    do = branch.get("do", "")
+    call = do if isinstance(do, str) else do.get("call", "")
+    return branch.get("resource", ""), call.rpartition("/")[0]

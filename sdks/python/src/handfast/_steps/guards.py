@@ -1,0 +1,60 @@
+"""Keeps a function behind the barrier inside its transaction, with the guards of a block."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import sys
+from collections.abc import AsyncIterator
+from typing import Any
+
+from .._db.connection import ENDS_EARLY, Db, _libraries
+from .._local.running import RunningStep, running
+from .._local.watch import Watch
+from ..barrier import Refused
+from ..fence import FencedOff
+
+# The module of `_local` with the `guard` for a library's connections.
+_MODULES = {"sqlalchemy": "sqlalchemy_steps", "django": "django", "psycopg": "psycopg"}
+_NOT_COMMITTED = (
+    "the function has written through another session or connection, and has not committed that: "
+    "write through `db`, give a scoped session to `Steps` as in `Steps(db.session)`, "
+    "or commit a write that is no part of the step"
+)
+
+
+def _module(name: str) -> Any:
+    return importlib.import_module(f".._local.{name}", __package__)
+
+
+def watch_other_connections(source: Any) -> None:
+    """Adds the hooks that see a function's writes beside its own connection."""
+    if "sqlalchemy" in sys.modules:
+        _module("sqlalchemy_steps")
+    if "psycopg_pool" in _libraries(source):
+        _module("psycopg").watch_pool(source)
+
+
+@contextlib.asynccontextmanager
+async def guarded(db: Db) -> AsyncIterator[None]:
+    """Inside the barrier's savepoint. Raises if a part of the function's work would be lost."""
+    step = RunningStep(Watch(db.dialect))
+    name = next((_MODULES[one] for one in _libraries(db.connection) if one in _MODULES), "drivers")
+    async with running(step):
+        step.has_failed = True
+        try:
+            with (
+                _module(name).guard(await db.blocking_objects(), step),
+                db.refusing("commit", "rollback", error=lambda: step.watch.refuse(ENDS_EARLY)),
+            ):
+                yield
+        except (Refused, FencedOff):
+            # The function may have made a refusal of a guard's error.
+            step.watch.check()
+            step.has_failed = False
+            raise
+        step.watch.check()
+        step.has_failed = False
+    if step.has_lost_write:
+        raise step.watch.refuse(_NOT_COMMITTED)
+    await db.require_savepoint()

@@ -1,0 +1,248 @@
+"""What the handlers of all web frameworks share."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from .. import barrier
+from .._call import BadCall, Call, Kind
+from .._client.waiting_runs import reply_of
+from .._db.connection import (
+    USE_ASYNC,
+    adapt,
+    blocking,
+    connection_async,
+    finish,
+    is_async_source,
+    resolved,
+    transaction_async,
+)
+from .._http import Request, Response
+from .._io import block
+from .._sagas.functions import Function
+from ..errors import OpenRuns, TooLate
+from ..saga import Saga, Step
+from ..signature import BadSignature, Secrets, Verifier
+from . import deployment, responses
+from .external_call import ExternalCall
+from .guards import guarded, watch_other_connections
+from .row_lease import InProgress, RowLease, spawn
+
+if TYPE_CHECKING:
+    from ..client import AsyncHandfast, Handfast
+
+Work = Callable[[Call, Any], Any]
+GuardedWork = Callable[[Any, bytes | None], object]
+"""Takes `db`, and the output of the branch's do."""
+
+BODY_BYTES_MAX = 2 << 20
+
+
+class BaseSteps:
+    """Checks a call, runs its work behind the barrier in a new transaction, and commits."""
+
+    def __init__(
+        self,
+        database: Any,
+        *,
+        secret: Secrets | Verifier | None,
+        body_bytes_max: int = BODY_BYTES_MAX,
+    ) -> None:
+        """`database` is an engine, session maker or scoped session of SQLAlchemy, the alias of a
+        Django database, a pool of psycopg, or a function that opens a connection.
+
+        `secret` is the resource's signing secret. With `None`, anybody can call the handlers.
+        A body above `body_bytes_max` is not read, and gets 413.
+        """
+        self._database, self._body_bytes_max = database, body_bytes_max
+        self._verifier = (
+            secret if secret is None or isinstance(secret, Verifier) else Verifier(secret)
+        )
+        self._sagas: dict[str, Saga] = {}
+        # Adding a listener is not safe while other threads run queries.
+        watch_other_connections(database)
+
+    def respond(self, request: Request, work: Work | None) -> Response:
+        """Without `work`, only `ask` is answered. Errors are logged, and get 500."""
+        call = self._read(request, only_ask=work is None)
+        if isinstance(call, Response):
+            return call
+        try:
+            return responses.of_result(self._run(call, work))
+        except Exception as error:
+            return responses.failed(call, request.path, error)
+
+    async def respond_async(self, request: Request, work: Work | None) -> Response:
+        """As `respond`, for asyncio."""
+        call = self._read(request, only_ask=work is None)
+        if isinstance(call, Response):
+            return call
+        try:
+            return responses.of_result(await self._run_async(call, work))
+        except Exception as error:
+            return responses.failed(call, request.path, error)
+
+    def finish(self, hf: Handfast, call: Call, work: Work) -> barrier.Settled:
+        """Runs `work(call, db)` for a call whose handler returned `LATER`, commits, and replies.
+
+        The work runs once, and not after its undo. Repeat this until it returns. If the reply is
+        too late, the step's undo follows.
+        """
+        settled = self._run(call, work)
+        if reply := reply_of(call, settled):
+            with contextlib.suppress(TooLate):
+                hf.reply(**reply)
+        return settled
+
+    async def finish_async(self, hf: AsyncHandfast, call: Call, work: Work) -> barrier.Settled:
+        """As `finish`, for asyncio."""
+        settled = await self._run_async(call, work)
+        if reply := reply_of(call, settled):
+            with contextlib.suppress(TooLate):
+                await hf.reply(**reply)
+        return settled
+
+    def register(self, hf: Handfast, *, ignore: Sequence[str] = ()) -> list[OpenRuns]:
+        """Call it at start-up: it stores the definitions of the mounted sagas that are missing.
+
+        Raises `BadRequest` with `saga_version_taken` if one is stored with other content, and
+        `MissingHandlers` if open runs need a version that is not mounted, unless `ignore` has
+        it as `order@1` or `order`. Open runs of later versions are only logged and returned.
+        """
+        return block(deployment.register(hf._link, [*self._sagas.values()], ignore))
+
+    async def register_async(
+        self, hf: AsyncHandfast, *, ignore: Sequence[str] = ()
+    ) -> list[OpenRuns]:
+        """As `register`, for asyncio."""
+        return await deployment.register(hf._link, [*self._sagas.values()], ignore)
+
+    def _add_sagas(
+        self, sagas: Sequence[Saga], routes: Sequence[str | None], *, can_await: bool = False
+    ) -> dict[str, str]:
+        """Returns the name of the route for each prefix. `routes` are the application's names."""
+        is_async = is_async_source(self._database)
+        if is_async and not can_await:
+            raise TypeError("the database needs asyncio, and this framework's views block")
+        wanted = "`async def`" if is_async else "`def`"
+        for saga in sagas:
+            for step in saga._steps.values():
+                kinds = {function.is_async for function in step._functions.values()}
+                if kinds | {is_async_source(step._database or self._database)} != {is_async}:
+                    raise TypeError(
+                        f"`{step.name}` of `{saga}` does not fit the database of Steps: "
+                        f"it and its undo must be {wanted}, with a database of the same kind"
+                    )
+            if (
+                self._sagas.setdefault(f"{saga.prefix}/{saga.name}/{saga.version}", saga)
+                is not saga
+            ):
+                raise ValueError(f"two sagas are called `{saga}`: raise the version of one")
+        # Flask allows no dot in the name of a route.
+        names = {saga.prefix: f"handfast{saga.prefix.replace('.', '~')}" for saga in sagas}
+        if taken := [prefix for prefix, name in names.items() if name in routes]:
+            raise ValueError(f"`{taken[0]}` is mounted already: mount all its sagas in one call")
+        return names
+
+    async def _respond_saga(self, request: Request, path: str) -> Response:
+        """With a blocking database, this never suspends."""
+        call = self._read(request, only_ask=False)
+        if isinstance(call, Response):
+            return call
+        version, _, name = path.rpartition("/")
+        step = self._sagas[version]._steps.get(name) if version in self._sagas else None
+        if step is None or call.kind not in step._functions:
+            return responses.missing_handler(call, path)
+        flow = self._respond_step(call, step, path)
+        if step._is_external and is_async_source(self._database):
+            # A server may cancel the request when the node disconnects, but the effect goes on.
+            return await asyncio.shield(spawn(flow))
+        return await flow
+
+    def _respond_saga_blocking(self, request: Request, path: str) -> Response:
+        return finish(self._respond_saga(request, path))
+
+    async def _respond_step(self, call: Call, step: Step[..., Any], path: str) -> Response:
+        def work(db: Any, output: bytes | None) -> object:
+            return self._run_function(step._functions[call.kind], call, db, output)
+
+        source = step._database or self._database
+        try:
+            if step._is_external:
+                return responses.of_result(await self._run_external(call, source, step))
+            return responses.of_result(await self._run_guarded(call, source, work))
+        except InProgress:
+            return responses.in_progress()
+        except Exception as error:
+            return responses.failed(call, path, error)
+
+    async def _run_external(self, call: Call, source: Any, step: Step[..., Any]) -> barrier.Settled:
+        async def run(kind: Kind, output: bytes | None) -> bytes:
+            function = step._functions[kind]
+            # A provider would take an undo with the key of its do for a repeated request.
+            own = call if kind == call.kind else replace(call, kind=kind, key="")
+            # Functions use a scoped session without asking for `db`, and leave the commit to us.
+            if not (function.takes_db or hasattr(source, "session_factory")):
+                return await self._run_function(function, own, None, output)
+            async with connection_async(source) as db:
+                return await self._run_function(function, own, db, output)
+
+        undo = functools.partial(run, "undo") if "undo" in step._functions else None
+        lease = RowLease(call, source, self._new_scope)
+        return await ExternalCall(call, lease, functools.partial(run, "do", None), undo).run()
+
+    def _new_scope(self) -> contextlib.AbstractContextManager[object]:
+        """The framework's context for work that shares no connection with the request."""
+        return contextlib.nullcontext()
+
+    async def _run_function(
+        self, function: Function, call: Call, db: Any, output: bytes | None
+    ) -> bytes:
+        return await function.run(call, db, output)
+
+    def _run(self, call: Call, work: Work | None) -> barrier.Settled:
+        if is_async_source(self._database):
+            raise TypeError(USE_ASYNC)
+        run = blocking(lambda db, _: work and work(call, db))
+        return finish(self._run_guarded(call, self._database, run))
+
+    async def _run_async(self, call: Call, work: Work | None) -> barrier.Settled:
+        return await self._run_guarded(call, self._database, lambda db, _: work and work(call, db))
+
+    async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
+        async def run(output: bytes | None) -> object:
+            async with guarded(db):
+                return await resolved(work(connection, output))
+
+        watch_other_connections(source)
+        async with transaction_async(source) as connection:
+            db = adapt(connection)
+            return await barrier._run_step(call, db, run, marks=True)
+
+    def _too_long(self) -> Response:
+        detail = f"it has more than {self._body_bytes_max} bytes, or than the framework allows"
+        cure = "Send less, or raise `body_bytes_max` of Steps."
+        return responses.rejected(413, "body_too_long", "The body was not read.", detail, cure)
+
+    def _read(self, request: Request, only_ask: bool) -> Call | Response:
+        if len(request.body) > self._body_bytes_max:
+            return self._too_long()
+        try:
+            if self._verifier:
+                self._verifier.verify(request.method, request.target, request.headers, request.body)
+            call = Call.from_headers(request.headers, request.body)
+            if only_ask and call.kind != "ask":
+                raise BadCall(f"the call is `{call.kind}`, and this route answers only `ask`")
+        except BadSignature as bad:
+            title = "The call is not signed."
+            cure = "Give both sides the same signing secret and the right time."
+            return responses.rejected(401, "bad_signature", title, str(bad), cure)
+        except BadCall as bad:
+            cure = "Let Handfast make the call; docs/reference/services.md lists its headers."
+            return responses.rejected(400, "bad_call", "The headers are no call.", str(bad), cure)
+        return call

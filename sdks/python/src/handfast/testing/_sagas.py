@@ -1,0 +1,178 @@
+"""Runs sagas in code against a real node, with steps that fail and time that is skipped."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import math
+import threading
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+from .. import wire
+from .._call import Call
+from .._db.connection import finish, is_async_source, release
+from .._fields import durations
+from .._http import Request, Response
+from .._sagas.functions import Function
+from .._steps.handlers import BaseSteps
+from ..client import Handfast
+from ..saga import Step
+from ._node import Node
+
+
+@dataclass
+class _Failure:
+    error: Exception
+    times: float
+    is_after_work: bool
+
+
+class _FailingFunctions:
+    def __init__(self) -> None:
+        self.failures: dict[Function, _Failure] = {}
+        self.calls: list[str] = []
+
+    async def run(self, function: Function, call: Call, db: Any, output: bytes | None) -> bytes:
+        self.calls.append(getattr(function.work, "__name__", function.name))
+        failure = self.failures.get(function)
+        if failure is None or failure.times <= 0:
+            return await function.run(call, db, output)
+        failure.times -= 1
+        if failure.is_after_work:
+            await function.run(call, db, output)
+        raise failure.error
+
+
+class SagaTest:
+    """Serves the sagas that are mounted with `steps`, on a node of its own.
+
+    `hf` is a client of that node, and `calls` has the names of the functions that were called.
+    `resources` and `settings` are those of `Node`.
+    """
+
+    def __init__(
+        self,
+        steps: BaseSteps,
+        resources: Mapping[str, str] | None = None,
+        settings: Mapping[str, object] | None = None,
+    ) -> None:
+        # A copy responds as the framework's own class does.
+        self._steps, self._functions = copy.copy(steps), _FailingFunctions()
+        vars(self._steps).update(_verifier=None, _run_function=self._functions.run)
+        self.calls = self._functions.calls
+        with ExitStack() as stack:
+            self._loop = _start_loop(stack) if is_async_source(steps._database) else None
+            address = f"service+{_start_server(stack, self._respond)}"
+            own = {saga.resource: address for saga in steps._sagas.values()}
+            self.node: Node = stack.enter_context(Node({**(resources or {}), **own}, settings))
+            self.hf = stack.enter_context(Handfast(self.node.url, literal_strings=True))
+            self._steps.register(self.hf)
+            self._stack = stack.pop_all()
+
+    def fail(
+        self,
+        function: Callable[..., Any],
+        error: Exception,
+        *,
+        times: int | None = None,
+        after_work: bool = False,
+    ) -> None:
+        """Makes a step, undo or delivery raise `error`: always, or so many `times`.
+
+        `Refused` refuses, and any other error is an unknown result. With `after_work`, the function
+        runs first, so that its outside effects happen.
+        """
+        work = function._functions["do"].work if isinstance(function, Step) else function
+        steps = [step for saga in self._steps._sagas.values() for step in saga._steps.values()]
+        found = [one for step in steps for one in step._functions.values() if one.work is work]
+        if not found:
+            raise ValueError(f"{function!r} is no function of a mounted saga")
+        failure = _Failure(error, math.inf if times is None else times, after_work)
+        self._functions.failures.update(dict.fromkeys(found, failure))
+
+    def settle(self, gid: str, timeout: float = 60) -> wire.Transaction:
+        """Returns the run once it has ended, is stuck, or only waits. Skips the delays of retries.
+
+        That moves the clock by seconds, or by minutes if an undo or delivery keeps failing.
+        """
+        end = time.monotonic() + timeout
+        while time.monotonic() < end:
+            run = self.hf.get(gid)
+            if run["state"] in ("committed", "aborted", "mixed") or run.get("stuck"):
+                return run
+            if run.get("waiting") and self._only_waits(gid):
+                return run
+            if due := [ms for one in run["branches"] if (ms := one.get("next_attempt_at_ms"))]:
+                self.node.advance(max(min(due) / 1000 - self.node.advance(0).timestamp(), 0))
+            time.sleep(0.005)
+        raise TimeoutError(f"`{gid}` is still at work")
+
+    def _only_waits(self, gid: str) -> bool:
+        query = {"prefix": gid, "waiting": "true", "limit": 500}
+        page = finish(self.hf._link.json("GET", "/v1/transactions", query=query))
+        return any(run["gid"] == gid for run in page["transactions"])
+
+    def advance(self, by: float | timedelta | str) -> None:
+        """Skips seconds, or a time such as `"3d"`. A wait counts only from when it has begun."""
+        if isinstance(by, str):
+            if (ms := durations.parsed_ms(by)) is None:
+                raise ValueError(f"`{by}` is no duration, such as 3d or 1h30m")
+            by = ms / 1000
+        self.node.advance(by)
+
+    def _respond(self, request: Request) -> Response:
+        flow = self._steps._respond_saga(request, request.path)
+        if self._loop:
+            return asyncio.run_coroutine_threadsafe(flow, self._loop).result()
+        try:
+            with self._steps._new_scope():
+                return finish(flow)
+        finally:
+            release(self._steps._database)
+
+    def close(self) -> None:
+        """Stops the node and the server."""
+        self._stack.close()
+
+    def __enter__(self) -> SagaTest:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def _start_loop(stack: ExitStack) -> asyncio.AbstractEventLoop:
+    loop = asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+    stack.callback(loop.close)
+    stack.callback(thread.join)
+    stack.callback(loop.call_soon_threadsafe, loop.stop)
+    return loop
+
+
+def _start_server(stack: ExitStack, respond: Callable[[Request], Response]) -> str:
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers.get("content-length", 0)))
+            headers = [(name.lower(), value) for name, value in self.headers.items()]
+            response = respond(Request("POST", self.path, headers, body))
+            self.send_response_only(response.status)
+            for name, value in [*response.headers, ("content-length", str(len(response.body)))]:
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(response.body)
+
+    class Server(ThreadingHTTPServer):
+        request_queue_size = 128
+
+    server = stack.enter_context(Server(("127.0.0.1", 0), Handler))
+    threading.Thread(target=server.serve_forever, args=[0.02], daemon=True).start()
+    stack.callback(server.shutdown)
+    return f"http://127.0.0.1:{server.server_port}"
