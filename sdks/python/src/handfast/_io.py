@@ -81,8 +81,8 @@ class Backoff:
 
 
 @dataclass(frozen=True)
-class Answer:
-    """A complete HTTP answer."""
+class ReceivedResponse:
+    """A complete HTTP response, from a node or from a proxy in front of it."""
 
     status: int
     headers: Mapping[str, str]
@@ -122,7 +122,7 @@ class Io(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault: ...
+    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault: ...
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
         """Starts a flow. Cancelling it stops a task, but not a thread."""
@@ -173,7 +173,7 @@ class BlockingIo:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
 
-    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault:
+    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
         _limit(request, within)
         end, body = time.monotonic() + within, bytearray()
         try:
@@ -191,7 +191,7 @@ class BlockingIo:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)
-        return Answer(response.status_code, response.headers, bytes(body))
+        return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
@@ -248,7 +248,7 @@ class AsyncIo:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def exchange(self, request: httpx.Request, within: float) -> Answer | Fault:
+    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
         _limit(request, within)
         end, body = time.monotonic() + within, bytearray()
         try:
@@ -266,7 +266,7 @@ class AsyncIo:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)
-        return Answer(response.status_code, response.headers, bytes(body))
+        return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
         task = asyncio.create_task(flow)

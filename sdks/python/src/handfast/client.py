@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, TypeVar, cast
 
 from . import outcome, wire
 from ._blocks.called_service import Called
@@ -16,27 +16,26 @@ from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
 from ._io import BlockingIo, block
+from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
 from .audit import AuditEntry, entries
 from .branches import AnyCall, Time
 from .cut import Snapshot
+from .events import Events
 from .flows import Flows
+from .groups import Group
 from .joining import Joined, require_kind
 from .lock import Lock
 from .outcome import Committed, Started
 from .saga import Saga
 from .transaction import Outbox, Transaction
 
-if TYPE_CHECKING:
-    from .events import Events
-    from .groups import Group
-
 __all__ = ["AsyncHandfast", "Handfast"]
 
 T = TypeVar("T")
 
 
-class Handfast:
+class Handfast(BlockingClient):
     """A blocking client, which threads may share. It connects at its first call.
 
     `url` lists the addresses of a node and its standbys, with commas between them. Without it,
@@ -268,14 +267,10 @@ class Handfast:
     @property
     def events(self) -> Events:
         """The event store."""
-        from .events import Events
-
         return Events(self)
 
     def group(self, name: str) -> Group:
         """A consumer group."""
-        from .groups import Group
-
         return Group(self, name)
 
     @property

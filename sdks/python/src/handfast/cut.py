@@ -9,7 +9,8 @@ from typing import Any, TypedDict, TypeVar
 
 from ._io import block
 from ._link.node_calls import Link, escape, millis
-from ._local import Local, local_of, roll_back
+from ._local.interface import Local, roll_back
+from ._local.libraries import local_of
 from .errors import HandfastError, Unknown
 from .outcome import VOTES_MS
 

@@ -17,12 +17,13 @@ from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
 from ._frameworks.django_joins import RequestAtomic, mark_error_response, read_body
+from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._steps.handlers import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
 from .barrier import Settled
 from .client import Handfast
-from .joining import require_kind, respond
+from .joining import require_kind
 from .saga import Saga
 from .signature import Secrets, Verifier
 

@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from . import json
 from ._call import Fence
 from ._io import Backoff, Flow, block
+from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import may_pass
 from ._link.node_calls import Call, Link, escape, millis, present
 from .errors import BadRequest, HandfastError, NotFound, Unknown
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
-
-    from .client import AsyncHandfast, Handfast
 
 __all__ = ["Appended", "AsyncEvents", "Event", "Events", "Expect", "Filter", "NewEvent"]
 
@@ -95,7 +94,7 @@ class Filter(TypedDict, total=False):
 class Events:
     """The node's event store: `hf.events`."""
 
-    def __init__(self, hf: Handfast) -> None:
+    def __init__(self, hf: BlockingClient) -> None:
         self._link = hf._link
 
     def append(
@@ -150,7 +149,7 @@ class Events:
 class AsyncEvents:
     """As `Events`, for asyncio."""
 
-    def __init__(self, hf: AsyncHandfast) -> None:
+    def __init__(self, hf: AsyncClient) -> None:
         self._link = hf._link
 
     async def append(

@@ -17,11 +17,12 @@ from ._call import Call
 from ._db.connection import is_async_source
 from ._frameworks import streamed_body
 from ._frameworks.fastapi_joins import Background, mark_error_response, read_body, tasks_of
+from ._frameworks.joined_request import respond
 from ._http import declared_length, of_asgi
 from ._io import block
 from ._steps.handlers import BaseSteps, Work
 from .client import AsyncHandfast, Handfast
-from .joining import require_kind, respond
+from .joining import require_kind
 from .saga import Saga
 
 __all__ = ["Steps", "joins"]

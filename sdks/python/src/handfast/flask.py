@@ -13,12 +13,13 @@ from werkzeug.exceptions import RequestEntityTooLarge
 
 from ._blocks.late_work import LateWork
 from ._frameworks import streamed_body
+from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._local.watch import Misuse
 from ._steps.handlers import BaseSteps, Work
 from .client import Handfast
-from .joining import require_kind, respond
+from .joining import require_kind
 from .saga import Saga
 
 __all__ = ["Steps", "joins"]

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
 from ._db.connection import blocking, resolved
 from ._io import Backoff, block
+from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import Renewal, may_pass
 from ._link.node_calls import Link, escape, millis, present
 from .errors import HandfastError, ProblemError, Unknown
@@ -21,8 +22,6 @@ from .events import Event
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
-
-    from .client import AsyncHandfast, Handfast
 
 __all__ = ["AsyncGroup", "Group", "Settings", "Stop", "WorkerOptions"]
 
@@ -68,7 +67,7 @@ class WorkerOptions(TypedDict, total=False):
 class Group:
     """A consumer group, which need not exist yet: `hf.group(name)`."""
 
-    def __init__(self, hf: Handfast, name: str) -> None:
+    def __init__(self, hf: BlockingClient, name: str) -> None:
         self._link, self._path = hf._link, f"/v1/groups/{escape(name)}"
 
     def create(self, **settings: Unpack[Settings]) -> None:
@@ -87,7 +86,7 @@ class Group:
 class AsyncGroup:
     """As `Group`, for asyncio."""
 
-    def __init__(self, hf: AsyncHandfast, name: str) -> None:
+    def __init__(self, hf: AsyncClient, name: str) -> None:
         self._link, self._path = hf._link, f"/v1/groups/{escape(name)}"
 
     async def create(self, **settings: Unpack[Settings]) -> None:

@@ -13,7 +13,7 @@ from typing import Any, cast
 from . import json, wire
 from ._fields.durations import seconds_of
 from ._fields.templates import DefinitionStrings, Strings
-from ._io import Answer, Backoff
+from ._io import Backoff, ReceivedResponse
 from ._link.node_calls import Call, Link, escape, present
 from .audit import because
 from .branches import exact, refuse_rounded
@@ -82,7 +82,12 @@ async def begin(
     """
     gid, call = body["gid"], await link.call("POST", path, body, **options)
     last = call.last
-    if not is_made or call.may_have_acted or not isinstance(last, Answer) or last.status != 403:
+    if (
+        not is_made
+        or call.may_have_acted
+        or not isinstance(last, ReceivedResponse)
+        or last.status != 403
+    ):
         return gid, call
     problem = last.problem()
     prefixes = problem.get("prefixes") if problem and problem["code"] == "out_of_scope" else None
@@ -117,7 +122,7 @@ def unknown(link: Link, gid: str, why: str, seen: wire.Transaction | None = None
 def seen_in(link: Link, gid: str, call: Call) -> wire.Transaction:
     """The transaction in an answer. Raises `HandfastError` only if the call changed nothing."""
     last = call.last
-    if isinstance(last, Answer):
+    if isinstance(last, ReceivedResponse):
         if 200 <= last.status < 300:
             with contextlib.suppress(ValueError):
                 seen = json.loads(last.body)

@@ -8,7 +8,7 @@ import uuid
 from typing import Any
 
 from .. import wire
-from .._io import Answer, AsyncIo, Backoff, block
+from .._io import AsyncIo, Backoff, ReceivedResponse, block
 from .._link.node_calls import Call, Link
 from .._local.seals import Seal, is_pooled
 from ..errors import JoinRefused
@@ -144,7 +144,7 @@ class Called(Work):
         while True:
             call = await self._post(addition.body)
             self._note(seen_in(link, self.gid, call))
-            if isinstance(call.last, Answer) and call.last.status == 200:
+            if isinstance(call.last, ReceivedResponse) and call.last.status == 200:
                 break
             if not await backoff.wait(link.io):
                 raise unknown(link, self.gid, f"`{addition.name}` was not added in time")
@@ -159,9 +159,9 @@ class Called(Work):
         path = f"{self._path}/branches"
         call = await self.link.call("POST", path, branch, headers=self._credentials, own=own)
         last = call.last
-        is_accepted = isinstance(last, Answer) and last.status < 300
+        is_accepted = isinstance(last, ReceivedResponse) and last.status < 300
         self._may_have_added = had_added or is_accepted or call.may_have_acted
-        if isinstance(last, Answer) and not is_accepted and (problem := last.problem()):
+        if isinstance(last, ReceivedResponse) and not is_accepted and (problem := last.problem()):
             if status := _REFUSALS.get(problem["code"]):
                 cure = problem.get("cure", "")
                 raise self._refuse(JoinRefused(status, problem["code"], problem["detail"], cure))

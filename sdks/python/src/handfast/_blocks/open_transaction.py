@@ -10,7 +10,7 @@ from typing import Any
 
 from .. import wire
 from .._db.driver_errors import is_conflict, is_of_a_database
-from .._io import Answer, Backoff
+from .._io import Backoff, ReceivedResponse
 from .._link.node_calls import Call, Link, present
 from ..branches import refuse_rounded
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
@@ -82,7 +82,7 @@ class Open(Work):
         except asyncio.CancelledError as error:
             self.link.io.spawn(self._abort_unseen(body, own, error))
             raise
-        problem = call.last.problem() if isinstance(call.last, Answer) else None
+        problem = call.last.problem() if isinstance(call.last, ReceivedResponse) else None
         if problem and problem["code"] == "other_content":
             self.has_other_owner = True
             self._note((await self._outcome()).transaction)

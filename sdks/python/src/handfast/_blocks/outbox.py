@@ -7,7 +7,8 @@ from typing import Any
 from .. import barrier
 from .._db.driver_errors import is_refusal
 from .._link.node_calls import Link
-from .._local import abandon, local_of
+from .._local.interface import abandon
+from .._local.libraries import local_of
 from ..errors import Aborted, AlreadyCommitted, Unknown
 from ..outcome import unknown
 from .open_transaction import Open

@@ -5,15 +5,21 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Awaitable, Callable
-from typing import TypeVar, cast
+from typing import Protocol, TypeVar, cast
 
 from .._io import Backoff
 from .._link.node_calls import Link
 from ..errors import Aborted, HandfastError
-from ..transaction import AsyncTransaction, Transaction
+from .open_transaction import Open
+
+
+class _TransactionBlock(Protocol):
+    @property
+    def _run(self) -> Open: ...
+
 
 T = TypeVar("T")
-B = TypeVar("B", Transaction, AsyncTransaction)
+B = TypeVar("B", bound=_TransactionBlock)
 
 # After so many tries of others, the latest one is looked up.
 _SKIP_EVERY = 8

@@ -12,9 +12,10 @@ from typing import Any, cast
 from .. import wire
 from .._db.driver_errors import is_conflict
 from .._fields.templates import Strings
-from .._io import Answer, Backoff, Flow
+from .._io import Backoff, Flow, ReceivedResponse
 from .._link.node_calls import Call, Link
-from .._local import Local, abandon, local_of, roll_back
+from .._local.interface import Local, abandon, roll_back
+from .._local.libraries import local_of
 from .._local.seals import Seal, unseal
 from .._local.watch import Savepoint, caller
 from ..branches import exact
@@ -285,7 +286,7 @@ class Work:
         link, backoff = self.link, Backoff(0.02, 1, self.link.timeout)
         while True:
             call = await self._post(branch, own)
-            if isinstance(call.last, Answer) and call.last.status == 200:
+            if isinstance(call.last, ReceivedResponse) and call.last.status == 200:
                 answer = link.parsed(call)
                 if "begin" in answer:
                     return cast(wire.Session, answer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, TypeVar, cast
 
 from .. import outcome, wire
 from .._blocks.called_service import Called
@@ -14,11 +14,14 @@ from .._blocks.open_transaction import Open, Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.retry import retry
 from .._io import AsyncIo
+from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
 from ..audit import AuditEntry, async_entries
 from ..branches import AnyCall, Time
 from ..cut import AsyncSnapshot
+from ..events import AsyncEvents
 from ..flows import AsyncFlows
+from ..groups import AsyncGroup
 from ..joining import AsyncJoined
 from ..lock import AsyncLock
 from ..outcome import Committed, Started
@@ -26,14 +29,10 @@ from ..saga import Saga
 from ..transaction import AsyncOutbox, AsyncTransaction
 from . import waiting_runs
 
-if TYPE_CHECKING:
-    from ..events import AsyncEvents
-    from ..groups import AsyncGroup
-
 T = TypeVar("T")
 
 
-class AsyncHandfast:
+class AsyncHandfast(AsyncClient):
     """`Handfast` for asyncio."""
 
     def __init__(
@@ -220,14 +219,10 @@ class AsyncHandfast:
     @property
     def events(self) -> AsyncEvents:
         """The event store."""
-        from ..events import AsyncEvents
-
         return AsyncEvents(self)
 
     def group(self, name: str) -> AsyncGroup:
         """A consumer group."""
-        from ..groups import AsyncGroup
-
         return AsyncGroup(self, name)
 
     @property

@@ -19,7 +19,7 @@ from urllib.parse import quote
 import httpx
 
 from .. import json
-from .._io import Answer, AsyncIo, Backoff, BlockingIo, Fault, Io
+from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
 from .bearer_token import Token
 
@@ -75,7 +75,7 @@ def tls(bases: list[str], ca_file: str | PathLike[str] | None) -> ssl.SSLContext
 class Call:
     """The last attempt's result, and whether any attempt may have had an effect unseen."""
 
-    last: Answer | Fault
+    last: ReceivedResponse | Fault
     may_have_acted: bool
 
 
@@ -86,7 +86,7 @@ class _Next(enum.Enum):
     LOST = enum.auto()
 
 
-def _next(method: str, last: Answer | Fault) -> _Next:
+def _next(method: str, last: ReceivedResponse | Fault) -> _Next:
     if isinstance(last, Fault):
         return _Next.LOST if last.sent else _Next.ELSEWHERE
     if last.status < 500 and last.status not in (408, 429):
@@ -201,7 +201,7 @@ class Link:
             is_round_over = not moves or len(failed) == len(self.bases)
             # A standby does not know when another node will be back.
             is_asked = then is _Next.LATER or (len(self.bases) == 1 and then is not _Next.LOST)
-            asked = last.retry_after() if is_asked and isinstance(last, Answer) else None
+            asked = last.retry_after() if is_asked and isinstance(last, ReceivedResponse) else None
             if is_round_over and not await backoff.wait(self.io, asked or None):
                 break
             if patience and not backoff.left():
@@ -247,7 +247,7 @@ class Link:
 
     async def _unless_silent(
         self, at: int, request: httpx.Request, within: float
-    ) -> Answer | Fault:
+    ) -> ReceivedResponse | Fault:
         """A paused process closes no connection, and looks like a node that waits for a lock."""
         if len(self.bases) == 1:
             return await self.io.exchange(request, within)

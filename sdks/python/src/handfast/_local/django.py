@@ -11,7 +11,7 @@ from django.db import DEFAULT_DB_ALIAS, connection, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .. import wire
-from . import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
+from .interface import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
 from .running import RunningStep, address
 from .watch import ENDED, Watch
 
@@ -132,7 +132,7 @@ class _Django:
         if atomic is None:
             return
         self.db.execute_wrappers.remove(self._execute)
-        # They wait for the outcome, which the end of `atomic` is not.
+        # Keep the `on_commit` callbacks until Handfast has decided.
         self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
         try:
             if self._must_close:

@@ -16,7 +16,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from .. import wire
-from . import AskOutcome, Local, as_one_query, begin_statements, in_use
+from .interface import AskOutcome, Local, as_one_query, begin_statements, in_use
 from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
 from .writes import needs_commit

@@ -9,7 +9,7 @@ from typing import Any
 
 from sqlalchemy.orm import Session, SessionTransaction
 
-from . import AskOutcome
+from .interface import AskOutcome
 
 _log = logging.getLogger("handfast")
 

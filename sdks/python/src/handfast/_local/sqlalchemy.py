@@ -19,7 +19,8 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from . import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use, session_hooks
+from . import session_hooks
+from .interface import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
 from .session_hooks import ignore, replaced, run_logged
 from .sqlalchemy_guards import Guards
 from .watch import ENDED, Watch

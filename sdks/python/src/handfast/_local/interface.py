@@ -1,0 +1,109 @@
+"""The methods that a block needs of a session or connection, and helpers for the adapters."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any, Protocol
+
+from .. import wire
+from .watch import Watch
+
+_log = logging.getLogger("handfast")
+
+AskOutcome = Callable[[], Awaitable[bool]]
+"""Whether a transaction has committed. Raises while that is not known."""
+
+
+class Local(Protocol):
+    """A session or connection, for the length of one block."""
+
+    @property
+    def db(self) -> Any:
+        """The library's own object."""
+
+    @property
+    def database(self) -> str:
+        """`postgres`, `mysql`, or the library's name of another database."""
+
+    @property
+    def watch(self) -> Watch:
+        """Its savepoints, and whether it has ended."""
+
+    async def check(self) -> None:
+        """Raises `ValueError` if a transaction is open already."""
+
+    async def begin(self, session: wire.Session | None) -> None:
+        """Begins a transaction that the application cannot commit, as a branch if given."""
+
+    async def begin_reading(self, statements: list[str]) -> None:
+        """Begins a transaction in a snapshot. It ends with `end_reading` and `roll_back`."""
+
+    def end_reading(self) -> bool:
+        """Whether all that the application has read since is of that snapshot."""
+
+    async def send(self, statements: list[str]) -> None:
+        """Sends each statement by itself, as it is."""
+
+    async def flush(self) -> bool:
+        """Sends the work that the library has held back. Raises if any work is lost.
+
+        Returns whether listeners may have run, which can give work to other sessions.
+        """
+
+    async def prepare(self) -> None:
+        """Prepares the branch, and resets or closes the connection if the node asks for that."""
+
+    async def commit(self) -> None:
+        """Commits a transaction that is no branch."""
+
+    async def settle(self) -> None:
+        """Lets the library do what it does after a commit."""
+
+    async def roll_back(self) -> None:
+        """Gives up, if it is certain that nothing commits. A connection that cannot is closed."""
+
+    async def abandon(self, ask: AskOutcome) -> None:
+        """Frees the connection while the outcome is unknown, and runs no hook of the library."""
+
+
+async def roll_back(local: Local) -> None:
+    """Never raises an error of the library."""
+    try:
+        await local.roll_back()
+    except Exception:
+        _log.debug("a connection was closed, since it could not roll back", exc_info=True)
+
+
+async def abandon(local: Local, ask: AskOutcome) -> None:
+    """Never raises an error of the library."""
+    try:
+        await local.abandon(ask)
+    except Exception:
+        _log.debug("a connection could not be freed", exc_info=True)
+
+
+def in_use(cure: str) -> ValueError:
+    return ValueError(f"the connection is in a transaction already: {cure}")
+
+
+def begin_statements(session: wire.Session | None) -> list[str]:
+    """Without PostgreSQL's `BEGIN`, which the libraries send themselves."""
+    return [text for text in session["begin"] if text != "BEGIN"] if session else []
+
+
+def as_one_query(statements: list[str]) -> list[str]:
+    """Saves round trips where PostgreSQL gets a string without parameters as a simple query."""
+    return [";".join(statements)] if statements else []
+
+
+def has_reset(session: wire.Session, send: Callable[[list[str]], None]) -> bool:
+    """Whether a connection that has prepared can be kept, although the session says `close`."""
+    if not session.get("reset"):
+        return False
+    try:
+        send(session["reset"])
+    except Exception:
+        _log.debug("a connection is closed, since it could not be reset", exc_info=True)
+        return False
+    return True
