@@ -6,6 +6,10 @@
 
 pub mod table;
 
+#[doc(hidden)]
+pub mod spelling;
+pub(crate) mod subscription_store;
+
 mod check;
 mod cluster;
 mod hidden;

@@ -6,10 +6,10 @@
 
 mod api;
 mod execution;
+mod incoming_calls;
 mod isolation;
 mod lifecycle;
 mod model;
-mod node_calls;
 mod recovery;
 mod resources;
 mod role;
@@ -41,6 +41,7 @@ pub use self::{
         checks,
         requests::{Begin, Present, Rejected, WantedLocks},
     },
+    resources::brokers::check_broker,
     transactions::Transactions,
 };
 use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
@@ -51,9 +52,16 @@ pub(crate) use self::{
         view::{abort_reason, reason_in_brief, value as param_value},
     },
     role::holder_response::{HolderResponse, encode_response},
-    telemetry::{positions::RunPosition, troubles::WaitingRuns},
+    telemetry::{
+        outcomes::{FailedRun, RecentOutcomes},
+        positions::RunPosition,
+        troubles::WaitingRuns,
+    },
 };
-use crate::{config::Config, context::Context, ownership::Ownership, scope::Scope};
+use crate::{
+    config::Config,
+    platform::{cluster::ownership::Ownership, context::Context, scope::Scope},
+};
 pub use handfast_core::transaction::Command;
 
 /// A running coordinator, which takes checked requests in the types of the core. [`Transactions`]

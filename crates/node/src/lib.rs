@@ -5,73 +5,48 @@
 //! their input, and fail with a [`Problem`]. Most programs use them through the client of
 //! `handfast-embedded`.
 //!
-//! A module imports only those that are declared before it.
-
-mod legacy;
-mod message_form;
-pub mod nearest;
-mod tries;
-
-mod subscription_store;
+//! A module imports only those that are declared before it. `ARCHITECTURE.md` shows the tree.
 
 pub mod config;
 
 pub mod problem;
 
-mod holding;
-pub mod members;
-pub mod operator;
-pub mod ownership;
-pub mod scope;
-pub mod tasks;
+mod platform;
 
-pub mod context;
-mod gather;
-mod hold;
-pub mod host;
-mod otlp;
-mod pauses;
-pub mod peers;
-mod scans;
-mod standalone;
+pub mod keys;
+
+pub mod locks;
 
 pub mod events;
-pub mod keys;
-pub mod locks;
 
 mod template;
 
-mod brokers;
-
 pub mod coordinator;
 
-#[doc(hidden)]
-pub mod saga_test;
 pub mod sagas;
 
-mod retried_runs;
+mod choreography;
 
-mod subscriptions;
+mod operations;
 
-pub mod flows;
+mod lifecycle;
 
-pub mod audit;
-pub mod loss;
-mod outcomes;
-pub mod overview;
-
-mod life;
-mod node;
-mod search;
-mod share;
-
-mod calls;
-
+// These are the paths for other crates. Inside this crate, import from the modules above.
+#[doc(hidden)]
+pub use self::sagas::saga_test;
 pub use self::{
-    brokers::check_broker,
-    config::Config,
-    coordinator::StartError,
-    node::{Node, Participants},
+    choreography::flows,
+    config::{Config, spelling as nearest},
+    coordinator::{StartError, check_broker},
+    lifecycle::{
+        node::{Node, Participants},
+        share::Share,
+    },
+    operations::{audit, loss_report as loss, overview},
+    platform::{
+        cluster::{node_calls as members, ownership},
+        context, operator_commands as operator, partition_host as host, scope,
+        shard_messages as peers, tasks,
+    },
     problem::Problem,
-    share::Share,
 };

@@ -7,6 +7,8 @@ mod counts;
 mod delete;
 mod messages;
 mod run;
+#[doc(hidden)]
+pub mod saga_test;
 mod scoped;
 mod store;
 mod window;
@@ -21,13 +23,14 @@ pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
 pub(crate) use self::{copies::SagasChanged, messages::Caused};
 use crate::{
-    context::Permit,
     coordinator::{Rejected, Transactions, checks::Trace},
-    host::NotAsked,
-    members::To,
-    ownership::Ownership,
+    platform::{
+        cluster::{node_calls::To, ownership::Ownership},
+        context::Permit,
+        partition_host::NotAsked,
+        scope::{Hide, Scope},
+    },
     problem::{Problem, codes},
-    scope::{Hide, Scope},
 };
 
 /// The maximum number of findings in a problem.

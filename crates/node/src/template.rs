@@ -5,6 +5,7 @@
 //! Numbers that came through the API have already lost the digits that a 64-bit float does not
 //! hold.
 
+pub(crate) mod broker_message;
 mod conditions;
 mod error;
 mod events;
@@ -41,8 +42,8 @@ use self::{
     put::{as_text, in_destination, in_header, in_path, in_text},
     values::Values,
 };
-pub(crate) use crate::message_form::EVENT_TYPE;
-use crate::message_form::{MessageForm, check_values};
+pub(crate) use crate::template::broker_message::EVENT_TYPE;
+use crate::template::broker_message::{MessageForm, check_values};
 
 /// Longest path or header. Servers refuse longer ones.
 const LINE_BYTES_MAX: usize = 8 * 1024;

@@ -32,11 +32,11 @@ const KNOW_THE_ROLE: [&str; 12] = [
     "coordinator/resources/resource/claim.rs",
     "coordinator/resources/resource/limits.rs",
     "coordinator/role.rs",
-    "host.rs",
-    "overview/shares.rs",
-    "ownership/store.rs",
+    "platform/partition_host.rs",
+    "operations/overview/shares.rs",
+    "platform/cluster/ownership/store.rs",
     "sagas/copies.rs",
-    "share.rs",
+    "lifecycle/share.rs",
 ];
 
 pub fn check(files: &[File], findings: &mut Vec<String>) {

@@ -10,7 +10,7 @@ use super::{
     ConfigError, Fault,
     table::{self, Kind, PREFIXES, SETTINGS},
 };
-use crate::nearest::nearest;
+use crate::config::spelling::nearest;
 
 /// Variables with the prefix `HANDFAST_` that are not settings: those of the build, the command
 /// line and tests.

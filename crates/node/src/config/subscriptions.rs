@@ -12,7 +12,7 @@ use handfast_wire::{
 
 use self::formats::{Attributes, Relayed};
 use super::{Resource, layers::Layers};
-use crate::{nearest::nearest, subscription_store::SubscriptionStore};
+use crate::config::{spelling::nearest, subscription_store::SubscriptionStore};
 
 /// The resource that is the event store.
 pub(super) const EVENTS: &str = "events";

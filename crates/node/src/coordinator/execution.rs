@@ -42,7 +42,7 @@ use super::{
     runs::{OpenRun, Runs},
     telemetry::Telemetry,
 };
-use crate::members::Members;
+use crate::platform::cluster::node_calls::Members;
 
 /// The calls that run or wait at the resources, and the messages to shards.
 pub(crate) struct Execution {

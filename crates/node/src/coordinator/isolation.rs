@@ -37,7 +37,7 @@ use super::{
     runs::Runs,
     telemetry::Telemetry,
 };
-use crate::members::Members;
+use crate::platform::cluster::node_calls::Members;
 
 /// The state by which transactions wait for each other.
 pub(crate) struct Isolation {

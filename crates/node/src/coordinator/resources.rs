@@ -1,5 +1,6 @@
 //! The resources: their participants, claims and health.
 
+pub(super) mod brokers;
 mod event_store;
 mod pace;
 mod resource;
@@ -17,7 +18,7 @@ use super::{
     runs::{ResourceIndex, Runs},
     telemetry::{ServerAddress, Telemetry},
 };
-use crate::brokers::{MESSAGES_PER_CONNECTION, Publisher};
+use crate::coordinator::resources::brokers::{MESSAGES_PER_CONNECTION, Publisher};
 
 pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
 

@@ -26,11 +26,15 @@ pub(crate) use self::holder_response::{HolderResponse, encode_response};
 use self::{holder_response::ask_holder, holders::call_holders};
 use super::model::Rejected;
 use crate::{
-    gather::{Gathered, PATIENCE, Part, gather_of},
-    members::{Call, To},
-    ownership::{ClusterRole, Ownership},
+    platform::{
+        cluster::{
+            node_calls::{Call, To},
+            ownership::{ClusterRole, Ownership},
+            scatter_gather::{Gathered, PATIENCE, Part, gather_of},
+        },
+        tasks::Tasks,
+    },
     problem::Problem,
-    tasks::Tasks,
 };
 
 /// This node's right to act, its tasks, and its way to the other nodes.

@@ -30,10 +30,10 @@ use super::{
     role::Role,
     telemetry::Telemetry,
 };
-use crate::{
-    hold::Hold,
-    host::{self, Driver, Partition, Recovered},
-    scans::Scans,
+use crate::platform::{
+    list_scans::Scans,
+    partition_host::{self, Driver, Partition, Recovered},
+    refusal_after_restore::Hold,
 };
 
 /// The partition of the transactions, and what this process knows beside its log.
@@ -229,7 +229,7 @@ impl Runs {
         &self,
         question: impl FnOnce(&mut Partition<Transaction>) -> T + Send + 'static,
     ) -> Result<T, Rejected> {
-        Ok(host::ask(self.role.ownership(), &self.driver, question).await?)
+        Ok(partition_host::ask(self.role.ownership(), &self.driver, question).await?)
     }
 
     /// As [`Runs::read`], but it does not wait for a store that is down.
@@ -248,7 +248,7 @@ impl Runs {
         let looked = self.driver.ask_about(Arc::clone(&gid), move |partition| {
             role.holds(&gid).then(|| partition.look(&gid))
         });
-        let looked = host::while_available(self.role.ownership(), looked);
+        let looked = partition_host::while_available(self.role.ownership(), looked);
         looked.await?.ok_or(Rejected::Stopping)?.map_err(Rejected::from)
     }
 

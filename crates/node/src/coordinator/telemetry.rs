@@ -1,6 +1,8 @@
 //! Metrics, spans, and the table of transactions that are in trouble.
 
 pub(super) mod metrics;
+mod otlp;
+pub(super) mod outcomes;
 pub(super) mod positions;
 mod spans;
 mod stuck_log;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use handfast_core::transaction::Known;
 use handfast_runtime::Clock;
 
+use self::outcomes::{Outcomes, RecentOutcomes};
 pub(crate) use self::{
     metrics::{Metrics, Outcome, ResourceMetrics, seconds},
     positions::{PositionsByGid, in_memory},
@@ -22,10 +25,7 @@ pub(crate) use self::{
         summary::{Census, count_state, sum},
     },
 };
-use crate::{
-    outcomes::{Outcomes, RecentOutcomes},
-    scope::Scope,
-};
+use crate::platform::scope::Scope;
 
 /// What the coordinator reports about its work.
 pub(crate) struct Telemetry {

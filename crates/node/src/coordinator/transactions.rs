@@ -16,11 +16,13 @@ use super::{
 };
 use crate::{
     config::Config,
-    context::{Permit, Unlimited},
-    peers::{Incoming, parse_branch},
+    platform::{
+        context::{Permit, Unlimited},
+        scope::Scope,
+        shard_messages::{Incoming, parse_branch},
+        tasks::Tasks,
+    },
     problem::Problem,
-    scope::Scope,
-    tasks::Tasks,
 };
 
 /// Runs and shows transactions, and gives them commands. Cheap to clone.

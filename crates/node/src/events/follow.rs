@@ -22,9 +22,8 @@ use super::{
     text::Writer,
 };
 use crate::{
-    context::Permit,
+    platform::{context::Permit, scope::Scope},
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// Most followers at once. They are among the requests that wait.

@@ -16,8 +16,8 @@ use super::{
     text::{Text, Writer, field},
 };
 use crate::{
+    platform::scope::Scope,
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// A page ends after the event with which it has so many bytes.

@@ -11,7 +11,7 @@ use super::{
     narrowing::Narrowing,
     pages, parts,
 };
-use crate::{context::Permit, problem::Problem};
+use crate::{platform::context::Permit, problem::Problem};
 
 /// Longest wait for an event, in milliseconds.
 const WAIT_MS_MAX: u64 = 60_000;

@@ -23,7 +23,7 @@ use super::{
     scope::forgotten,
     text::Writer,
 };
-use crate::{problem::Problem, scope::Scope};
+use crate::{platform::scope::Scope, problem::Problem};
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
 /// not read its answer holds so much.

@@ -14,7 +14,7 @@ use handfast_events::{
 use handfast_wire::{self as wire, EventCheck};
 
 use super::{Events, narrowing::Narrowing};
-use crate::{problem::Problem, scope::Scope};
+use crate::{platform::scope::Scope, problem::Problem};
 
 /// A page is filled by at most so many reads of the store, each after the first of this length.
 const READS_MAX: usize = 8;

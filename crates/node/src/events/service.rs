@@ -42,8 +42,11 @@ use super::{
     watcher::Watcher,
 };
 use crate::{
-    context::Context, host::NotAsked, ownership::Ownership, problem::Problem, scope::Scope,
-    tasks::Tasks,
+    platform::{
+        cluster::ownership::Ownership, context::Context, partition_host::NotAsked, scope::Scope,
+        tasks::Tasks,
+    },
+    problem::Problem,
 };
 
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::Events;
-use crate::{
+use crate::platform::{
+    cluster::ownership::Ownership,
     context::{Context, Unlimited},
-    ownership::Ownership,
     tasks::Tasks,
 };
 

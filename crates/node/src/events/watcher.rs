@@ -12,7 +12,7 @@ use handfast_log::LogError;
 use handfast_storage::StoreName;
 
 use super::{recent::Recent, text::Writer};
-use crate::context::Context;
+use crate::platform::context::Context;
 
 /// How often the stores are asked whether they have failed, if nothing is appended.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

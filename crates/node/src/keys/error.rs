@@ -6,7 +6,7 @@ use handfast_runtime::NotTaken;
 use handfast_wire::KeyEnd;
 
 use crate::{
-    host::NotAsked,
+    platform::partition_host::NotAsked,
     problem::{Problem, codes},
 };
 

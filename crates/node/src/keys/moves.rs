@@ -9,7 +9,7 @@ use handfast_runtime::NotTaken;
 use handfast_storage::LogName;
 
 use super::service::Keys;
-use crate::members::Members;
+use crate::platform::cluster::node_calls::Members;
 
 impl Keys {
     /// Loads the running keys of blocks that were taken, and serves these blocks. If the log fails,

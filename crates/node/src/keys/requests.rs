@@ -19,7 +19,10 @@ use super::{
     service::Keys,
     view,
 };
-use crate::{context::Permit, operator::needed_reason, problem::Problem};
+use crate::{
+    platform::{context::Permit, operator_commands::needed_reason},
+    problem::Problem,
+};
 
 /// Most keys whose requests run at once: they are kept in memory.
 const RUNNING_MAX: usize = 100_000;

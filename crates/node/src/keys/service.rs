@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
 use super::{checks, secret::Secret};
-use crate::{context::Context, hold::Hold, host::Machines};
+use crate::platform::{context::Context, partition_host::Machines, refusal_after_restore::Hold};
 
 /// The idempotency keys, with a log of their own. Cheap to clone.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(super) struct Shared {
     is_standalone: bool,
     pub machines: Machines<Key, Answer>,
     pub reader: Arc<dyn LogReader>,
-    pub scans: crate::scans::Scans,
+    pub scans: crate::platform::list_scans::Scans,
     pub secret: Secret,
     /// The timer of each key.
     pub armed: Mutex<HashMap<Arc<str>, Armed>>,
@@ -99,7 +99,7 @@ impl Keys {
             reused: Counter::default(),
             leases_over: Counter::default(),
             last_unknown: Mutex::default(),
-            scans: crate::scans::Scans::new(context.storage.spread().is_some()),
+            scans: crate::platform::list_scans::Scans::new(context.storage.spread().is_some()),
         }));
         let for_effects = keys.clone();
         let on_effects = move |_: &mut _, effects| for_effects.dispatch(effects);

@@ -11,12 +11,11 @@ use super::{
     view,
 };
 use crate::{
-    context::Permit,
-    hold,
-    host::NotAsked,
-    operator::needed_reason,
+    platform::{
+        context::Permit, operator_commands::needed_reason, partition_host::NotAsked,
+        refusal_after_restore, scope::Hide as _,
+    },
     problem::{Problem, codes},
-    scope::Hide as _,
 };
 
 /// Most leases that one request renews.
@@ -293,5 +292,5 @@ fn ended(answer: &Answer) -> &'static str {
 
 /// The refusal of a lock after a loss.
 pub(crate) fn on_hold() -> Problem {
-    hold::refusal("another holder may have the lock")
+    refusal_after_restore::refusal("another holder may have the lock")
 }

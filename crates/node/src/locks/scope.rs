@@ -2,7 +2,7 @@
 
 use handfast_wire as wire;
 
-use crate::scope::{HIDDEN, Scope};
+use crate::platform::scope::{HIDDEN, Scope};
 
 fn hide(owner: &mut String, is_transaction: bool, scope: &Scope) {
     if is_transaction && !scope.shows_gid(owner) {

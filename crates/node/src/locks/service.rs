@@ -23,11 +23,11 @@ use super::{
     view,
     waits::{Cycle, Waits},
 };
-use crate::{
+use crate::platform::{
+    cluster::ownership::Ownership,
     context::Context,
-    hold::Hold,
-    host::{Answered, Machines, NotAsked, Partition},
-    ownership::Ownership,
+    partition_host::{Answered, Machines, NotAsked, Partition},
+    refusal_after_restore::Hold,
     scope::Scope,
     tasks::Tasks,
 };

@@ -11,7 +11,7 @@ use super::{
     Locks, Refused,
     transactions::{Asker, Held},
 };
-use crate::{members::Call, problem::Problem};
+use crate::{platform::cluster::node_calls::Call, problem::Problem};
 
 /// An answer to [`ListLocks`] gets no further block once it has so many locks.
 const LISTED_MAX: usize = 4_096;

@@ -12,7 +12,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::service::Locks;
 use crate::{
-    host::NotAsked,
+    platform::partition_host::NotAsked,
     problem::{Problem, codes},
 };
 

@@ -8,7 +8,7 @@ use handfast_core::{
 };
 use handfast_wire as wire;
 
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// Most entries of a queue that are shown.
 const QUEUE_MAX: usize = 100;

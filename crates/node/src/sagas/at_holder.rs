@@ -5,11 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Caused, Definitions};
 use crate::{
-    context::Unlimited,
     coordinator::{HolderResponse, checks::Trace, encode_response},
-    members::Call,
+    platform::{cluster::node_calls::Call, context::Unlimited, scope::Scope},
     problem::Problem,
-    scope::Scope,
 };
 
 /// Runs a saga. It is not sent again by itself: a refusal of the second call would hide that the

@@ -19,8 +19,10 @@ use tokio::{sync::Mutex, time::timeout};
 use super::{Definitions, Sagas, messages};
 use crate::{
     coordinator::Transactions,
-    members::{Call, Members, To},
-    ownership::ClusterRole,
+    platform::cluster::{
+        node_calls::{Call, Members, To},
+        ownership::ClusterRole,
+    },
     problem::{Problem, codes},
 };
 

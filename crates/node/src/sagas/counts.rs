@@ -14,10 +14,14 @@ use serde::{Deserialize, Serialize};
 use super::window::{How, Window};
 use crate::{
     coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns},
-    gather::{Part, part},
-    members::{Call, Members},
+    platform::{
+        cluster::{
+            node_calls::{Call, Members},
+            scatter_gather::{Part, part},
+        },
+        scope::{Hide, Scope},
+    },
     problem::Problem,
-    scope::{Hide, Scope},
 };
 
 /// How long a count is used.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::{Definitions, NotKept, no_such_saga};
 use crate::{
-    host::NotAsked,
+    platform::partition_host::NotAsked,
     problem::{Problem, codes},
 };
 

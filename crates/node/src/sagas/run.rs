@@ -10,8 +10,8 @@ use handfast_wire as wire;
 
 use super::{Caused, Definitions, Kept, found};
 use crate::{
-    context::Permit,
     coordinator::{Begin, checks::Trace, require_marks},
+    platform::context::Permit,
     problem::{Problem, codes},
 };
 
@@ -76,7 +76,7 @@ impl RunRequest<'_> {
                 return Err(definitions.not_run(name, gid.as_deref(), missing).await);
             }
         };
-        let is_new = crate::context::fill_gid(&mut gid, &definitions.scope, permit);
+        let is_new = crate::platform::context::fill_gid(&mut gid, &definitions.scope, permit);
         let is_quick = saga.begins_quickly(input.as_ref());
         let has_schema = saga.saga.definition.input.is_some();
         let for_check = Arc::clone(&saga);

@@ -4,8 +4,8 @@ use handfast_wire as wire;
 
 use super::{Definitions, no_such_saga};
 use crate::{
+    platform::scope::Scope,
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 impl Definitions {

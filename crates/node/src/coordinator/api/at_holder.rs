@@ -9,10 +9,12 @@ use crate::coordinator::{
     role::{HolderResponse, encode_response},
 };
 use crate::{
-    context::Unlimited,
-    members::{Call, To},
+    platform::{
+        cluster::node_calls::{Call, To},
+        context::Unlimited,
+        scope::Scope,
+    },
     problem::Problem,
-    scope::Scope,
 };
 
 /// Shows a transaction.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{at_holder::ForwardedCommand, scoped::Scoped};
 use crate::{
     coordinator::model::{check_outcome, checks, view},
-    operator::{self, needed_reason},
+    platform::operator_commands::{self, needed_reason},
     problem::{Problem, codes},
 };
 
@@ -71,7 +71,7 @@ impl BulkCommand {
         let page =
             |filter, reason, dry_run| Page { filter, reason, dry_run: dry_run == Some(true) };
         let same = |wire::Bulk { filter, reason, dry_run }, command| {
-            Ok((page(filter, operator::reason(reason)?, dry_run), Bulk::Same(command)))
+            Ok((page(filter, operator_commands::reason(reason)?, dry_run), Bulk::Same(command)))
         };
         match self {
             Self::Commit(wanted) => same(wanted, Command::Commit),

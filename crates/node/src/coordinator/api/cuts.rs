@@ -9,11 +9,13 @@ use tokio::time::{Duration, Instant};
 
 use super::scoped::Scoped;
 use crate::{
-    context::{Permit, Unlimited},
     coordinator::model::checks::trace::Trace,
-    members::Call,
+    platform::{
+        cluster::node_calls::Call,
+        context::{Permit, Unlimited},
+        scope::Hide,
+    },
     problem::{Problem, codes},
-    scope::Hide,
 };
 
 /// A share has the owner read a snapshot, because that takes all cuts.

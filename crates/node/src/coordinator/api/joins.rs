@@ -8,10 +8,9 @@ use handfast_wire::{self as wire, join::JoinHeader};
 
 use super::{scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand};
 use crate::{
-    context::Permit,
     coordinator::model::{Present, Rejected, checks, view},
+    platform::{context::Permit, scope::Scope},
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// One transaction, as one run of a called service may use it. The methods are those of [`Scoped`].

@@ -10,7 +10,7 @@ use handfast_wire as wire;
 use self::page::{List, LiveLineDetails, VotingLines};
 use super::{Api, survey::Survey};
 use crate::coordinator::{model::Rejected, telemetry::is_selected_here};
-use crate::{gather::PATIENCE, scope::Scope};
+use crate::platform::{cluster::scatter_gather::PATIENCE, scope::Scope};
 
 /// Most transactions that are read to count those of a scope.
 const COUNTED_MAX: usize = 2_000;

@@ -10,10 +10,12 @@ use handfast_brokers::{Consumer, Failure, Incoming, Start};
 
 use super::{Api, scoped::Scoped};
 use crate::{
-    brokers::{Publisher, read_reply},
-    coordinator::model::{Growing, checks::Rules},
+    coordinator::{
+        model::{Growing, checks::Rules},
+        resources::brokers::{Publisher, read_reply},
+    },
+    platform::scope::Scope,
     problem::codes,
-    scope::Scope,
 };
 
 const BATCH_MAX: usize = 256;

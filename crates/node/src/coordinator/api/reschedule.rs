@@ -6,7 +6,7 @@ use handfast_wire as wire;
 
 use super::scoped::Scoped;
 use crate::{
-    operator,
+    platform::operator_commands,
     problem::{Problem, codes},
 };
 
@@ -45,6 +45,6 @@ impl Scoped<'_> {
             let why = format!("the transaction's deadline aborts it before that, in {left}");
             return Err(bad(why).cure("Give an earlier time. A deadline cannot be moved."));
         }
-        Ok((Command::Reschedule { branch, until_ms, now_ms }, operator::reason(reason)?))
+        Ok((Command::Reschedule { branch, until_ms, now_ms }, operator_commands::reason(reason)?))
     }
 }

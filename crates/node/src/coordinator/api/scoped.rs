@@ -18,10 +18,12 @@ use super::{
     transactions::{OperatorCommand, note_gid},
 };
 use crate::{
-    context::Permit,
     coordinator::model::{Rejected, checks::Rules},
+    platform::{
+        context::Permit,
+        scope::{Hide, Scope},
+    },
     problem::{Problem, codes},
-    scope::{Hide, Scope},
 };
 
 /// [`Transactions`](crate::coordinator::Transactions) within a scope. Each method is the one of the
@@ -91,7 +93,7 @@ impl<'a> Scoped<'a> {
         {
             return Err(Rejected::OtherContent.into());
         }
-        Ok(crate::context::fill_gid(&mut wanted.gid, self.scope, permit))
+        Ok(crate::platform::context::fill_gid(&mut wanted.gid, self.scope, permit))
     }
 
     /// Whether a transaction that exists is in scope.

@@ -12,7 +12,7 @@ use handfast_log::ListQuery;
 use super::{Api, scoped::Scoped, survey::Survey};
 use crate::{
     coordinator::model::{Rejected, is_made_for, marked_run},
-    gather::PATIENCE,
+    platform::cluster::scatter_gather::PATIENCE,
     problem::{Problem, codes},
 };
 

@@ -15,12 +15,12 @@ use tokio::time::timeout;
 
 use super::{Api, scoped::Scoped};
 use crate::{
-    context::Permit,
     coordinator::model::{
         Present, Rejected,
         checks::{self, Trace},
         refusal,
     },
+    platform::context::Permit,
     problem::{Problem, codes},
 };
 

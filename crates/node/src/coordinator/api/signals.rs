@@ -26,7 +26,7 @@ use crate::coordinator::{
     runs::ResponseDetail,
 };
 use crate::{
-    nearest::nearest,
+    config::spelling::nearest,
     problem::{Problem, codes},
     template,
 };

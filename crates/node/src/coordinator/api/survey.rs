@@ -8,10 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Api;
 use crate::{
-    gather::{Part, part},
-    members::{Call, Members},
+    platform::{
+        cluster::{
+            node_calls::{Call, Members},
+            scatter_gather::{Part, part},
+        },
+        scope::Scope,
+    },
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// How long the timers of a share may take to fire when the test clock is moved.

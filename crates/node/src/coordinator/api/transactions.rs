@@ -13,16 +13,18 @@ use super::{
     scoped::Scoped,
 };
 use crate::{
-    context::Permit,
     coordinator::model::{
         Begin, Present, Rejected, bad_query,
         checks::{self, trace::Trace},
         is_keyless, is_wanted, publishes,
     },
-    members::To,
-    operator::{self, needed_reason},
+    platform::{
+        cluster::node_calls::To,
+        context::Permit,
+        operator_commands::{self, needed_reason},
+        scope::Hide,
+    },
     problem::{Problem, codes},
-    scope::Hide,
 };
 
 /// A command to one transaction.
@@ -247,23 +249,25 @@ impl Scoped<'_> {
         command: OperatorCommand,
     ) -> Result<(Command, String), Problem> {
         Ok(match command {
-            OperatorCommand::Commit(why) => (Command::Commit, operator::reason(why.reason)?),
-            OperatorCommand::Abort(why) => (Command::Abort, operator::reason(why.reason)?),
+            OperatorCommand::Commit(why) => {
+                (Command::Commit, operator_commands::reason(why.reason)?)
+            }
+            OperatorCommand::Abort(why) => (Command::Abort, operator_commands::reason(why.reason)?),
             OperatorCommand::CommitWith(mut wanted) => {
-                let reason = operator::reason(std::mem::take(&mut wanted.reason))?;
+                let reason = operator_commands::reason(std::mem::take(&mut wanted.reason))?;
                 (self.rules.commit(gid, wanted)?, reason)
             }
             OperatorCommand::AbortWith(wanted) => {
                 let command =
                     if wanted.retryable { Command::AbortRetryable } else { Command::Abort };
-                (command, operator::reason(wanted.reason)?)
+                (command, operator_commands::reason(wanted.reason)?)
             }
             OperatorCommand::Retry { wanted: wire::RetryNow { branch, reason }, fresh_key } => {
                 if fresh_key && branch.is_none() {
                     let detail = "`fresh_key` goes with one `branch`";
                     return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the branch."));
                 }
-                (Command::Retry { branch, fresh_key }, operator::reason(reason)?)
+                (Command::Retry { branch, fresh_key }, operator_commands::reason(reason)?)
             }
             OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
             OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,

@@ -15,9 +15,11 @@ use handfast_wire as wire;
 use super::{Api, scoped::Scoped};
 use crate::{
     coordinator::model::{Begin, Rejected, checks::Trace, known_from, view},
-    pauses::Pauses,
+    platform::{
+        backoff::Pauses,
+        retry_gids::{BLOCK_TRIES_MAX, BusinessKey, split},
+    },
     problem::{Problem, codes},
-    tries::{BLOCK_TRIES_MAX, BusinessKey, split},
 };
 
 /// The longest pause between two looks at an earlier try. The caller waits for a slower undo by

@@ -14,7 +14,7 @@ use crate::coordinator::{
         Census, PositionsByGid, SelectedRuns, TroubleFilter, count_state, has_error, in_memory, sum,
     },
 };
-use crate::{host::Partition, scope::Scope};
+use crate::platform::{partition_host::Partition, scope::Scope};
 
 impl Api {
     /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,

@@ -26,7 +26,7 @@ use crate::coordinator::{
     resources::{Resource, TimedCall},
     telemetry::AttemptSpan,
 };
-use crate::legacy::IN_PROGRESS;
+use crate::platform::stored_texts::IN_PROGRESS;
 
 /// Most time for one call that tells a branch the decision.
 pub(super) const TELL_WITHIN: Duration = Duration::from_secs(10);

@@ -26,7 +26,7 @@ use crate::coordinator::{
     resources::Resource,
     telemetry::AttemptSpan,
 };
-use crate::{brokers::ORDER_KEY, template::PUBLISH};
+use crate::{coordinator::resources::brokers::ORDER_KEY, template::PUBLISH};
 
 /// The node cannot require the marks by itself, because the earlier SDK may be deployed again.
 const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a \

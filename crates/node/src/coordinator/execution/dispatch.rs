@@ -35,7 +35,7 @@ use crate::coordinator::{
     runs::{ResponseDetail, ViewWithAttempts, loss},
     telemetry::{Outcome, StuckLog},
 };
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// The running prepares, so that an abort can stop them first.
 type Prepares = Arc<Mutex<HashMap<(RunId, Index), PrepareTask>>>;

@@ -35,8 +35,10 @@ use super::{
 };
 use crate::{
     coordinator::resources::Resource,
-    host::Partition,
-    members::{Call, Members, To},
+    platform::{
+        cluster::node_calls::{Call, Members, To},
+        partition_host::Partition,
+    },
     problem::Problem,
 };
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::{Execution, branches::TELL_WITHIN, call_queue::CallQueue, calls::QueuedCall};
 use crate::coordinator::{model::Rejected, resources::Resource};
-use crate::holding::{Holding, Phase};
+use crate::platform::cluster::held_blocks::{Holding, Phase};
 
 pub(super) struct MovingBlocks {
     holding: Arc<Holding>,

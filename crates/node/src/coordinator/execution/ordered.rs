@@ -25,7 +25,7 @@ use handfast_log::{Entry, Log as _, LogError, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::calls::CallRequest;
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// The ordered queues of one resource.
 #[derive(Default)]

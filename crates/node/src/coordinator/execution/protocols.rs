@@ -28,10 +28,12 @@ use crate::coordinator::{
     resources::{ProtocolSupport, Resource},
 };
 use crate::{
-    members::Call,
-    peers::{Incoming, Outbox, Strangers},
+    platform::{
+        cluster::node_calls::Call,
+        shard_messages::{Incoming, Outbox, Strangers},
+        tasks::Tasks,
+    },
     problem::Problem,
-    tasks::Tasks,
 };
 
 /// Acceptors besides the node if none are configured: the protocol survives one fault.

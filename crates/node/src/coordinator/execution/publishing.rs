@@ -25,7 +25,7 @@ use crate::coordinator::{
     runs::ResponseDetail,
 };
 use crate::{
-    brokers::{self, Destination},
+    coordinator::resources::brokers::{self, Destination},
     problem::{Problem, codes},
     template,
 };

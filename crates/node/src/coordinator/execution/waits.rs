@@ -8,7 +8,7 @@ use handfast_core::{
 use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::{Execution, ordered};
-use crate::{coordinator::model::view, legacy::GidPhrase};
+use crate::{coordinator::model::view, platform::stored_texts::GidPhrase};
 
 impl Execution {
     /// Adds when the next attempt or deadline is due, and what the branches wait for.

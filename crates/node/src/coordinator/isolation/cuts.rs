@@ -35,8 +35,7 @@ use crate::coordinator::{
     telemetry::metrics,
 };
 use crate::{
-    legacy::GidPhrase,
-    members::Members,
+    platform::{cluster::node_calls::Members, stored_texts::GidPhrase},
     problem::{Problem, codes},
 };
 

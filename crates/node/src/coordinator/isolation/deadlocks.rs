@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Isolation;
 use crate::coordinator::{model::refusal, resources::Resource};
-use crate::{legacy::GidPhrase, members::Members};
+use crate::platform::{cluster::node_calls::Members, stored_texts::GidPhrase};
 
 /// A prepare that takes longer than this may wait for a lock.
 const SLOW: Duration = Duration::from_millis(20);

@@ -29,7 +29,7 @@ use tokio::{
 use super::Isolation;
 use crate::{
     coordinator::resources::{Resource, ResourceTable},
-    host::Partition,
+    platform::partition_host::Partition,
 };
 
 /// Most time for which a cut holds writers.

@@ -25,7 +25,7 @@ use crate::coordinator::{
 };
 use crate::{
     locks::{self, Asker, ListLocks, Locks},
-    members::{Members, To},
+    platform::cluster::node_calls::{Members, To},
     problem::Problem,
 };
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use super::Isolation;
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// The session branches of runs that are not decided, each with the task that has its resource
 /// searched for deadlocks.

@@ -14,10 +14,12 @@ use crate::coordinator::{
 };
 use crate::{
     events::{Events, RemoteStore},
-    hold::Hold,
-    host::Partition,
     locks::Locks,
-    ownership::{ClusterRole, Ownership},
+    platform::{
+        cluster::ownership::{ClusterRole, Ownership},
+        partition_host::Partition,
+        refusal_after_restore::Hold,
+    },
 };
 
 /// The node's own `events`; a share uses those of the owner.

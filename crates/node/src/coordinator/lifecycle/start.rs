@@ -31,13 +31,12 @@ use crate::coordinator::{
 };
 use crate::{
     config::Config,
-    context::Context,
     events::{EVENTS, Events},
-    hold::Hold,
-    host,
     locks::Locks,
-    ownership::Ownership,
-    tasks::Tasks,
+    platform::{
+        cluster::ownership::Ownership, context::Context, partition_host,
+        refusal_after_restore::Hold, tasks::Tasks,
+    },
 };
 
 /// For a service whose participant the caller made: how many calls run at once, and how long each
@@ -175,7 +174,8 @@ impl Lifecycle {
             settings.given,
             &adding.claimant,
         )?;
-        let telemetry = Arc::new(Telemetry::new(settings.spans, host::clock_of(&ownership)));
+        let telemetry =
+            Arc::new(Telemetry::new(settings.spans, partition_host::clock_of(&ownership)));
         let limits = (settings.open_max, settings.waiting_max);
         let of_runs = roles::runs_settings(&ownership, limits, settings.hold);
         let role = Arc::new(Role::new(ownership, tasks));
@@ -226,7 +226,7 @@ impl Lifecycle {
         let on_refused = move |refused| execution::refuse(&execution, refused);
         recovered.start(self.runs.callers(), on_effects, on_refused);
         let on_pruned = move |old| runs.loss().kept_after(old);
-        host::keep_pruned(tasks, self.runs.driver().clone(), retention, on_pruned);
+        partition_host::keep_pruned(tasks, self.runs.driver().clone(), retention, on_pruned);
         tasks.spawn(Arc::clone(self).recover());
         tasks.spawn(sleep::load(Arc::clone(&self.runs), sleeping_gids));
         Ok(())

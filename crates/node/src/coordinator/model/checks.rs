@@ -33,12 +33,11 @@ use super::{
     requests::{Begin, WantedLocks},
 };
 use crate::{
-    config::{Config, Limits, Speaks},
+    config::{Config, Limits, Speaks, spelling::nearest},
     events::EVENTS,
     locks,
-    nearest::nearest,
+    platform::retry_gids,
     problem::{Problem, codes},
-    tries,
 };
 pub use commands::{resolve, seen};
 pub(crate) use joins::{check_joined, ticket_hash, ticket_of};
@@ -319,7 +318,7 @@ impl Rules {
         let max = self.limits.name_bytes_max;
         let problem = match check_name(name) {
             Err(problem) => problem.to_string(),
-            Ok(()) if tries::without_try(name).len() > max => {
+            Ok(()) if retry_gids::without_try(name).len() > max => {
                 format!("it is longer than {max} bytes")
             }
             Ok(()) => return Ok(()),

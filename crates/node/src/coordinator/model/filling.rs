@@ -22,7 +22,7 @@ pub(crate) use self::responses::{fill_own_call, first_body, other_values};
 use super::{
     items, marked_calls::is_function_of, messages, replies::missing_output, trace_id::traceparent,
 };
-use crate::{events::BranchWork, host::Partition, template};
+use crate::{events::BranchWork, platform::partition_host::Partition, template};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
 const KEEP_MS_MIN: u64 = 3_600_000;

@@ -9,7 +9,7 @@ use handfast_core::{
     work::Work,
 };
 
-use crate::legacy::{FailureKind, IN_PROGRESS};
+use crate::platform::stored_texts::{FailureKind, IN_PROGRESS};
 
 /// The code of a refusal whose message is the answer of the service, as JSON.
 pub(crate) const SERVICE_REFUSED: &str = "service_refused";

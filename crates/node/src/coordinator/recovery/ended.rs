@@ -19,7 +19,9 @@ use super::{
     orphans::{SOON, search},
 };
 use crate::{
-    coordinator::resources::Resource, members::Members, ownership::ClusterRole, problem::Problem,
+    coordinator::resources::Resource,
+    platform::cluster::{node_calls::Members, ownership::ClusterRole},
+    problem::Problem,
 };
 
 /// Time between two looks at the map that this node has polled.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{Recovery, ended::lives};
 use crate::coordinator::{model::Rejected, runs::ResponseDetail};
 use crate::{
-    members::{Call, To},
+    platform::cluster::node_calls::{Call, To},
     problem::Problem,
 };
 

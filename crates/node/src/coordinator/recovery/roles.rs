@@ -16,7 +16,7 @@ use super::{
 use crate::{
     coordinator::resources::Resource,
     events::{EVENTS, EventStore},
-    ownership::ClusterRole,
+    platform::cluster::ownership::ClusterRole,
 };
 
 pub(super) async fn after_scan(

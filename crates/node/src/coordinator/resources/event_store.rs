@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     events::{AskEvents, ChangeEvents, EVENTS, EventStore, Events, RemoteStore},
-    members::Call,
+    platform::cluster::node_calls::Call,
     problem::{Problem, codes},
 };
 

@@ -36,7 +36,7 @@ use crate::coordinator::{
     runs::{ResourceIndex, Runs},
     telemetry::{CalledResource, ResourceMetrics, ServerAddress},
 };
-use crate::{brokers::Publisher, events::Events};
+use crate::{coordinator::resources::brokers::Publisher, events::Events};
 
 /// Most time for one probe or scan.
 const PROBE_WITHIN: Duration = Duration::from_secs(5);

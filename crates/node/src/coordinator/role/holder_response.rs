@@ -5,7 +5,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{
-    members::{Call, Members, To},
+    platform::cluster::node_calls::{Call, Members, To},
     problem::{Problem, codes},
 };
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use handfast_core::share::block;
 
 use crate::{
-    members::{Call, Members, To},
+    platform::cluster::node_calls::{Call, Members, To},
     problem::Problem,
 };
 

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     coordinator::model::{Attempt, Rejected, first_run_id, view},
-    host::Partition,
+    platform::partition_host::Partition,
 };
 
 /// What a caller needs besides the machine's answer.

@@ -25,8 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::{Runs, RunsSettings};
 use crate::{
     coordinator::model::Rejected,
-    hold::Hold,
-    host::Partition,
+    platform::{partition_host::Partition, refusal_after_restore::Hold},
     problem::{Problem, codes},
 };
 

@@ -21,7 +21,7 @@ use crate::coordinator::{
     model::{Rejected, marked_run},
     telemetry::{Metrics, Troubles},
 };
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// A shorter wait is not worth a restart of the machine.
 const SLEEP_MS_MIN: u64 = 5_000;

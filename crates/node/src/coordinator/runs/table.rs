@@ -30,7 +30,7 @@ use crate::coordinator::{
     model::{Attempt, Attempts, Begin, CallKind},
     telemetry::Outcome,
 };
-use crate::{host, ownership::Ownership};
+use crate::platform::{cluster::ownership::Ownership, partition_host};
 
 /// Open runs. Bounded: with `open_max` of them that never waited, a new one is refused.
 pub(crate) struct RunTable {
@@ -190,7 +190,7 @@ impl RunTable {
     pub(super) fn new(epoch: u32, settings: &RunsSettings, of: &Ownership) -> Self {
         let RunsSettings { open_max, waiting_max, first_number, .. } = *settings;
         let last = AtomicU64::new(first_number / RunId::RESERVED);
-        let (clock, (loading, table)) = (host::clock_of(of), Default::default());
+        let (clock, (loading, table)) = (partition_host::clock_of(of), Default::default());
         Self { epoch, last, open_max, waiting_max, clock, loading, table }
     }
 

@@ -14,7 +14,7 @@ use handfast_core::{
 };
 use parking_lot::Mutex;
 
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// Most machines that are looked at between two turns.
 const SLICE: usize = 2_000;

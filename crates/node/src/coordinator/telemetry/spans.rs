@@ -38,10 +38,11 @@ use self::{
 };
 use crate::{
     config::Config,
-    context::Context,
-    coordinator::model::{Begin, checks::Trace, first_run_id, trace_id, view},
-    host::Partition,
-    otlp::{Collector, Ids, Kind, Span},
+    coordinator::{
+        model::{Begin, checks::Trace, first_run_id, trace_id, view},
+        telemetry::otlp::{Collector, Ids, Kind, Span},
+    },
+    platform::{context::Context, partition_host::Partition},
 };
 
 /// The spans of a coordinator. If tracing is off, each call returns at once.

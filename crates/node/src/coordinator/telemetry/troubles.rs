@@ -30,7 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::{pattern::pattern, waiting::WaitCounts};
 use super::positions::Positions;
-use crate::{coordinator::model::view, host::Partition};
+use crate::{coordinator::model::view, platform::partition_host::Partition};
 pub(crate) use waiting::WaitingRuns;
 
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.

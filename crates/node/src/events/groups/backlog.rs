@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::{Groups, keys};
 use crate::{
-    host::{NotAsked, Partition},
+    platform::partition_host::{NotAsked, Partition},
     problem::Problem,
 };
 

@@ -16,8 +16,8 @@ use handfast_wire::{GroupGivesUp, GroupKey, GroupRetry, GroupSettings, GroupStar
 
 use super::keys::STREAM;
 use crate::{
+    config::subscription_store::SubscriptionStore,
     problem::{Problem, codes},
-    subscription_store::SubscriptionStore,
 };
 
 /// Longest name of a worker or a request, and longest reason of a failure that is kept, in bytes.

@@ -25,8 +25,10 @@ use self::{
 };
 use super::Groups;
 use crate::{
-    host::{NotAsked, Partition},
-    legacy::FailureKind,
+    platform::{
+        partition_host::{NotAsked, Partition},
+        stored_texts::FailureKind,
+    },
     problem::Problem,
 };
 

@@ -11,7 +11,7 @@ use super::{
     service::{GROUPS_MAX, Groups, Shared},
     view,
 };
-use crate::scope::Scope;
+use crate::platform::scope::Scope;
 
 /// Most groups that have metrics of their own. The others are added up.
 const METRICS_MAX: usize = 100;

@@ -7,7 +7,7 @@ use handfast_events::store::Position;
 
 use super::{Groups, checks, view};
 use crate::{
-    host::{NotAsked, Partition},
+    platform::partition_host::{NotAsked, Partition},
     problem::Problem,
 };
 

@@ -8,10 +8,9 @@ use handfast_wire as wire;
 
 use super::{Groups, checks, view};
 use crate::{
-    context::Permit,
-    operator::needed_reason,
+    config::subscription_store::SubscriptionStore,
+    platform::{context::Permit, operator_commands::needed_reason},
     problem::{Problem, codes},
-    subscription_store::SubscriptionStore,
 };
 
 impl Groups {

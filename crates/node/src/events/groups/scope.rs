@@ -8,9 +8,11 @@ use handfast_wire as wire;
 
 use super::{Groups, view};
 use crate::{
-    host::{NotAsked, Partition},
+    platform::{
+        partition_host::{NotAsked, Partition},
+        scope::Scope,
+    },
     problem::Problem,
-    scope::Scope,
 };
 
 impl Groups {

@@ -29,12 +29,14 @@ use super::{
     view,
 };
 use crate::{
-    context::{Context, Permit},
     events::{Events, text::Writer},
-    hold::Hold,
-    host::{Answered, Machines, NotAsked, Partition},
+    platform::{
+        context::{Context, Permit},
+        partition_host::{Answered, Machines, NotAsked, Partition},
+        refusal_after_restore::Hold,
+        scope::Scope,
+    },
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// Most groups: they are kept in memory.

@@ -4,7 +4,7 @@ use handfast_wire as wire;
 
 use super::{Groups, checks, troubles::Reading};
 use crate::{
-    context::Unlimited,
+    platform::context::Unlimited,
     problem::{Problem, codes},
 };
 

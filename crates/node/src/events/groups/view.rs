@@ -11,10 +11,8 @@ use handfast_wire as wire;
 
 use crate::{
     events::gaps::Gaps,
-    host::Partition,
-    legacy::FailureKind,
+    platform::{partition_host::Partition, scope::Scope, stored_texts::FailureKind},
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// A page of groups. `last` is the last position of the event store, with its gaps.

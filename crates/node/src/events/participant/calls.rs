@@ -15,7 +15,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{
     events::Events,
-    members::Call,
+    platform::cluster::node_calls::Call,
     problem::{Problem, codes},
 };
 

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     events::delivery,
-    members::{Members, To},
+    platform::cluster::node_calls::{Members, To},
     problem::{Problem, codes},
 };
 

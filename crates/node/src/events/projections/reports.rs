@@ -17,10 +17,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    context::Context,
     events::{Closed, Events, gaps::Gaps},
+    platform::{context::Context, scope::Scope},
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 const REPORTS_MAX: usize = 1_000;

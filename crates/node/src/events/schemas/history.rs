@@ -14,8 +14,8 @@ use super::{
     cancel::Cancel,
 };
 use crate::{
+    platform::scope::Scope,
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// How many events are tried if the type has a schema already. They all fit their versions, so the

@@ -29,8 +29,8 @@ use super::{
 };
 use crate::{
     events::{Events, side::SideStore},
+    platform::scope::Scope,
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/schemas` in a data directory. \

@@ -24,7 +24,7 @@ use crate::coordinator::{
     },
     runs::RunTable,
 };
-use crate::{host::Partition, scans::Scans, scope::Scope};
+use crate::platform::{list_scans::Scans, partition_host::Partition, scope::Scope};
 
 /// Most lines on a page, and the default.
 const LINES_MAX: usize = 500;

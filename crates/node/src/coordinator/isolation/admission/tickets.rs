@@ -26,7 +26,7 @@ use super::{
     needs::Needs,
     scheduler::{Blocker, Event, Position, Scheduler},
 };
-use crate::{coordinator::model::refusal, legacy::GidPhrase};
+use crate::{coordinator::model::refusal, platform::stored_texts::GidPhrase};
 
 /// A line of callers may be this many times as long as the number of places that are still free.
 /// One line then takes at most eight ninths of them, and short lines always find room (Choudhury

@@ -33,7 +33,7 @@ use crate::coordinator::{
     model::Rejected,
 };
 use crate::{
-    members::{Call, Members},
+    platform::cluster::node_calls::{Call, Members},
     problem::{Problem, codes},
 };
 

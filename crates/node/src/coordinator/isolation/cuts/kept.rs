@@ -20,8 +20,8 @@ use tokio::{
 use super::{AdmittedReader, CutError, CutResource, by, no_snapshot};
 use crate::{
     coordinator::isolation::Isolation,
+    platform::scope::Scope,
     problem::{Problem, codes},
-    scope::Scope,
 };
 
 /// Most kept cuts with one resource. Each has a reader, and some must remain for transactions.

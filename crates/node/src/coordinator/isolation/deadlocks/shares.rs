@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use super::{CROWD, Edge, LONG_PAUSE, Node, victims};
 use crate::{
     coordinator::isolation::Isolation,
-    members::{Call, To},
+    platform::cluster::node_calls::{Call, To},
     problem::Problem,
 };
 

@@ -18,9 +18,8 @@ use tokio::time::{Instant, sleep};
 use super::LocksAtOwner;
 use crate::{
     coordinator::model::Rejected,
-    host::Partition,
     locks::{ByGid, ListLocks, ReleaseLocks},
-    members::To,
+    platform::{cluster::node_calls::To, partition_host::Partition},
 };
 
 /// Time between two sweeps, unless blocks have come.

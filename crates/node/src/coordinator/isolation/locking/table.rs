@@ -23,7 +23,7 @@ use super::LocksAtOwner;
 use crate::{
     coordinator::model::{Rejected, WantedLocks},
     locks::{Asker, Held, ListLocks, Refused, ReleaseLocks, TakeLocks, Took},
-    members::To,
+    platform::cluster::node_calls::To,
     problem::{Problem, codes},
 };
 

@@ -34,7 +34,10 @@ use crate::coordinator::{
     model::{Growing, first_run_id, refusal},
     resources::Resource,
 };
-use crate::{host::Partition, legacy::GidPhrase, problem::codes};
+use crate::{
+    platform::{partition_host::Partition, stored_texts::GidPhrase},
+    problem::codes,
+};
 
 /// The name of a lock: that of the first resource that leads to its database.
 pub(super) type LockName = Arc<str>;

@@ -21,9 +21,13 @@ use handfast_runtime::{NotTaken, Staged};
 use super::tables;
 use crate::coordinator::{lifecycle::Lifecycle, model::refusal};
 use crate::{
-    holding::{Holding, Phase},
-    host::Partition,
-    members::Members,
+    platform::{
+        cluster::{
+            held_blocks::{Holding, Phase},
+            node_calls::Members,
+        },
+        partition_host::Partition,
+    },
     problem::codes,
 };
 

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use handfast_core::{id::RunId, share::Blocks, transaction::Transaction};
 
-use crate::{coordinator::lifecycle::Lifecycle, host::Partition};
+use crate::{coordinator::lifecycle::Lifecycle, platform::partition_host::Partition};
 
 /// These machines have restarted, and their effects have not left yet. Tables that follow effects
 /// or changes of machines need nothing here.

@@ -13,7 +13,7 @@ use crate::coordinator::{
     lifecycle::Lifecycle,
     runs::{UnfinishedTransactions, sleep},
 };
-use crate::{holding::Phase, members::Members};
+use crate::platform::cluster::{held_blocks::Phase, node_calls::Members};
 
 impl Lifecycle {
     /// Loads blocks that are loading, and serves each when it is whole. The other blocks have their

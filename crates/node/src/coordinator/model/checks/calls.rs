@@ -217,7 +217,7 @@ impl Rules {
     }
 
     /// Header and body of a CloudEvent 1.0 in structured mode. Its section 3.1.1 defines the names
-    /// of the attributes. It has the message's [form](crate::message_form) too.
+    /// of the attributes. It has the message's [form](crate::template::broker_message) too.
     pub(super) fn cloud_event(
         &self,
         field: &str,

@@ -12,7 +12,7 @@ use handfast_wire::{self as wire, BranchKind};
 use super::{Rules, calls, fence, plan, repair, responses, retry, rules, within};
 use crate::{
     coordinator::model::requests::Present,
-    operator::needed_reason,
+    platform::operator_commands::needed_reason,
     problem::{Problem, codes},
 };
 

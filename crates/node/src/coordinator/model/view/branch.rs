@@ -10,7 +10,7 @@ use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction}
 
 use crate::{
     coordinator::model::checks::described_responses,
-    legacy::{self, FailureKind},
+    platform::stored_texts::{self, FailureKind},
 };
 
 /// A branch of a run without records.
@@ -36,7 +36,7 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
             super::rules::add(&mut view, known, at, rules);
             view.items = super::items::view(known, live, at, &view.id);
             let answer = answer.filter(|_| view.state == wire::BranchState::Stuck);
-            let rule = answer.and_then(|it| legacy::failed_rule(it, view.only_if.is_some()));
+            let rule = answer.and_then(|it| stored_texts::failed_rule(it, view.only_if.is_some()));
             view.failed_rule = rule.map(String::from);
         }
         let proof = voted.unwrap_or(&branch.proof);

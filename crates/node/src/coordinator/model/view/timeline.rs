@@ -15,7 +15,7 @@ use handfast_wire::{self as wire, BranchKind, BranchState};
 use super::message;
 use crate::{
     coordinator::model::attempts::{Attempt, CallKind},
-    legacy::IN_PROGRESS,
+    platform::stored_texts::IN_PROGRESS,
 };
 
 /// Most characters of an output that a timeline shows.

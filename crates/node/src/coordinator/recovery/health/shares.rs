@@ -10,7 +10,7 @@ use crate::coordinator::{
     recovery::{Recovery, strays},
     resources::Resource,
 };
-use crate::members::Call;
+use crate::platform::cluster::node_calls::Call;
 
 /// Most time for a share to answer. What a silent one knows is left out.
 const WITHIN: Duration = Duration::from_secs(1);

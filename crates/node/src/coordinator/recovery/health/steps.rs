@@ -13,7 +13,7 @@ use crate::coordinator::{
     resources::Resource,
 };
 use crate::{
-    members::{Call, Members, To},
+    platform::cluster::node_calls::{Call, Members, To},
     problem::Problem,
 };
 

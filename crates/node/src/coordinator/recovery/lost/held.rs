@@ -31,7 +31,7 @@ use crate::coordinator::{
     resources::Resource,
     runs::LISTED_MAX,
 };
-use crate::host::Partition;
+use crate::platform::partition_host::Partition;
 
 /// Most held transactions whose marks one status looks up.
 const ASKED_MAX: usize = 100;

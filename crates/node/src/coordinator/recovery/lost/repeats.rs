@@ -15,9 +15,11 @@ use crate::coordinator::{
     resources::Resource,
 };
 use crate::{
-    hold,
+    platform::{
+        refusal_after_restore,
+        retry_gids::{BusinessKey, split},
+    },
     problem::Problem,
-    tries::{BusinessKey, split},
 };
 
 impl Recovery {
@@ -37,7 +39,9 @@ impl Recovery {
         if self.runs.loss().is_on_hold() && !begin.is_new && !is_marked {
             // This answer says more.
             self.check_marks(begin).await?;
-            return Err(hold::refusal("a transaction with this gid may have run before"));
+            return Err(refusal_after_restore::refusal(
+                "a transaction with this gid may have run before",
+            ));
         }
         if begin.locks.names.is_empty() {
             Ok(())

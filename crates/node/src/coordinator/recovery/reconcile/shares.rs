@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Difference, FinishedBranch, ended_in_memory, record};
 use crate::coordinator::{model::Rejected, recovery::Recovery};
 use crate::{
-    members::{Call, Members, To},
+    platform::cluster::node_calls::{Call, Members, To},
     problem::Problem,
 };
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 use handfast_participants::{Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Unreachable};
 
 use super::{Resource, within};
-use crate::ownership::ClusterRole;
+use crate::platform::cluster::ownership::ClusterRole;
 
 /// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
 const EPOCH_TRIES: usize = 4;

@@ -6,7 +6,7 @@ use handfast_participants::{Finding, Level};
 use parking_lot::Mutex;
 
 use super::Resource;
-use crate::{members::Members, ownership::ClusterRole};
+use crate::platform::cluster::{node_calls::Members, ownership::ClusterRole};
 
 /// The owner's connections, and the fewest of a share: with these, branches, SQL steps and the
 /// decisions never wait for each other's connections.

@@ -26,8 +26,10 @@ use super::{
 };
 use crate::{
     config::Speaks,
-    coordinator::model::{CallKind, checks::speaks, first_run_id},
-    otlp::{Kind, Span},
+    coordinator::{
+        model::{CallKind, checks::speaks, first_run_id},
+        telemetry::otlp::{Kind, Span},
+    },
     template::PUBLISH,
 };
 

@@ -14,7 +14,7 @@ use handfast_wire::{self as wire, BranchKind, BranchState, Outcome};
 use serde::Serialize;
 
 use super::{RunTrace, TracedBranch, now_ns};
-use crate::otlp::{Kind, Span};
+use crate::coordinator::telemetry::otlp::{Kind, Span};
 
 /// What the spans of a transaction say.
 pub(super) struct Ended {

@@ -17,8 +17,8 @@ use tokio_util::{future::FutureExt as _, sync::CancellationToken};
 
 use super::ended::Ended;
 use crate::{
-    otlp::{Collector, Span},
-    tasks::Tasks,
+    coordinator::telemetry::otlp::{Collector, Span},
+    platform::tasks::Tasks,
 };
 
 /// Most spans that wait. More are dropped.
@@ -221,7 +221,7 @@ impl Sender {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::otlp::{Ids, Kind};
+    use crate::coordinator::telemetry::otlp::{Ids, Kind};
 
     #[test]
     fn a_full_queue_drops_spans_until_a_batch_has_left() {

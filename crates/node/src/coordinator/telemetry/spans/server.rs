@@ -3,7 +3,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::otlp::Span;
+use crate::coordinator::telemetry::otlp::Span;
 
 /// The server of a resource. Of several hosts, it is the first.
 #[derive(Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use handfast_wire::{self as wire, ConcernKind};
 use super::{FailureSignature, Trouble, Troubles, of_branch, pattern};
 use crate::{
     coordinator::model::{Rejected, parse_run},
-    scope::Scope,
+    platform::scope::Scope,
 };
 
 /// Most lines on a page, and the default.

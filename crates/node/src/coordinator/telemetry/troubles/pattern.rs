@@ -1,6 +1,6 @@
 //! What errors have in common that differ only in ids and numbers.
 
-use crate::legacy::{GidPhrase, precedes_status};
+use crate::platform::stored_texts::{GidPhrase, precedes_status};
 
 /// Longest pattern. It is a part of addresses and command lines.
 const BYTES_MAX: usize = 160;

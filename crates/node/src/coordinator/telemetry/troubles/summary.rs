@@ -9,9 +9,9 @@ use handfast_core::transaction::{Known, Transaction};
 use handfast_wire::{self as wire, ConcernKind};
 
 use super::{AT_ONCE, FailureSignature, Trouble, TroubledRun, Troubles, state};
-use crate::{
-    gather::Gathered,
-    host::Partition,
+use crate::platform::{
+    cluster::scatter_gather::Gathered,
+    partition_host::Partition,
     scope::{Hide, Scope},
 };
 

@@ -22,7 +22,7 @@ use tokio::{
 use super::{BRANCH, DatabaseLocks, Gid, LockName, NotHeld, Table};
 use crate::coordinator::{isolation::Isolation, model::refusal};
 use crate::{
-    members::{Call, Members, To},
+    platform::cluster::node_calls::{Call, Members, To},
     problem::{Problem, codes},
 };
 

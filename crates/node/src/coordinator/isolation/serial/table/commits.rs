@@ -6,7 +6,7 @@ use handfast_core::vote::Refusal;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::{DatabaseLocks, Gid, LockName};
-use crate::{coordinator::model::refusal, legacy::GidPhrase, problem::codes};
+use crate::{coordinator::model::refusal, platform::stored_texts::GidPhrase, problem::codes};
 
 /// The pause between two looks doubles from the first to the second. Most commits take about 1 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1);

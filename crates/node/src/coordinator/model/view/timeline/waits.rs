@@ -7,7 +7,7 @@ use handfast_wire::{BranchKind, BranchView};
 use super::bounded;
 use crate::{
     coordinator::model::replies::refusal_text,
-    legacy::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
+    platform::stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
 };
 
 /// What happened, and its detail.

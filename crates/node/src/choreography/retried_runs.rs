@@ -1,0 +1,145 @@
+//! The transactions that the node begins by itself, for a message or an overdue run of a flow.
+//!
+//! A gid's outcome never changes. So a run that was undone for a reason that may pass is followed
+//! by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in order, so
+//! at most one of them commits.
+
+use handfast_wire::{self as wire, BranchKind, BranchState, Outcome, State};
+
+use crate::{
+    coordinator::Transactions,
+    platform::{
+        backoff::Pauses,
+        retry_gids::{TRIES_MAX, gid_of},
+        stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
+    },
+    problem::{Problem, codes},
+};
+
+/// What a run means for its cause.
+pub(crate) enum Fate {
+    /// It may still abort for a passing reason, or is being undone after that.
+    Open,
+    /// It has committed, waits, or cannot abort any more.
+    Kept,
+    /// It has aborted, and that is the saga's answer.
+    Aborted,
+    /// It is undone, and another run may succeed.
+    Again(String),
+    /// It has aborted, and another run would be wrong.
+    Blocked(String),
+}
+
+/// What the caller of [`RetriedRuns::next`] is to do.
+pub(crate) enum NextStep {
+    /// Begin a run under this gid, and ask again.
+    Begin(String),
+    /// The last gid is used up, for this reason.
+    GiveUp(String),
+    /// The run is not `Open`. After `Again`, a later walk goes on with the next gid.
+    Settled(Fate),
+}
+
+/// A walk over the runs of one cause. It begins at most one.
+pub(crate) struct RetriedRuns<'a> {
+    transactions: &'a Transactions,
+    first_gid: &'a str,
+    /// The try that is looked at, from 1.
+    pub number: usize,
+    pub has_begun: bool,
+    pauses: Pauses,
+}
+
+impl<'a> RetriedRuns<'a> {
+    pub fn new(transactions: &'a Transactions, first_gid: &'a str) -> Self {
+        Self { transactions, first_gid, number: 1, has_begun: false, pauses: Pauses::new() }
+    }
+
+    pub fn gid(&self) -> String {
+        gid_of(self.first_gid, self.number)
+    }
+
+    /// Goes to the first of these tries that is known. Aborted ones may be forgotten while a later
+    /// one waits.
+    pub async fn go_to_known(&mut self, numbers: Vec<usize>) -> Result<(), Problem> {
+        let gids = numbers.iter().map(|number| gid_of(self.first_gid, *number)).collect();
+        let found = self.transactions.coordinator().parts().api().first_known(gids).await?;
+        self.number = found.map_or(1, |index| numbers[index]);
+        Ok(())
+    }
+
+    /// Whether a later try may be known. It is much cheaper than [`Self::go_to_known`].
+    pub async fn may_have_later_try(&self) -> Result<bool, Problem> {
+        let api = self.transactions.coordinator().parts().api();
+        Ok(api.may_have_later_try(self.first_gid).await?)
+    }
+
+    pub async fn find(&self) -> Result<Option<wire::Transaction>, Problem> {
+        match self.transactions.show_with_values(&self.gid()).await {
+            Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(None),
+            run => run.map(Some),
+        }
+    }
+
+    /// Waits until there is something to do. `check` gets each view of a run, and whether this walk
+    /// has begun one.
+    pub async fn next<E: From<Problem>>(
+        &mut self,
+        check: impl Fn(&wire::Transaction, bool) -> Result<(), E>,
+    ) -> Result<NextStep, E> {
+        loop {
+            let Some(run) = self.find().await? else {
+                if std::mem::replace(&mut self.has_begun, true) {
+                    self.pauses.wait().await;
+                }
+                return Ok(NextStep::Begin(self.gid()));
+            };
+            check(&run, self.has_begun)?;
+            match fate(&run) {
+                Fate::Open => self.pauses.wait().await,
+                Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
+                Fate::Again(_) if !self.has_begun => {
+                    let api = self.transactions.coordinator().parts().api();
+                    match api.is_end_stored(&run.gid).await.map_err(Problem::from)? {
+                        true => self.number += 1,
+                        false => self.pauses.wait().await,
+                    }
+                }
+                fate => return Ok(NextStep::Settled(fate)),
+            }
+        }
+    }
+}
+
+/// Whether it is a step that may have been done, and that nothing undoes.
+fn may_remain(branch: &wire::BranchView) -> bool {
+    let never = [BranchState::Skipped, BranchState::NotDone, BranchState::Refused];
+    let is_called = branch.kind == BranchKind::Step && !branch.wait;
+    let has_undo = branch.calls.iter().any(|call| call.verb == "undo");
+    is_called && !has_undo && !never.contains(&branch.state)
+}
+
+pub(crate) fn fate(run: &wire::Transaction) -> Fate {
+    let has = |what: &str| run.timeline.iter().any(|entry| entry.what == what);
+    // The message is acknowledged then. A duplicate must not get further than the original.
+    let has_waited = has(WAITS) || has(ACCEPTED_FOR_LATER);
+    match run.outcome {
+        Outcome::Committed => return Fate::Kept,
+        Outcome::Unknown if has_waited || run.past_no_return => return Fate::Kept,
+        Outcome::Unknown => return Fate::Open,
+        Outcome::Aborted => {}
+    }
+    let is_wrong = |code: &str| codes::find(code).is_some_and(|code| code.status == 422);
+    let reason = run.reason.as_ref().filter(|it| it.retryable || is_wrong(&it.code));
+    let Some(reason) = reason.filter(|_| !has_waited) else { return Fate::Aborted };
+    let (gid, why) = (&run.gid, format!("{}: {}", reason.code, reason.message));
+    match run.state {
+        _ if has(SIGNAL) => Fate::Blocked(format!("{gid} took a signal, and aborted: {why}")),
+        State::Aborted if run.branches.iter().any(may_remain) => {
+            Fate::Blocked(format!("{gid} has a step without `undo`, and aborted: {why}"))
+        }
+        State::Aborted => Fate::Again(format!("{gid} aborted: {why}")),
+        State::Aborting if !run.stuck => Fate::Open,
+        _ => Fate::Blocked(format!("{gid} aborted, and is not undone: {why}")),
+    }
+}

@@ -1,0 +1,81 @@
+//! Acts on one message.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{
+    message::Message,
+    subscriber::{Handled, NotHandled, Subscriber},
+};
+use crate::{config::Action, events::groups::Side, platform::backoff::Pauses};
+
+impl Subscriber {
+    /// Acts on a message, and waits while the node is overloaded or on hold. It gives up with
+    /// [`NotHandled::Later`] only if the node must not act. An action that takes longer than
+    /// `patience` has failed for now, though its run goes on.
+    pub(super) async fn act(
+        &self,
+        message: &Message,
+        patience: Option<Duration>,
+    ) -> Result<Handled, NotHandled> {
+        let (mut pauses, mut shown) = (Pauses::new(), None);
+        loop {
+            let acted = timeout(patience.unwrap_or(Duration::MAX), self.act_once(message)).await;
+            let why = match acted.unwrap_or_else(|_| Err(NotHandled::Failed("it is slow".into()))) {
+                Err(NotHandled::Later(why)) => why,
+                result => return result,
+            };
+            self.context.ownership.check().await?;
+            shown.get_or_insert_with(|| Shown(self));
+            self.stumble(Side::Action, why, &mut pauses).await;
+        }
+    }
+
+    /// Whether the message is for this subscription.
+    pub(super) fn wants(&self, message: &Message) -> Result<bool, NotHandled> {
+        match (&self.settings.types[..], &message.kind) {
+            ([], _) => Ok(true),
+            (types, Some(kind)) => Ok(types.contains(kind)),
+            (_, None) => {
+                let why = "the message has no type, and the subscription has `types`";
+                Err(NotHandled::Failed(why.into()))
+            }
+        }
+    }
+
+    async fn act_once(&self, message: &Message) -> Result<Handled, NotHandled> {
+        if !self.wants(message)? {
+            return Ok(Handled::Ignored);
+        }
+        let fill = |template: &str| message.fill(template).map_err(NotHandled::Failed);
+        match &self.settings.action {
+            Action::Run { saga, gid: Some(gid) } => self.run(saga, &fill(gid)?, message).await,
+            Action::Run { saga, gid: None } => self.run(saga, &self.own_id(message), message).await,
+            Action::Signal { name, gid } => self.signal(name, &fill(gid)?, message).await,
+            Action::Append { stream } => self.append(&fill(stream)?, message).await,
+            Action::Publish { .. } => unreachable!("a relay publishes whole batches"),
+        }
+    }
+
+    /// Messages with the same order key are acted on one after the other. `key` is the broker's.
+    pub(super) fn order_key(&self, message: &Message, key: Option<&String>) -> String {
+        let target = match &self.settings.action {
+            Action::Append { stream: template } | Action::Signal { gid: template, .. } => {
+                message.fill(template).ok()
+            }
+            Action::Run { gid, .. } => key.cloned().or_else(|| message.fill(gid.as_ref()?).ok()),
+            Action::Publish { .. } => None,
+        };
+        target.unwrap_or_else(|| message.digest())
+    }
+}
+
+/// Ends the trouble of an action, however the action ends.
+struct Shown<'a>(&'a Subscriber);
+
+impl Drop for Shown<'_> {
+    fn drop(&mut self) {
+        self.0.goes_on(Side::Action);
+    }
+}

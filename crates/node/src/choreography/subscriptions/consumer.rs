@@ -1,0 +1,176 @@
+//! Reads a broker. A batch is acknowledged when each of its messages is acted on or held.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+
+use handfast_brokers::{Broker, Consumer, Incoming, Start};
+use handfast_wire::GroupStart;
+
+use super::{
+    given_ids::GivenIds,
+    lag,
+    message::{Message, is_tombstone},
+    notes::StartNote,
+    subscriber::{Handled, NotHandled, Subscriber},
+};
+use crate::{events::groups::Side, platform::backoff::Pauses};
+
+const BATCH: usize = 256;
+/// A run that is still open after this time is held, so that the next batch need not wait for it.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Consumes for as long as the node may act.
+pub(super) async fn run(subscriber: Arc<Subscriber>) {
+    let mut pauses = Pauses::new();
+    loop {
+        subscriber.context.ownership.until_active().await;
+        // Without its group, nobody would see a held message. The worker tells why it is missing.
+        let Some(created_at_ms) = subscriber.group_created_at_ms().await else {
+            pauses.wait().await;
+            continue;
+        };
+        let Err(why) = consume(&subscriber, created_at_ms, &mut pauses).await;
+        lag::forget(&subscriber);
+        let why = format!("{} is not read: {why}", subscriber.origin());
+        subscriber.stumble(Side::Broker, why, &mut pauses).await;
+    }
+}
+
+async fn consume(
+    subscriber: &Arc<Subscriber>,
+    group_created_at_ms: u64,
+    pauses: &mut Pauses,
+) -> Result<Infallible, String> {
+    let Subscriber { settings, transactions, notes, .. } = &**subscriber;
+    let broker = subscriber.broker(settings.broker.as_deref().unwrap_or_default())?;
+    let name = format!("handfast-{}-{}", transactions.coordinator().cluster(), settings.name);
+    let note = notes.read(&settings.name).await?;
+    let consumer = if settings.start == GroupStart::End {
+        let end = first_end(subscriber, &*broker, note.start, group_created_at_ms).await?;
+        broker.subscribe_after(&settings.from, &name, &end).await
+    } else {
+        broker.subscribe(&settings.from, &name, Start::Oldest).await
+    };
+    let consumer = consumer.map_err(|why| why.to_string())?;
+    subscriber.goes_on(Side::Broker);
+    let (meter, ids) = (consumer.meter(), GivenIds::new(subscriber, note.given));
+    tokio::select! {
+        failed = read(subscriber, consumer, ids, pauses) => failed,
+        never = lag::measure(subscriber, meter) => match never {},
+    }
+}
+
+/// The end that the destination had when the subscription first started.
+async fn first_end(
+    subscriber: &Subscriber,
+    broker: &dyn Broker,
+    noted: Option<StartNote>,
+    group_created_at_ms: u64,
+) -> Result<String, String> {
+    let origin = subscriber.origin();
+    let is_ours =
+        |it: &StartNote| it.origin == origin && it.group_created_at_ms == group_created_at_ms;
+    if let Some(noted) = noted.filter(is_ours) {
+        return Ok(noted.end);
+    }
+    let end = broker.end(&subscriber.settings.from).await.map_err(|why| why.to_string())?;
+    let start = Some(StartNote { origin, group_created_at_ms, end: end.clone() });
+    subscriber.notes.change(subscriber.name(), |note| note.start = start).await?;
+    Ok(end)
+}
+
+async fn read(
+    subscriber: &Arc<Subscriber>,
+    mut consumer: Box<dyn Consumer>,
+    mut ids: GivenIds<'_>,
+    pauses: &mut Pauses,
+) -> Result<Infallible, String> {
+    let failure = loop {
+        let batch = match consumer.next(BATCH).await {
+            Ok(batch) => batch,
+            Err(failure) => break failure,
+        };
+        subscriber.context.ownership.check().await.map_err(|why| why.to_string())?;
+        handle(subscriber, batch, &mut ids).await?;
+        ids.handled().await?;
+        if let Err(failure) = consumer.acknowledge().await {
+            break failure;
+        }
+        ids.acknowledged().await?;
+        *pauses = Pauses::new();
+    };
+    ids.broker_failed().await?;
+    Err(failure.to_string())
+}
+
+/// Why a message is parked without an attempt.
+enum WhyParked {
+    /// It goes round in this loop.
+    Loop(String),
+    /// It may have been handled.
+    InDoubt(String),
+}
+
+/// A message as it came and as it was read.
+type Read = (Incoming, Result<Message, String>, Option<WhyParked>);
+
+async fn handle(
+    subscriber: &Arc<Subscriber>,
+    batch: Vec<Incoming>,
+    ids: &mut GivenIds<'_>,
+) -> Result<(), String> {
+    let (tombstones, mut batch): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_tombstone);
+    let doubts = ids.give(&mut batch).await?;
+    tombstones.iter().for_each(|_| subscriber.count_handled(Handled::Ignored));
+    let mut by_key = BTreeMap::<_, Vec<Read>>::new();
+    let messages: Vec<_> = batch.iter().map(|incoming| subscriber.read(incoming)).collect();
+    let seen: Vec<_> = messages.iter().flatten().map(Message::seen).collect();
+    let loops = subscriber.groups.loops_in(&seen).await.map_err(|why| why.to_string())?;
+    let mut loops = loops.into_iter();
+    for ((incoming, message), doubt) in batch.into_iter().zip(messages).zip(doubts) {
+        // Without types, the different steps of a chain would look like repeats.
+        let is_judged =
+            |it: &Message| it.kind.is_some() && matches!(subscriber.wants(it), Ok(true));
+        let cycle = message.as_ref().ok().and_then(|it| loops.next()?.filter(|_| is_judged(it)));
+        let is_ignored = message.as_ref().is_ok_and(|it| matches!(subscriber.wants(it), Ok(false)));
+        let stopped =
+            cycle.map(WhyParked::Loop).or(doubt.filter(|_| !is_ignored).map(WhyParked::InDoubt));
+        let key = message.as_ref().ok().map(|it| subscriber.order_key(it, incoming.key.as_ref()));
+        by_key.entry(key).or_default().push((incoming, message, stopped));
+    }
+    let mut keys = Vec::new();
+    for messages in by_key.into_values() {
+        keys.push(subscriber.aside(handle_key(Arc::clone(subscriber), messages)));
+    }
+    for key in keys {
+        key.await.map_err(|_| "the node is stopping")?.map_err(|why| why.to_string())?;
+    }
+    Ok(())
+}
+
+async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<(), NotHandled> {
+    for (incoming, message, stopped) in messages {
+        let is_loop = matches!(stopped, Some(WhyParked::Loop(_)));
+        let park = stopped.map(|(WhyParked::Loop(why) | WhyParked::InDoubt(why))| why);
+        let result = match (message, park.clone()) {
+            (Err(why), _) | (_, Some(why)) => Err(NotHandled::Failed(why)),
+            (Ok(message), None) => subscriber.act(&message, Some(PATIENCE)).await,
+        };
+        match result {
+            Ok(handled) => subscriber.count_handled(handled),
+            Err(NotHandled::Failed(why)) => {
+                let (stream, is_new) = subscriber.hold(&incoming, park.as_deref()).await?;
+                let subscription = subscriber.name();
+                if is_new && is_loop {
+                    subscriber.groups.count_loop();
+                } else if is_new {
+                    tracing::info!(subscription, stream, why, "a message is held, and tried again");
+                } else {
+                    tracing::warn!(subscription, stream, why, "a duplicate failed, and is dropped");
+                }
+                subscriber.count(if is_new { "held" } else { "repeated" }, 1);
+            }
+            Err(later) => return Err(later),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,290 @@
+//! Publishes events. One batch is under way at a time.
+//!
+//! A broker keeps the order only within one destination, and several can lead to one queue. So an
+//! event waits for the earlier ones of its stream if its destination is another, and else for none.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use chrono::{DateTime, SecondsFormat};
+use handfast_brokers::{Broker, Failure, Outgoing};
+use handfast_wire::{StoredEvent, TakenEvent};
+use serde::Serialize;
+
+use super::{
+    message::Message,
+    pace::Paces,
+    subscriber::{NotHandled, Subscriber},
+};
+use crate::{
+    config::subscription_store::SubscriptionStore,
+    events::groups::Side,
+    platform::backoff::Pauses,
+    template::broker_message::{MessageForm, check_values, uri_reference},
+};
+
+const BATCH: usize = 1_000;
+/// How long the leases of paused batches are kept, and how many. Meanwhile the group hands out the
+/// events of other streams, and not the same ones again.
+const KEEP: Duration = Duration::from_secs(1);
+const KEPT_MAX: usize = 4;
+/// Most destinations whose limits are remembered.
+const DESTINATIONS_MAX: usize = 1_000;
+
+#[derive(Serialize)]
+struct CloudEvent<'a> {
+    specversion: &'static str,
+    datacontenttype: &'static str,
+    #[serde(flatten)]
+    message: &'a Message,
+}
+
+struct Relay<'a> {
+    subscriber: &'a Subscriber,
+    broker: &'a dyn Broker,
+    to: &'a str,
+    /// The most bytes of a message, by destination. Forgotten after each failure.
+    limits: BTreeMap<String, usize>,
+    paces: Paces,
+    /// The destinations of which the log has said that no queue is bound to them.
+    unrouted: BTreeSet<String>,
+}
+
+/// What is known of the events of one lease.
+#[derive(Default)]
+struct RelayedBatch {
+    /// The messages that are still to be sent, by key, each with its event's position.
+    unsent: BTreeMap<String, VecDeque<(u64, Outgoing)>>,
+    done: Vec<u64>,
+    /// For each key, the event after those that are done, if it has failed.
+    failed: BTreeMap<String, (u64, String)>,
+    /// Why the broker has not taken some.
+    trouble: Option<String>,
+    /// Some wait for a destination that has failed.
+    is_paused: bool,
+}
+
+impl RelayedBatch {
+    /// Leaves the rest of a key's events to a later batch.
+    fn put_off(&mut self, key: &str, why: Option<String>) {
+        self.unsent.remove(key);
+        self.failed.remove(key);
+        self.trouble = self.trouble.take().or(why);
+    }
+}
+
+/// Relays until the group fails. While the broker fails, it waits.
+pub(super) async fn run(
+    subscriber: &Subscriber,
+    resource: &str,
+    to: &str,
+    pauses: &mut Pauses,
+) -> Result<Infallible, NotHandled> {
+    let broker = subscriber.broker(resource).map_err(NotHandled::Later)?;
+    let (limits, paces, unrouted) = Default::default();
+    let mut relay = Relay { subscriber, broker: &*broker, to, limits, paces, unrouted };
+    let (mut kept, mut kept_until) = (Vec::<String>::new(), Instant::now());
+    loop {
+        let wait = kept_until.saturating_duration_since(Instant::now());
+        if wait.is_zero() || kept.len() == KEPT_MAX {
+            for lease in std::mem::take(&mut kept) {
+                subscriber.done(&lease, Vec::new(), true).await?;
+            }
+        }
+        let taken = match kept.is_empty() {
+            true => Some(subscriber.take(BATCH).await?),
+            false => subscriber.take_within(BATCH, wait).await?,
+        };
+        let Some((lease, events)) = taken else { continue };
+        let RelayedBatch { done, trouble, is_paused, .. } = relay.batch(&lease, events).await?;
+        if !done.is_empty() {
+            *pauses = Pauses::new();
+        }
+        if let Some(why) = trouble {
+            relay.limits.clear();
+            let why = format!("`{resource}` does not take events: {why}");
+            subscriber.stumble(Side::Broker, why, pauses).await;
+        } else if kept.is_empty() {
+            subscriber.goes_on(Side::Broker);
+        }
+        if is_paused && kept.is_empty() {
+            kept_until = Instant::now() + KEEP;
+        }
+        kept.extend(is_paused.then_some(lease));
+    }
+}
+
+impl Relay<'_> {
+    /// Publishes the events of a lease, and ends it unless the batch is paused.
+    async fn batch(
+        &mut self,
+        lease: &str,
+        events: Vec<TakenEvent>,
+    ) -> Result<RelayedBatch, NotHandled> {
+        let mut batch = RelayedBatch::default();
+        for TakenEvent { key, event, .. } in events {
+            let position = event.position;
+            if SubscriptionStore::is_held_stream(&event.stream) {
+                batch.done.push(position);
+            } else if let Entry::Vacant(failure) = batch.failed.entry(key.clone()) {
+                match self.message(event).await {
+                    Ok(it) => batch.unsent.entry(key).or_default().push_back((position, it)),
+                    Err(NotHandled::Failed(why)) => _ = failure.insert((position, why)),
+                    Err(NotHandled::Later(why)) => {
+                        batch.trouble = Some(why);
+                        break;
+                    }
+                }
+            }
+        }
+        while !batch.unsent.is_empty() {
+            self.send_next(&mut batch).await;
+        }
+        self.paces.end_batch();
+        let (subscriber, ends) = (self.subscriber, !batch.is_paused);
+        subscriber.done(lease, batch.done.clone(), ends && batch.failed.is_empty()).await?;
+        if !batch.failed.is_empty() {
+            for (position, why) in std::mem::take(&mut batch.failed).into_values() {
+                subscriber.failed(lease, position, why).await?;
+            }
+            subscriber.done(lease, Vec::new(), ends).await?;
+        }
+        Ok(batch)
+    }
+
+    /// Takes the messages of each key up to its next change of destination, in the store's order.
+    fn take_next(&mut self, batch: &mut RelayedBatch) -> Vec<(String, u64, Outgoing)> {
+        let mut next = Vec::new();
+        for (key, messages) in &mut batch.unsent {
+            let same = messages.iter().take_while(|(_, it)| it.to == messages[0].1.to).count();
+            next.extend(messages.drain(..same).map(|(position, it)| (key.clone(), position, it)));
+        }
+        batch.unsent.retain(|_, messages| !messages.is_empty());
+        next.sort_by_key(|(_, position, _)| *position);
+        let mut waiting = BTreeSet::new();
+        next.retain(|(key, _, message)| {
+            if !waiting.contains(key)
+                && let Err(why) = self.paces.admit(&message.to)
+            {
+                batch.is_paused |= why.is_some();
+                batch.put_off(key, why);
+                waiting.insert(key.clone());
+            }
+            !waiting.contains(key)
+        });
+        next
+    }
+
+    async fn send_next(&mut self, batch: &mut RelayedBatch) {
+        let next = self.take_next(batch).into_iter();
+        let (sent, messages): (Vec<_>, Vec<_>) =
+            next.map(|(key, position, it)| ((key, position, it.to.clone()), it)).unzip();
+        if messages.is_empty() {
+            return;
+        }
+        let (results, mut behind) =
+            (self.broker.publish_if_routed(messages).await, BTreeSet::new());
+        for ((key, position, to), result) in sent.into_iter().zip(results) {
+            match &result {
+                Ok(_) => self.paces.confirmed(&to),
+                Err(Failure::Unknown(why)) => self.paces.unconfirmed(&to, why),
+                Err(_) => {}
+            }
+            // It is sent again after the one that failed.
+            if behind.contains(&key) {
+                continue;
+            }
+            let Err(failure) = result.and_then(|is_routed| self.count(&to, is_routed)) else {
+                batch.done.push(position);
+                continue;
+            };
+            match failure {
+                Failure::Refused(why) if to != self.to => {
+                    batch.unsent.remove(&key);
+                    batch.failed.insert(key.clone(), (position, why));
+                }
+                failure => batch.put_off(&key, Some(failure.to_string())),
+            }
+            behind.insert(key);
+        }
+    }
+
+    /// Counts a message that the broker has confirmed, unless it lacks a queue that it needs.
+    fn count(&mut self, to: &str, is_routed: bool) -> Result<(), Failure> {
+        if !is_routed && (to == self.to || self.subscriber.settings.relayed.parks_unrouted) {
+            return Err(Failure::Refused(format!("no queue is bound to `{to}`: bind one")));
+        }
+        if !is_routed && self.unrouted.len() < DESTINATIONS_MAX && self.unrouted.insert(to.into()) {
+            let subscription = self.subscriber.name();
+            tracing::warn!(subscription, to, "events are skipped while no queue is bound to this");
+        }
+        self.subscriber.count(if is_routed { "done" } else { "unrouted" }, 1);
+        Ok(())
+    }
+
+    fn write(&self, event: StoredEvent) -> Result<Outgoing, String> {
+        let (position, at_ms, source) = (event.position, event.at_ms, self.subscriber.own_source());
+        let mut message = Message::of_event(event, &source);
+        message.time = message.time.or_else(|| time(at_ms));
+        let (settings, trace) = (&self.subscriber.settings.relayed, message.trace());
+        let key = settings.key.as_ref().map(|key| message.fill(key)).transpose()?;
+        let mut headers = Vec::new();
+        for (name, template) in &settings.headers {
+            headers.push((name.clone(), message.fill(template)?));
+        }
+        let context = [("traceparent", trace.parent), ("tracestate", trace.state)].into_iter();
+        headers.extend(context.filter(|it| !it.1.is_empty()).map(|(name, it)| (name.into(), it)));
+        (message.traceparent, message.tracestate) = (None, None);
+        let to = message.fill(self.to)?;
+        message.source = uri_reference(&message.source);
+        let event = CloudEvent {
+            specversion: "1.0",
+            datacontenttype: "application/json",
+            message: &message,
+        };
+        let event = serde_json::to_string(&event).expect("text keys only");
+        let form = MessageForm { format: settings.format, key: key.or(message.subject), headers };
+        let written = form.write(event, Some(self.broker));
+        check_values(&written)?;
+        // Positions are never used again, not even after a restore.
+        let id = format!("{source}/{}/{position}", self.subscriber.name());
+        Ok(Outgoing { to, id, ..written })
+    }
+
+    /// The message for an event, if its destination can take it.
+    async fn message(&mut self, event: StoredEvent) -> Result<Outgoing, NotHandled> {
+        let outgoing = self.write(event).map_err(NotHandled::Failed)?;
+        let (size, limit) = (outgoing.size(), self.limit(&outgoing.to).await?);
+        if size > limit {
+            // The limit may have been raised by the next attempt.
+            self.limits.remove(&outgoing.to);
+            let why = format!("the message has {size} bytes, and `{}` takes {limit}", outgoing.to);
+            return Err(NotHandled::Failed(why));
+        }
+        Ok(outgoing)
+    }
+
+    async fn limit(&mut self, to: &str) -> Result<usize, NotHandled> {
+        if let Some(limit) = self.limits.get(to) {
+            return Ok(*limit);
+        }
+        let limit = self.broker.destination(to).await.map_err(|failure| match failure {
+            // Other events have other destinations, and must not wait for this one.
+            Failure::Refused(why) if to != self.to => NotHandled::Failed(why),
+            failure => NotHandled::Later(failure.to_string()),
+        })?;
+        if self.limits.len() == DESTINATIONS_MAX {
+            self.limits.clear();
+        }
+        self.limits.insert(to.into(), limit);
+        Ok(limit)
+    }
+}
+
+fn time(at_ms: u64) -> Option<String> {
+    let at = DateTime::from_timestamp_millis(at_ms.try_into().ok()?)?;
+    Some(at.to_rfc3339_opts(SecondsFormat::Millis, true))
+}

@@ -1,0 +1,147 @@
+//! Runs a saga for a message, or signals one.
+
+use handfast_wire::{self as wire, ReceiptStatus};
+use serde_json::{Value, json};
+
+use super::{
+    message::Message,
+    numbers,
+    subscriber::{Handled, NotHandled, Subscriber, is},
+};
+use crate::{
+    choreography::retried_runs::{Fate, NextStep, RetriedRuns, fate},
+    config::Action,
+    events::EVENTS,
+    platform::{backoff::Pauses, context::Unlimited, retry_gids::TRIES_MAX},
+    problem::{Problem, codes},
+    sagas::Caused,
+};
+
+impl Subscriber {
+    /// Runs a saga, unless it has run for this message.
+    pub(super) async fn run(
+        &self,
+        saga: &str,
+        first: &str,
+        message: &Message,
+    ) -> Result<Handled, NotHandled> {
+        let input = match numbers::exact(message.data.text()) {
+            Ok(Value::Null) => json!({}),
+            input => input.map_err(|why| NotHandled::Failed(format!("the data: {why}")))?,
+        };
+        // A gid of the user's may be that of many messages, over a long time.
+        let is_given = matches!(self.settings.action, Action::Run { gid: Some(_), .. });
+        let mut runs = RetriedRuns::new(&self.transactions, first);
+        if is_given || runs.may_have_later_try().await? {
+            runs.go_to_known((1..=TRIES_MAX).collect()).await?;
+        }
+        let check = |run: &wire::Transaction, is_new: bool| {
+            // An event whose `metadata` is no object names no cause, but its id has the branch's.
+            for branch in run.branches.iter().filter(|it| is_new && it.resource == EVENTS) {
+                self.groups.note_run(&branch.id, saga, &message.id);
+            }
+            // One that waits for its turn does not show its saga yet.
+            let is_queued = run.timeline.is_empty() && matches!(fate(run), Fate::Open);
+            let why = || format!("the gid {} was used with another saga or other data", run.gid);
+            if is_queued || is_run_of(run, saga, &input) {
+                Ok(())
+            } else {
+                Err(NotHandled::Failed(why()))
+            }
+        };
+        loop {
+            match runs.next(&check).await? {
+                NextStep::Begin(gid) => {
+                    self.groups.note_run(&gid, saga, &message.id);
+                    self.begin(saga, &gid, &input, message).await?;
+                }
+                NextStep::GiveUp(why) => {
+                    return Err(NotHandled::Failed(format!("no run is left: {why}")));
+                }
+                NextStep::Settled(Fate::Again(why) | Fate::Blocked(why)) => {
+                    return Err(NotHandled::Failed(why));
+                }
+                NextStep::Settled(_) if !runs.has_begun => return Ok(Handled::Repeated),
+                NextStep::Settled(Fate::Aborted) => return Ok(Handled::Aborted),
+                NextStep::Settled(_) => return Ok(Handled::Done),
+            }
+        }
+    }
+
+    /// Begins a run. Returns when its fate may be known.
+    async fn begin(
+        &self,
+        saga: &str,
+        gid: &str,
+        input: &Value,
+        message: &Message,
+    ) -> Result<(), Problem> {
+        let (input, trace) = (Some(input.clone()), message.trace());
+        let wanted = wire::RunSaga { gid: Some(gid.into()), input, ..wire::RunSaga::default() };
+        // A message without a correlation is the first of its matter.
+        let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
+        let caused = Caused { correlationid, causationid: Some(message.id.clone()) };
+        // The answer does not come while the run waits for a reply.
+        let rests = async {
+            let mut pauses = Pauses::new();
+            loop {
+                pauses.wait().await;
+                if self.transactions.show(gid).await.is_ok_and(|run| !run.waiting.is_empty()) {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            run = self.sagas.run_caused(saga, wanted, &caused, &trace, &Unlimited) => match run {
+                // Another message was first, and is compared with this one.
+                Err(problem) if is(&problem, &codes::OTHER_CONTENT) => Ok(()),
+                run => run.map(drop),
+            },
+            () = rests => Ok(()),
+        }
+    }
+
+    /// Sends a signal to a transaction, or to the run that has followed it.
+    pub(super) async fn signal(
+        &self,
+        name: &str,
+        first: &str,
+        message: &Message,
+    ) -> Result<Handled, NotHandled> {
+        let by = format!("subscription {}", self.name());
+        let mut runs = RetriedRuns::new(&self.transactions, first);
+        loop {
+            let gid = runs.gid();
+            let signal = wire::SendSignal { name: name.into(), data: message.data.clone() };
+            let problem = match self.transactions.signal(&gid, signal, &by).await {
+                Ok(receipt) if receipt.differs => {
+                    let why = format!("{gid} has had the signal `{name}` with other data");
+                    return Err(NotHandled::Failed(why));
+                }
+                Ok(it) if it.status == ReceiptStatus::Repeated => return Ok(Handled::Repeated),
+                Ok(_) => return Ok(Handled::Done),
+                Err(problem) => problem,
+            };
+            if runs.number == 1 && is(&problem, &codes::NO_SUCH_TRANSACTION) {
+                runs.go_to_known((1..=TRIES_MAX).collect()).await?;
+                if runs.number > 1 {
+                    continue;
+                }
+            }
+            let run = if is(&problem, &codes::TOO_LATE) { runs.find().await? } else { None };
+            if !run.is_some_and(|run| matches!(fate(&run), Fate::Again(_))) {
+                return Err(match problem.into() {
+                    NotHandled::Failed(why) => NotHandled::Failed(format!("{gid}: {why}")),
+                    later @ NotHandled::Later(_) => later,
+                });
+            }
+            runs.number += 1;
+        }
+    }
+}
+
+/// The version may differ: a message can come again after a new one was applied.
+fn is_run_of(run: &wire::Transaction, saga: &str, input: &Value) -> bool {
+    let name = run.saga.as_ref().and_then(|saga| saga.split('@').next());
+    name == Some(saga) && run.input.as_ref().unwrap_or(&json!({})) == input
+}

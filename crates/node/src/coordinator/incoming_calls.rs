@@ -1,0 +1,71 @@
+//! Gives each call of another node about transactions to the part that answers it.
+
+use std::future::ready;
+
+use super::{
+    api::{ChangeTransaction, ReadSnapshot, ShowTransaction, Survey},
+    execution::{PeerMessages, WakeLanes},
+    isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
+    recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
+    transactions::Transactions,
+};
+use crate::{
+    events::{AskEvents, ChangeEvents},
+    platform::cluster::node_calls::{Call as _, Members, no_such_call, serve},
+    problem::Problem,
+};
+
+impl Transactions {
+    pub(crate) async fn answer_at_owner(
+        &self,
+        name: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, Problem> {
+        let parts = self.coordinator().parts();
+        let (isolation, resources, recovery) =
+            (parts.isolation(), parts.resources(), parts.recovery());
+        match name {
+            ReadSnapshot::NAME => serve(body, |it| self.unscoped().read_for_share(it)).await,
+            AskLocks::NAME => serve(body, |it| isolation.grant_locks(it)).await,
+            KeepLocks::NAME => serve(body, |it| isolation.keep_locks(it)).await,
+            ReportWaits::NAME => serve(body, |it: ReportWaits| it.at(isolation)).await,
+            AskEvents::NAME => serve(body, |it| resources.ask_events(it)).await,
+            ChangeEvents::NAME => serve(body, |it| resources.change_events(it)).await,
+            ServerChanged::NAME => serve(body, |it| ready(Ok(recovery.server_changed(&it)))).await,
+            _ => Err(no_such_call(name)),
+        }
+    }
+
+    pub(crate) async fn answer_at_share(
+        &self,
+        members: &Members,
+        name: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, Problem> {
+        let parts = self.coordinator().parts();
+        let (isolation, execution, recovery) =
+            (parts.isolation(), parts.execution(), parts.recovery());
+        match name {
+            CutStep::NAME => serve(body, |it| isolation.take_cut_step(it)).await,
+            PollLocks::NAME => serve(body, |it| isolation.list_locks(it)).await,
+            GiveWay::NAME => serve(body, |it: GiveWay| it.at(isolation)).await,
+            WakeLanes::NAME => serve(body, |it: WakeLanes| it.at(execution)).await,
+            PeerMessages::NAME => serve(body, |it| execution.peer_messages(it)).await,
+            Inquire::NAME => serve(body, |it| recovery.inquired(it)).await,
+            EndedBranches::NAME => serve(body, |it| recovery.ended_branches(it)).await,
+            Differences::NAME => serve(body, |it| recovery.differences(it)).await,
+            ListOpenRuns::NAME => serve(body, |it| ready(Ok(recovery.open_runs(&it)))).await,
+            ListResources::NAME => {
+                serve(body, |_: ListResources| ready(Ok(recovery.seen_resources()))).await
+            }
+            ShowTransaction::NAME => {
+                serve(body, |it: ShowTransaction| it.at(self.unscoped())).await
+            }
+            ChangeTransaction::NAME => {
+                serve(body, |it: ChangeTransaction| it.at(self.unscoped())).await
+            }
+            Survey::NAME => serve(body, |it: Survey| it.at(parts.api(), members)).await,
+            _ => Err(no_such_call(name)),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Gives each call of another node to the feature that answers it.
+
+use crate::{
+    lifecycle::{node::Node, share::Share},
+    locks::{ListLocks, ReleaseLocks, TakeLocks},
+    operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
+    platform::cluster::node_calls::{Call as _, serve},
+    problem::Problem,
+    sagas::{CountRuns, RunSaga, SagasChanged},
+};
+
+impl Node {
+    /// Answers a call of another node, or of this node's share.
+    ///
+    /// # Errors
+    /// The problem that the caller gets.
+    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        match name {
+            WriteAudit::NAME => serve(body, |write: WriteAudit| write.to(self.audit())).await,
+            TakeLocks::NAME => serve(body, |it: TakeLocks| it.at(self.locks())).await,
+            ReleaseLocks::NAME => serve(body, |it: ReleaseLocks| it.at(self.locks())).await,
+            ListLocks::NAME => serve(body, |it: ListLocks| it.at(self.locks())).await,
+            _ => self.transactions().answer_at_owner(name, body).await,
+        }
+    }
+}
+
+impl Share {
+    /// Answers a call of another node, or of the owner in this one.
+    ///
+    /// # Errors
+    /// The problem that the caller gets.
+    pub async fn answer(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        let (coordinator, members) = (self.coordinator(), self.members());
+        match name {
+            SagasChanged::NAME => serve(body, |it: SagasChanged| it.at(self.sagas())).await,
+            RunSaga::NAME => serve(body, |it: RunSaga| it.at(self.sagas())).await,
+            CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
+            Resume::NAME => {
+                serve(body, |_: Resume| std::future::ready(Resume::at(coordinator, self.keys())))
+                    .await
+            }
+            Measure::NAME => {
+                serve(body, |it: Measure| it.at((coordinator, self.keys()), members)).await
+            }
+            _ => self.transactions().answer_at_share(members, name, body).await,
+        }
+    }
+}
