@@ -39,7 +39,7 @@ pub use self::{
     check::{Checked, Remark, Unusable},
     cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,
-    named::{Resource, Speaks, Token},
+    named::{BranchContent, BranchContent as Speaks, Resource, Token},
     oidc::{Grant, Oidc},
     role::Role,
     scope::Scope,
@@ -308,7 +308,7 @@ impl Config {
             layers.fault("transaction.timeout_ms", "more than `transaction.timeout_ms_max`");
         }
         let is_shard = |name: &String| {
-            self.resources.iter().any(|one| one.name == *name && one.speaks == Speaks::Keys)
+            self.resources.iter().any(|one| one.name == *name && one.speaks == BranchContent::Keys)
         };
         if let Some(other) = self.paxos_acceptors.iter().find(|name| !is_shard(name)) {
             layers

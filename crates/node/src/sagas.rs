@@ -19,7 +19,7 @@ use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
 use self::run::RunRequest;
-pub use self::store::{BYTES_MAX, Kept, NotDone, NotKept, Sagas};
+pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredSaga, StoredSaga as Kept};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
 pub(crate) use self::{copies::SagasChanged, messages::Caused};
 use crate::{
@@ -99,7 +99,7 @@ impl Definitions {
     }
 
     /// Checks a definition and stores it. Blocks.
-    fn keep(&self, definition: wire::SagaDefinition) -> Result<Arc<Kept>, Problem> {
+    fn keep(&self, definition: wire::SagaDefinition) -> Result<Arc<StoredSaga>, Problem> {
         // A version that was accepted under other limits can be sent again like any other.
         let there = self.sagas.get(&definition.name, Some(definition.version));
         if let Some(there) = there.as_ref().filter(|there| there.saga.definition == definition) {
@@ -212,7 +212,7 @@ impl Definitions {
         self.transactions.coordinator().ownership()
     }
 
-    fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<Kept>, Problem> {
+    fn find(&self, name: &str, version: Option<u32>) -> Result<Arc<StoredSaga>, Problem> {
         self.scope.check_saga("name", name)?;
         let kept = self.sagas.get(name, version);
         let kept = kept.filter(|kept| scoped::has(&self.scope, &kept.saga.definition));

@@ -29,10 +29,10 @@ struct Stub {
 
 /// The status and body for a head, and the number of requests before it that began alike. `None`
 /// never answers.
-type Answer = fn(&str, usize) -> Option<(u16, &'static str)>;
+type Responder = fn(&str, usize) -> Option<(u16, &'static str)>;
 
 impl Stub {
-    async fn start(answer: Answer) -> Self {
+    async fn start(answer: Responder) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let heads = Arc::<Mutex<Vec<String>>>::default();
@@ -67,7 +67,7 @@ fn header(head: &str, name: &str) -> Option<String> {
 async fn serve(
     mut socket: BufReader<TcpStream>,
     heads: Arc<Mutex<Vec<String>>>,
-    answer: Answer,
+    answer: Responder,
 ) -> Option<()> {
     loop {
         let mut head = String::new();
@@ -161,9 +161,9 @@ async fn the_callers_flag_decides_and_else_the_ratio() {
 
 #[tokio::test]
 async fn spans_are_sent_again_only_if_that_can_help() {
-    let busy: Answer = |_, before| Some(([429, 503].get(before).map_or(200, |it| *it), ""));
-    let denies: Answer = |_, _| Some((401, ""));
-    let rejects_one: Answer =
+    let busy: Responder = |_, before| Some(([429, 503].get(before).map_or(200, |it| *it), ""));
+    let denies: Responder = |_, _| Some((401, ""));
+    let rejects_one: Responder =
         |_, before| Some((200, if before == 0 { "\n\x02\x08\x01" } else { "" }));
     for (answer, wanted) in [(busy, (3, 0)), (denies, (0, 3)), (rejects_one, (2, 1))] {
         let (shop, taker) = (Stub::service().await, Stub::start(answer).await);

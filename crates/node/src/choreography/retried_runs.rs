@@ -9,7 +9,7 @@ use handfast_wire::{self as wire, BranchKind, BranchState, Outcome, State};
 use crate::{
     coordinator::Transactions,
     platform::{
-        backoff::Pauses,
+        backoff::Backoff,
         retry_gids::{TRIES_MAX, gid_of},
         stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
     },
@@ -47,12 +47,12 @@ pub(crate) struct RetriedRuns<'a> {
     /// The try that is looked at, from 1.
     pub number: usize,
     pub has_begun: bool,
-    pauses: Pauses,
+    backoff: Backoff,
 }
 
 impl<'a> RetriedRuns<'a> {
     pub fn new(transactions: &'a Transactions, first_gid: &'a str) -> Self {
-        Self { transactions, first_gid, number: 1, has_begun: false, pauses: Pauses::new() }
+        Self { transactions, first_gid, number: 1, has_begun: false, backoff: Backoff::new() }
     }
 
     pub fn gid(&self) -> String {
@@ -90,19 +90,19 @@ impl<'a> RetriedRuns<'a> {
         loop {
             let Some(run) = self.find().await? else {
                 if std::mem::replace(&mut self.has_begun, true) {
-                    self.pauses.wait().await;
+                    self.backoff.wait().await;
                 }
                 return Ok(NextStep::Begin(self.gid()));
             };
             check(&run, self.has_begun)?;
             match fate(&run) {
-                Fate::Open => self.pauses.wait().await,
+                Fate::Open => self.backoff.wait().await,
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
                 Fate::Again(_) if !self.has_begun => {
                     let api = self.transactions.coordinator().parts().api();
                     match api.is_end_stored(&run.gid).await.map_err(Problem::from)? {
                         true => self.number += 1,
-                        false => self.pauses.wait().await,
+                        false => self.backoff.wait().await,
                     }
                 }
                 fate => return Ok(NextStep::Settled(fate)),

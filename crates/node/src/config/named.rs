@@ -31,7 +31,7 @@ pub struct Resource {
     /// The configured name.
     pub name: String,
     /// What its branches contain.
-    pub speaks: Speaks,
+    pub speaks: BranchContent,
     /// The address.
     pub url: Hidden,
     /// The password or bearer token.
@@ -68,7 +68,7 @@ pub struct Resource {
 
 /// What the branches of a resource contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Speaks {
+pub enum BranchContent {
     /// `sql`, for a database of this kind.
     Sql(Dialect),
     /// `keys`, for a shard.
@@ -178,8 +178,10 @@ impl Resource {
 
     pub(super) fn settings(&self, cluster: &Cluster, start: Start) -> Settings {
         let statement_timeout_ms = match self.speaks {
-            Speaks::Service => self.call_timeout_ms,
-            Speaks::Sql(_) | Speaks::Keys | Speaks::Events => self.statement_timeout_ms,
+            BranchContent::Service => self.call_timeout_ms,
+            BranchContent::Sql(_) | BranchContent::Keys | BranchContent::Events => {
+                self.statement_timeout_ms
+            }
         };
         Settings {
             name: self.name.clone(),
@@ -234,13 +236,13 @@ fn unusable(token: &str) -> Option<String> {
     is_short.then(|| format!("the token is shorter than {TOKEN_CHARS_MIN} characters"))
 }
 
-fn speaks(url: &str) -> Result<Speaks, &'static str> {
+fn speaks(url: &str) -> Result<BranchContent, &'static str> {
     match url.split_once("://") {
-        Some(("postgres" | "postgresql", _)) => Ok(Speaks::Sql(Dialect::Postgres)),
-        Some(("mysql" | "mariadb", _)) => Ok(Speaks::Sql(Dialect::Mysql)),
-        Some(("http" | "https", _)) => Ok(Speaks::Keys),
-        Some(("service+http" | "service+https", _)) => Ok(Speaks::Service),
-        _ if is_broker(url) => Ok(Speaks::Service),
+        Some(("postgres" | "postgresql", _)) => Ok(BranchContent::Sql(Dialect::Postgres)),
+        Some(("mysql" | "mariadb", _)) => Ok(BranchContent::Sql(Dialect::Mysql)),
+        Some(("http" | "https", _)) => Ok(BranchContent::Keys),
+        Some(("service+http" | "service+https", _)) => Ok(BranchContent::Service),
+        _ if is_broker(url) => Ok(BranchContent::Service),
         _ => Err("not an address with a known scheme"),
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the known word that was probably meant by a mistyped one.
+//! Suggests the correct spelling of a mistyped word.
 
 /// Longer words are not compared: the distance takes time by the product of both lengths.
 const WORD_BYTES_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Gives each call of another node about transactions to the part that answers it.
+//! Dispatches each call from another node about transactions to the part that responds to it.
 
 use std::future::ready;
 

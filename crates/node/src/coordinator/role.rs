@@ -151,7 +151,7 @@ impl Role {
         here: impl FnOnce(R) -> F,
     ) -> impl Future<Output = Result<T, Problem>>
     where
-        C: Call<Answer = HolderResponse>,
+        C: Call<Response = HolderResponse>,
         T: DeserializeOwned,
         F: Future<Output = Result<T, Problem>>,
     {
@@ -166,8 +166,8 @@ impl Role {
     pub(crate) async fn run_at_owner<C: Call>(
         &self,
         call: C,
-        here: impl Future<Output = Result<C::Answer, Problem>>,
-    ) -> Result<C::Answer, Problem> {
+        here: impl Future<Output = Result<C::Response, Problem>>,
+    ) -> Result<C::Response, Problem> {
         match self.ownership.role() {
             ClusterRole::Share(members) => members.call(To::Owner, call).await,
             ClusterRole::Single | ClusterRole::Owner(_) => here.await,
@@ -175,7 +175,7 @@ impl Role {
     }
 
     /// Asks all holders of transactions for what only their memory knows.
-    pub(crate) async fn gather<C: Call<Answer = Part> + Clone, T: DeserializeOwned, E>(
+    pub(crate) async fn gather<C: Call<Response = Part> + Clone, T: DeserializeOwned, E>(
         &self,
         call: C,
         here: impl Future<Output = Result<T, E>>,
@@ -184,7 +184,7 @@ impl Role {
     }
 
     /// As [`Role::gather`], for the holders of some blocks.
-    pub(crate) async fn gather_of<C: Call<Answer = Part> + Clone, T: DeserializeOwned, E>(
+    pub(crate) async fn gather_of<C: Call<Response = Part> + Clone, T: DeserializeOwned, E>(
         &self,
         (blocks, patience): (Blocks, Duration),
         call: C,
@@ -202,9 +202,9 @@ impl Role {
         (items, gid): (Vec<T>, fn(&T) -> &str),
         call: impl Fn(Vec<T>) -> C,
         here: impl FnOnce(Vec<T>) -> F,
-    ) -> Result<Vec<Result<C::Answer, Problem>>, E>
+    ) -> Result<Vec<Result<C::Response, Problem>>, E>
     where
-        F: Future<Output = Result<C::Answer, E>>,
+        F: Future<Output = Result<C::Response, E>>,
     {
         Ok(match self.ownership.members() {
             Some(members) => call_holders(members, items, gid, call).await,
@@ -216,7 +216,7 @@ impl Role {
     pub(crate) async fn call_all_shares<C: Call>(
         &self,
         call: C,
-    ) -> Result<Vec<Result<C::Answer, Problem>>, Problem> {
+    ) -> Result<Vec<Result<C::Response, Problem>>, Problem> {
         let ClusterRole::Owner(shares) = self.ownership.role() else { return Ok(Vec::new()) };
         Ok(shares.call_all(&*self.ownership.confirmed_map().await?, call).await)
     }
@@ -227,7 +227,7 @@ impl Role {
         &self,
         call: C,
         within: Duration,
-    ) -> (Vec<(u8, C::Answer)>, bool) {
+    ) -> (Vec<(u8, C::Response)>, bool) {
         let ClusterRole::Owner(shares) = self.ownership.role() else { return (Vec::new(), true) };
         let (map, mut calls) = (shares.spread.map(), Vec::new());
         for share in &map.shares {

@@ -36,7 +36,7 @@ const KEPT_BYTES: usize = 8 << 20;
 
 /// The newest events. They are read only while there are followers.
 pub(super) struct Recent {
-    kept: Mutex<Kept>,
+    kept: Mutex<CachedBatches>,
     /// The last position that was looked at.
     last: watch::Sender<Position>,
     /// Wakes the thread that reads.
@@ -48,7 +48,7 @@ pub(super) struct Recent {
 }
 
 #[derive(Default)]
-struct Kept {
+struct CachedBatches {
     batches: VecDeque<Arc<Batch>>,
     /// How often they were forgotten.
     forgotten: u64,

@@ -1,4 +1,4 @@
-//! Gives each call of another node to the feature that answers it.
+//! Dispatches each call from another node to the feature that responds to it.
 
 use crate::{
     lifecycle::{node::Node, share::Share},

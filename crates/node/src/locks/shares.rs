@@ -42,7 +42,7 @@ impl Call for TakeLocks {
     const NAME: &'static str = "take-locks";
     /// A second try would wait for the locks of the first.
     const MAY_REPEAT: bool = false;
-    type Answer = Took;
+    type Response = Took;
 }
 
 impl TakeLocks {
@@ -75,7 +75,7 @@ pub(crate) struct ReleaseLocks {
 impl Call for ReleaseLocks {
     const NAME: &'static str = "release-locks";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl ReleaseLocks {
@@ -107,7 +107,7 @@ pub(crate) struct Listed {
 impl Call for ListLocks {
     const NAME: &'static str = "list-locks";
     const MAY_REPEAT: bool = true;
-    type Answer = Listed;
+    type Response = Listed;
 }
 
 impl ListLocks {

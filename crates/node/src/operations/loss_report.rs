@@ -1,4 +1,4 @@
-//! The operator's list of what a node cannot know after a restore or another loss.
+//! The operator's list of the work that may be lost after a restore or another data loss.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -86,7 +86,7 @@ pub(crate) struct Resume {}
 impl Call for Resume {
     const NAME: &'static str = "resume";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl Resume {

@@ -1,18 +1,18 @@
-//! Pauses that double.
+//! Exponential backoff: the pause before a retry doubles, from 20 ms to 2 s.
 
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(20);
 const LONGEST: Duration = Duration::from_secs(2);
 
-pub(crate) struct Pauses(Duration);
+pub(crate) struct Backoff(Duration);
 
-impl Pauses {
+impl Backoff {
     pub fn new() -> Self {
         Self(FIRST)
     }
 
-    /// The length of the next one.
+    /// The length of the next pause.
     pub fn next(&self) -> Duration {
         self.0
     }

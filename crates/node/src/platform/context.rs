@@ -1,4 +1,4 @@
-//! What every feature of a node is opened with, and what a request brings along.
+//! The storage, tasks and ownership that every feature is opened with, and a request's permit.
 
 mod standalone;
 

@@ -1,4 +1,4 @@
-//! What a node refuses after a loss, until an operator lets it resume.
+//! The refusal of work after a restore or another data loss, until an operator resumes it.
 //!
 //! In the lost time a lock may have been granted, or a request may have run. The node cannot tell
 //! which, so it does nothing that could then be done twice. The hold also ends when all that was

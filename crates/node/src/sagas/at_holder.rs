@@ -26,7 +26,7 @@ pub(crate) struct RunSaga {
 impl Call for RunSaga {
     const NAME: &'static str = "run-saga";
     const MAY_REPEAT: bool = false;
-    type Answer = HolderResponse;
+    type Response = HolderResponse;
 }
 
 impl RunSaga {

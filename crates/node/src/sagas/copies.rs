@@ -44,7 +44,7 @@ pub(crate) struct SagasChanged {}
 impl Call for SagasChanged {
     const NAME: &'static str = "sagas-changed";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl SagasChanged {

@@ -57,7 +57,7 @@ pub(crate) struct CountRuns {
 impl Call for CountRuns {
     const NAME: &'static str = "count-runs";
     const MAY_REPEAT: bool = true;
-    type Answer = Part;
+    type Response = Part;
 }
 
 impl CountRuns {

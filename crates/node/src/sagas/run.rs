@@ -8,7 +8,7 @@ use std::sync::Arc;
 use handfast_saga::with_all_default_rules;
 use handfast_wire as wire;
 
-use super::{Caused, Definitions, Kept, found};
+use super::{Caused, Definitions, StoredSaga, found};
 use crate::{
     coordinator::{Begin, checks::Trace, require_marks},
     platform::context::Permit,
@@ -119,7 +119,7 @@ impl RunRequest<'_> {
     }
 
     /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.
-    fn add_context(&self, saga: &Kept, begin: &mut Begin) {
+    fn add_context(&self, saga: &StoredSaga, begin: &mut Begin) {
         let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));

@@ -22,7 +22,7 @@ pub use self::{
 };
 use self::{run::Run, scenario::Script};
 use crate::{
-    config::{Config, Speaks},
+    config::{BranchContent, Config},
     coordinator::{
         Begin,
         checks::{Rules, Trace, check_times},
@@ -105,9 +105,9 @@ fn rules_for(branches: &[Branch]) -> Rules {
     let mut rules = Rules::new(&config, &Cluster::new(GID).expect("this is a name"));
     for branch in branches.iter().filter(|branch| !branch.wait && branch.resource != EVENTS) {
         let speaks = match branch {
-            _ if branch.statements().next().is_some() => Speaks::Sql(Dialect::Mysql),
-            Branch { keys: Some(_), .. } => Speaks::Keys,
-            _ => Speaks::Service,
+            _ if branch.statements().next().is_some() => BranchContent::Sql(Dialect::Mysql),
+            Branch { keys: Some(_), .. } => BranchContent::Keys,
+            _ => BranchContent::Service,
         };
         rules.resources.insert(branch.resource.clone(), speaks);
         if messages_of(branch).any(|(_, message)| message.to.is_some()) {

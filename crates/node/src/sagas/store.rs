@@ -40,7 +40,7 @@ const TOMBSTONE: &str = ".deleted.json";
 const TURN: Duration = Duration::from_secs(5);
 
 /// A stored version.
-pub struct Kept {
+pub struct StoredSaga {
     /// The saga, as it was applied.
     pub saga: Saga,
     /// The prefix of the route whose responses are marked, if an SDK has stored this version.
@@ -53,13 +53,13 @@ pub struct Kept {
     schema: OnceLock<Result<Schema, SagaFinding>>,
 }
 
-impl Kept {
+impl StoredSaga {
     fn new(saga: Saga, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
         let parts = handfast_saga::parts(&saga.definition);
         Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new() })
     }
 
-    /// Whether [`Kept::begin`] takes no longer than reading the input.
+    /// Whether [`StoredSaga::begin`] takes no longer than reading the input.
     pub fn begins_quickly(&self, input: Option<&Json>) -> bool {
         let Some(Ok(schema)) = self.schema.get() else { return false };
         input.is_none_or(|input| schema.is_quick(input))
@@ -81,13 +81,13 @@ impl Kept {
         }
     }
 
-    /// After [`Kept::begin`] has failed: the parts of the input that do not fit.
+    /// After [`StoredSaga::begin`] has failed: the parts of the input that do not fit.
     pub(super) fn field_errors(&self, input: Json) -> Option<Vec<handfast_wire::FieldError>> {
         Some(self.schema.get()?.as_ref().ok()?.field_errors(input))
     }
 
-    /// After [`Kept::begin`]: the transaction for an input that does not get its defaults; `None`
-    /// if there are none, or if it needs them.
+    /// After [`StoredSaga::begin`]: the transaction for an input that does not get its defaults;
+    /// `None` if there are none, or if it needs them.
     pub(super) fn begin_as_sent(
         &self,
         gid: Option<String>,
@@ -99,7 +99,7 @@ impl Kept {
 }
 
 /// The versions of a saga.
-type Versions = BTreeMap<u32, Arc<Kept>>;
+type Versions = BTreeMap<u32, Arc<StoredSaga>>;
 
 /// The document of a version. Earlier releases read it as a [`Saga`].
 #[derive(Serialize, Deserialize)]
@@ -113,9 +113,9 @@ struct VersionDocument {
 }
 
 impl VersionDocument {
-    fn into_kept(self, bytes: usize) -> Arc<Kept> {
+    fn into_kept(self, bytes: usize) -> Arc<StoredSaga> {
         let Self { definition, findings, applied_at_ms, marked_route } = self;
-        Kept::new(Saga { definition, findings, applied_at_ms }, marked_route, bytes)
+        StoredSaga::new(Saga { definition, findings, applied_at_ms }, marked_route, bytes)
     }
 }
 
@@ -198,7 +198,7 @@ impl Sagas {
     /// Reads only the versions that it lacks, because none ever changes.
     fn read_all(&self) -> io::Result<()> {
         let documents = &*self.documents;
-        let named = |kept: &Arc<Kept>| (document_name(&kept.saga), Arc::clone(kept));
+        let named = |kept: &Arc<StoredSaga>| (document_name(&kept.saga), Arc::clone(kept));
         let before: BTreeMap<_, _> =
             self.lock().values().flat_map(Versions::values).map(named).collect();
         let (mut kept, mut after) = (BTreeMap::<String, Versions>::new(), String::new());
@@ -269,7 +269,7 @@ impl Sagas {
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
-    pub fn keep(&self, saga: Saga) -> Result<Arc<Kept>, NotKept> {
+    pub fn keep(&self, saga: Saga) -> Result<Arc<StoredSaga>, NotKept> {
         self.keep_marked(saga, None)
     }
 
@@ -278,7 +278,7 @@ impl Sagas {
         &self,
         saga: Saga,
         marked_route: Option<String>,
-    ) -> Result<Arc<Kept>, NotKept> {
+    ) -> Result<Arc<StoredSaga>, NotKept> {
         let _adding = self.adding.lock();
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
         if let Some(there) = self.lock().get(&name).and_then(|versions| versions.get(&version)) {
@@ -332,7 +332,7 @@ impl Sagas {
     }
 
     /// Checks whether a definition can be stored in addition to the others.
-    fn check_room(&self, saga: &Kept) -> Result<(), String> {
+    fn check_room(&self, saga: &StoredSaga) -> Result<(), String> {
         if saga.bytes > BYTES_MAX {
             return Err(format!("it has {} bytes; the limit is {BYTES_MAX}", saga.bytes));
         }
@@ -355,7 +355,7 @@ impl Sagas {
     }
 
     /// A version of a saga; the last one if `version` is `None`.
-    pub fn get(&self, name: &str, version: Option<u32>) -> Option<Arc<Kept>> {
+    pub fn get(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredSaga>> {
         let kept = self.lock();
         let versions = kept.get(name)?;
         match version {
@@ -365,7 +365,7 @@ impl Sagas {
     }
 
     /// All versions of a saga, ascending.
-    pub(super) fn versions(&self, name: &str) -> Vec<Arc<Kept>> {
+    pub(super) fn versions(&self, name: &str) -> Vec<Arc<StoredSaga>> {
         self.lock().get(name).into_iter().flat_map(Versions::values).cloned().collect()
     }
 
@@ -393,7 +393,7 @@ fn line((name, versions): (&String, &Versions)) -> Option<SagaLine> {
     })
 }
 
-fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<Kept>> {
+fn read(documents: &dyn Documents, name: &str) -> io::Result<Arc<StoredSaga>> {
     let (content, bytes): (VersionDocument, _) = parse(documents, name)?;
     let kept = content.into_kept(bytes);
     if name != document_name(&kept.saga) {

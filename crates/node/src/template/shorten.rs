@@ -47,7 +47,8 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
         .into_iter()
         .filter_map(|(path, names)| Some((path, serde_json::value::to_raw_value(&names).ok()?)));
     let absent: Vec<_> = absent.collect();
-    let (mut kept, mut room) = (Kept::Part(BTreeMap::new()), OUTPUT_BYTES_MAX - OMITTED.len());
+    let (mut kept, mut room) =
+        (ShortenedValue::Part(BTreeMap::new()), OUTPUT_BYTES_MAX - OMITTED.len());
     // Conditions can ask whether a value is there, however long it is.
     for (path, names) in &absent {
         kept.add(path, Some(&**names), &mut room);
@@ -121,13 +122,13 @@ fn short_fields(whole: &RawValue) -> Vec<(Vec<String>, &RawValue)> {
 }
 
 /// What is kept of a value.
-enum Kept<'a> {
+enum ShortenedValue<'a> {
     Whole(&'a RawValue),
     /// By the names of fields, or positions in a list, each written as a JSON string.
     Part(BTreeMap<String, Self>),
 }
 
-impl<'a> Kept<'a> {
+impl<'a> ShortenedValue<'a> {
     /// Adds the value at a path, if the JSON grows by at most `room`. Takes that from `room`.
     /// Without a value, it only notes that there was one.
     fn add(&mut self, path: &[&str], value: Option<&'a RawValue>, room: &mut usize) -> bool {
@@ -176,7 +177,7 @@ impl<'a> Kept<'a> {
     }
 }
 
-fn field_len(name: &str, field: &Kept<'_>) -> usize {
+fn field_len(name: &str, field: &ShortenedValue<'_>) -> usize {
     ",:".len() + name.len() + field.len()
 }
 

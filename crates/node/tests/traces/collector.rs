@@ -135,7 +135,7 @@ async fn retries_and_compensations_are_under_the_callers_span() {
 #[tokio::test]
 async fn a_call_without_a_response_is_an_error_whose_result_is_unknown() {
     let Some(collector) = Collector::find() else { return };
-    let slow_once: Answer =
+    let slow_once: Responder =
         |head, before| (before > 0 || !head.starts_with("POST /hush")).then_some((200, "{}"));
     let (shop, trace) = (Stub::start(slow_once).await, caller("01"));
     let flags =

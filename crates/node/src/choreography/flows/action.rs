@@ -22,7 +22,7 @@ use crate::{
     },
     coordinator::checks::Trace,
     platform::{
-        backoff::Pauses, context::Unlimited, partition_host::Partition, refusal_after_restore,
+        backoff::Backoff, context::Unlimited, partition_host::Partition, refusal_after_restore,
         retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
     },
     problem::Problem,
@@ -112,7 +112,7 @@ impl Flows {
     /// Why the action of a run was given up, if it was, and whether the run is open. It does not
     /// fail, because that error would replace the reason.
     async fn given_up(&self, run: &Arc<str>) -> Option<(String, bool)> {
-        let mut pauses = Pauses::new();
+        let mut backoff = Backoff::new();
         loop {
             let run = Arc::clone(run);
             if let Ok(Ok(found)) = self.runs().machines.visit(move |it| it.look(&run)).await {
@@ -121,7 +121,7 @@ impl Flows {
                     run.view()?.action?.error.filter(|why| ActionGivenUp.read(why).is_some())?;
                 return Some((why, run.standing().is_open()));
             }
-            pauses.wait().await;
+            backoff.wait().await;
         }
     }
 
@@ -132,9 +132,9 @@ impl Flows {
         run: &Arc<str>,
         action: &Action,
     ) -> Result<Option<Tried>, Problem> {
-        let (last, mut pauses) = (self.0.events.last_position()?, Pauses::new());
+        let (last, mut backoff) = (self.0.events.last_position()?, Backoff::new());
         while flow.state.lock().read_to < last {
-            pauses.wait().await;
+            backoff.wait().await;
         }
         let (flow, run, action) = (Arc::clone(flow), Arc::clone(run), Box::new(action.clone()));
         // On the runs' thread, so that no change of the run comes between the look and the note.

@@ -8,7 +8,7 @@ use super::{
     message::Message,
     subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{config::Action, events::groups::Side, platform::backoff::Pauses};
+use crate::{config::Action, events::groups::Side, platform::backoff::Backoff};
 
 impl Subscriber {
     /// Acts on a message, and waits while the node is overloaded or on hold. It gives up with
@@ -19,7 +19,7 @@ impl Subscriber {
         message: &Message,
         patience: Option<Duration>,
     ) -> Result<Handled, NotHandled> {
-        let (mut pauses, mut shown) = (Pauses::new(), None);
+        let (mut backoff, mut shown) = (Backoff::new(), None);
         loop {
             let acted = timeout(patience.unwrap_or(Duration::MAX), self.act_once(message)).await;
             let why = match acted.unwrap_or_else(|_| Err(NotHandled::Failed("it is slow".into()))) {
@@ -28,7 +28,7 @@ impl Subscriber {
             };
             self.context.ownership.check().await?;
             shown.get_or_insert_with(|| Shown(self));
-            self.stumble(Side::Action, why, &mut pauses).await;
+            self.stumble(Side::Action, why, &mut backoff).await;
         }
     }
 

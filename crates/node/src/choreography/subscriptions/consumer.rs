@@ -12,7 +12,7 @@ use super::{
     notes::StartNote,
     subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{events::groups::Side, platform::backoff::Pauses};
+use crate::{events::groups::Side, platform::backoff::Backoff};
 
 const BATCH: usize = 256;
 /// A run that is still open after this time is held, so that the next batch need not wait for it.
@@ -20,25 +20,25 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Consumes for as long as the node may act.
 pub(super) async fn run(subscriber: Arc<Subscriber>) {
-    let mut pauses = Pauses::new();
+    let mut backoff = Backoff::new();
     loop {
         subscriber.context.ownership.until_active().await;
         // Without its group, nobody would see a held message. The worker tells why it is missing.
         let Some(created_at_ms) = subscriber.group_created_at_ms().await else {
-            pauses.wait().await;
+            backoff.wait().await;
             continue;
         };
-        let Err(why) = consume(&subscriber, created_at_ms, &mut pauses).await;
+        let Err(why) = consume(&subscriber, created_at_ms, &mut backoff).await;
         lag::forget(&subscriber);
         let why = format!("{} is not read: {why}", subscriber.origin());
-        subscriber.stumble(Side::Broker, why, &mut pauses).await;
+        subscriber.stumble(Side::Broker, why, &mut backoff).await;
     }
 }
 
 async fn consume(
     subscriber: &Arc<Subscriber>,
     group_created_at_ms: u64,
-    pauses: &mut Pauses,
+    backoff: &mut Backoff,
 ) -> Result<Infallible, String> {
     let Subscriber { settings, transactions, notes, .. } = &**subscriber;
     let broker = subscriber.broker(settings.broker.as_deref().unwrap_or_default())?;
@@ -54,7 +54,7 @@ async fn consume(
     subscriber.goes_on(Side::Broker);
     let (meter, ids) = (consumer.meter(), GivenIds::new(subscriber, note.given));
     tokio::select! {
-        failed = read(subscriber, consumer, ids, pauses) => failed,
+        failed = read(subscriber, consumer, ids, backoff) => failed,
         never = lag::measure(subscriber, meter) => match never {},
     }
 }
@@ -82,7 +82,7 @@ async fn read(
     subscriber: &Arc<Subscriber>,
     mut consumer: Box<dyn Consumer>,
     mut ids: GivenIds<'_>,
-    pauses: &mut Pauses,
+    backoff: &mut Backoff,
 ) -> Result<Infallible, String> {
     let failure = loop {
         let batch = match consumer.next(BATCH).await {
@@ -96,7 +96,7 @@ async fn read(
             break failure;
         }
         ids.acknowledged().await?;
-        *pauses = Pauses::new();
+        *backoff = Backoff::new();
     };
     ids.broker_failed().await?;
     Err(failure.to_string())

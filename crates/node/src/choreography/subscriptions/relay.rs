@@ -22,7 +22,7 @@ use super::{
 use crate::{
     config::subscription_store::SubscriptionStore,
     events::groups::Side,
-    platform::backoff::Pauses,
+    platform::backoff::Backoff,
     template::broker_message::{MessageForm, check_values, uri_reference},
 };
 
@@ -81,7 +81,7 @@ pub(super) async fn run(
     subscriber: &Subscriber,
     resource: &str,
     to: &str,
-    pauses: &mut Pauses,
+    backoff: &mut Backoff,
 ) -> Result<Infallible, NotHandled> {
     let broker = subscriber.broker(resource).map_err(NotHandled::Later)?;
     let (limits, paces, unrouted) = Default::default();
@@ -101,12 +101,12 @@ pub(super) async fn run(
         let Some((lease, events)) = taken else { continue };
         let RelayedBatch { done, trouble, is_paused, .. } = relay.batch(&lease, events).await?;
         if !done.is_empty() {
-            *pauses = Pauses::new();
+            *backoff = Backoff::new();
         }
         if let Some(why) = trouble {
             relay.limits.clear();
             let why = format!("`{resource}` does not take events: {why}");
-            subscriber.stumble(Side::Broker, why, pauses).await;
+            subscriber.stumble(Side::Broker, why, backoff).await;
         } else if kept.is_empty() {
             subscriber.goes_on(Side::Broker);
         }

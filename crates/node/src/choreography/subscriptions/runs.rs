@@ -12,7 +12,7 @@ use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, fate},
     config::Action,
     events::EVENTS,
-    platform::{backoff::Pauses, context::Unlimited, retry_gids::TRIES_MAX},
+    platform::{backoff::Backoff, context::Unlimited, retry_gids::TRIES_MAX},
     problem::{Problem, codes},
     sagas::Caused,
 };
@@ -83,9 +83,9 @@ impl Subscriber {
         let caused = Caused { correlationid, causationid: Some(message.id.clone()) };
         // The answer does not come while the run waits for a reply.
         let rests = async {
-            let mut pauses = Pauses::new();
+            let mut backoff = Backoff::new();
             loop {
-                pauses.wait().await;
+                backoff.wait().await;
                 if self.transactions.show(gid).await.is_ok_and(|run| !run.waiting.is_empty()) {
                     break;
                 }

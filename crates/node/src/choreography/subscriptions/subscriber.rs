@@ -15,7 +15,7 @@ use crate::{
         Events,
         groups::{Groups, Side},
     },
-    platform::{backoff::Pauses, context::Context},
+    platform::{backoff::Backoff, context::Context},
     problem::{Problem, codes},
     sagas::Definitions,
 };
@@ -140,11 +140,11 @@ impl Subscriber {
     }
 
     /// Pauses after a failure, and shows it if it is a broker's or lasts.
-    pub async fn stumble(&self, side: Side, why: String, pauses: &mut Pauses) {
-        if side == Side::Broker || pauses.next() >= PAUSE_OF_TROUBLE {
+    pub async fn stumble(&self, side: Side, why: String, backoff: &mut Backoff) {
+        if side == Side::Broker || backoff.next() >= PAUSE_OF_TROUBLE {
             self.groups.set_trouble(self.name(), side, Some(why));
         }
-        pauses.wait().await;
+        backoff.wait().await;
     }
 
     /// Notes that this side works.

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     config::{Action, subscription_store::SubscriptionStore},
     events::groups::Side,
-    platform::backoff::Pauses,
+    platform::backoff::Backoff,
 };
 
 const BATCH: usize = 256;
@@ -24,19 +24,22 @@ const BYTES_MAX: usize = 8 << 20;
 
 /// Works for as long as the node may act.
 pub(super) async fn run(subscriber: Arc<Subscriber>) {
-    let mut pauses = Pauses::new();
+    let mut backoff = Backoff::new();
     loop {
         subscriber.context.ownership.until_active().await;
-        let Err(why) = work(&subscriber, &mut pauses).await;
-        subscriber.stumble(Side::Group, why.to_string(), &mut pauses).await;
+        let Err(why) = work(&subscriber, &mut backoff).await;
+        subscriber.stumble(Side::Group, why.to_string(), &mut backoff).await;
     }
 }
 
-async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infallible, NotHandled> {
+async fn work(
+    subscriber: &Arc<Subscriber>,
+    backoff: &mut Backoff,
+) -> Result<Infallible, NotHandled> {
     subscriber.join().await?;
     subscriber.goes_on(Side::Group);
     if let Action::Publish { broker, to } = &subscriber.settings.action {
-        return relay::run(subscriber, broker, to, pauses).await;
+        return relay::run(subscriber, broker, to, backoff).await;
     }
     // A slow key holds up no other, so the next events are taken before all are handled.
     let (mut keys, mut next) = (FuturesUnordered::new(), Box::pin(subscriber.take(BATCH)));
@@ -59,7 +62,7 @@ async fn work(subscriber: &Arc<Subscriber>, pauses: &mut Pauses) -> Result<Infal
             Some((handled, bytes)) = keys.next() => {
                 bytes_in_hand -= bytes;
                 handled.map_err(|_| NotHandled::Later("the node is stopping".into()))??;
-                *pauses = Pauses::new();
+                *backoff = Backoff::new();
             }
         }
     }

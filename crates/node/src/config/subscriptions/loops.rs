@@ -16,7 +16,8 @@ pub(super) fn find(all: &[Subscription]) -> Vec<(String, String)> {
         let circle = types.iter().find_map(|kind| circle(all, one, kind))?;
         let field = if matches!(one.action, Action::Append { .. }) { "append" } else { "to" };
         let why = format!(
-            "the subscription could read what it writes ({}): let `from` or `types` leave that out",
+            "the subscription could read what it writes ({}): change `from` or `types` to \
+             exclude its own output",
             circle.join(" → ")
         );
         Some((format!("subscriptions.{}.{field}", one.name), why))

@@ -31,10 +31,11 @@ pub(crate) struct ShowTransaction {
 pub(crate) struct ChangeTransaction {
     gid: String,
     by: String,
-    word: ForwardedCommand,
+    #[serde(rename = "word")]
+    command: ForwardedCommand,
 }
 
-/// What a transaction is told.
+/// A request that is forwarded to the holder of a transaction.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ForwardedCommand {
@@ -47,19 +48,19 @@ pub(crate) enum ForwardedCommand {
 impl Call for ShowTransaction {
     const NAME: &'static str = "show-transaction";
     const MAY_REPEAT: bool = true;
-    type Answer = HolderResponse;
+    type Response = HolderResponse;
 }
 
 impl Call for ChangeTransaction {
     const NAME: &'static str = "tell-transaction";
     const MAY_REPEAT: bool = false;
-    type Answer = HolderResponse;
+    type Response = HolderResponse;
 }
 
 impl ForwardedCommand {
     /// The call that brings it to the holder. Its response is that of the method of the same name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
-        (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), word: self })
+        (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
     }
 }
 
@@ -77,9 +78,9 @@ impl ShowTransaction {
 impl ChangeTransaction {
     /// Carries it out at a share.
     pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
-        let Self { gid, by, word } = self;
+        let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;
-        match word {
+        match command {
             ForwardedCommand::Begin { wanted, trace } => {
                 encode_response(all.begin(*wanted, &trace, &Unlimited).await)
             }

@@ -30,7 +30,7 @@ const KEEP_MS_MAX: u64 = 3_600_000;
 impl Call for ReadSnapshot {
     const NAME: &'static str = "read-snapshot";
     const MAY_REPEAT: bool = true;
-    type Answer = wire::Transaction;
+    type Response = wire::Transaction;
 }
 
 impl Scoped<'_> {

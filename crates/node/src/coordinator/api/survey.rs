@@ -37,7 +37,7 @@ pub(crate) enum Survey {
 impl Call for Survey {
     const NAME: &'static str = "survey-transactions";
     const MAY_REPEAT: bool = true;
-    type Answer = Part;
+    type Response = Part;
 }
 
 impl Survey {

@@ -109,7 +109,8 @@ impl Scoped<'_> {
         if !begin.locks.names.is_empty()
             || begin.wait_ms > 0 && self.api.isolation.needs_locks(&begin)
         {
-            // Those who hold the locks need the place to release them.
+            // Free this request's slot while it waits, so that lock holders can still send their
+            // release.
             permit.wait()?;
         }
         note_gid(&begin.gid);

@@ -16,7 +16,7 @@ use super::{Api, scoped::Scoped};
 use crate::{
     coordinator::model::{Begin, Rejected, checks::Trace, known_from, view},
     platform::{
-        backoff::Pauses,
+        backoff::Backoff,
         retry_gids::{BLOCK_TRIES_MAX, BusinessKey, split},
     },
     problem::{Problem, codes},
@@ -93,7 +93,7 @@ impl Scoped<'_> {
 impl Api {
     /// Waits briefly until a new try may begin. Returns the gid of a later try if there is one.
     async fn wait_for_earlier_tries(&self, gid: &str) -> Result<Option<String>, Problem> {
-        let (number, mut pauses) = (split(gid).1, Pauses::new());
+        let (number, mut backoff) = (split(gid).1, Backoff::new());
         loop {
             let StoredTries { key, states } = self.stored_tries(gid).await?;
             // Another request has begun it meanwhile, and its machine responds.
@@ -109,8 +109,8 @@ impl Api {
                 }
                 TryVerdict::Run => return Ok(None),
                 TryVerdict::Superseded(later) => return Ok(Some(key.gid(later))),
-                TryVerdict::Blocked(_, TryState::Undoing) if pauses.next() <= PAUSE_MAX => {
-                    pauses.wait().await;
+                TryVerdict::Blocked(_, TryState::Undoing) if backoff.next() <= PAUSE_MAX => {
+                    backoff.wait().await;
                 }
                 TryVerdict::Blocked(earlier, state) => {
                     return Err(refusal(&key.gid(earlier), state));

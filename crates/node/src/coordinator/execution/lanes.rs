@@ -92,7 +92,7 @@ pub(crate) struct WakeLanes {
 impl Call for WakeLanes {
     const NAME: &'static str = "wake-lanes";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl WakeLanes {

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 
 use super::{Execution, branches::TELL_WITHIN, call_queue::CallQueue, calls::QueuedCall};
 use crate::coordinator::{model::Rejected, resources::Resource};
-use crate::platform::cluster::held_blocks::{Holding, Phase};
+use crate::platform::cluster::held_blocks::{HeldBlocks, Phase};
 
 pub(super) struct MovingBlocks {
-    holding: Arc<Holding>,
+    holding: Arc<HeldBlocks>,
     state: Arc<Mutex<BlockCalls>>,
 }
 
@@ -42,7 +42,7 @@ impl Drop for BlockPin {
 }
 
 impl MovingBlocks {
-    pub(super) fn new(holding: Arc<Holding>) -> Self {
+    pub(super) fn new(holding: Arc<HeldBlocks>) -> Self {
         Self { holding, state: Arc::default() }
     }
 

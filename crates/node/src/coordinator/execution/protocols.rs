@@ -52,7 +52,7 @@ pub(crate) struct PeerMessages {
 impl Call for PeerMessages {
     const NAME: &'static str = "peer-messages";
     const MAY_REPEAT: bool = true;
-    type Answer = usize;
+    type Response = usize;
 }
 
 impl Execution {

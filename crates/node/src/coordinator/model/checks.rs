@@ -33,7 +33,7 @@ use super::{
     requests::{Begin, WantedLocks},
 };
 use crate::{
-    config::{Config, Limits, Speaks, spelling::nearest},
+    config::{BranchContent, Config, Limits, spelling::nearest},
     events::EVENTS,
     locks,
     platform::retry_gids,
@@ -66,7 +66,7 @@ pub struct Rules {
     /// The maximum timeout that a request can set.
     pub timeout_ms_max: u64,
     /// The resources, and what the branches of each one contain.
-    pub resources: BTreeMap<String, Speaks>,
+    pub resources: BTreeMap<String, BranchContent>,
     /// The cluster, which is the source of messages.
     pub cluster: Cluster,
     /// The resources that are brokers, and whether each has a destination for replies.
@@ -81,7 +81,7 @@ impl Rules {
             timeout_ms: config.timeout_ms,
             timeout_ms_max: config.timeout_ms_max,
             // A configured resource of this name hides the node's own.
-            resources: BTreeMap::from([(EVENTS.into(), Speaks::Events)]),
+            resources: BTreeMap::from([(EVENTS.into(), BranchContent::Events)]),
             cluster: cluster.clone(),
             brokers: BTreeMap::new(),
         };
@@ -245,14 +245,16 @@ impl Rules {
         };
         let token = branch.fence.as_ref().map(fence::token).transpose()?;
         let publishes = self.brokers.contains_key(&branch.resource)
-            || speaks == Speaks::Events && messages::is_delivery(branch);
+            || speaks == BranchContent::Events && messages::is_delivery(branch);
         let work = match speaks {
             _ if publishes => Work::Calls(self.messages(gid, branch, now_ms)?.into()),
-            Speaks::Service => Work::Calls(self.calls(gid, branch, now_ms)?.into()),
-            Speaks::Sql(_) if sql_steps::is_one(branch) => {
+            BranchContent::Service => Work::Calls(self.calls(gid, branch, now_ms)?.into()),
+            BranchContent::Sql(_) if sql_steps::is_one(branch) => {
                 Work::Calls(self.sql_calls(branch)?.into())
             }
-            Speaks::Sql(_) | Speaks::Keys | Speaks::Events => self.prepared_work(branch, speaks)?,
+            BranchContent::Sql(_) | BranchContent::Keys | BranchContent::Events => {
+                self.prepared_work(branch, speaks)?
+            }
         };
         match (&branch.fence, token) {
             (Some(fence), Some(token)) => fence::guarded(work, (fence, token), speaks),
@@ -261,7 +263,7 @@ impl Rules {
     }
 
     /// The work of a branch at a database, a shard or the event store.
-    fn prepared_work(&self, branch: &wire::Branch, speaks: Speaks) -> Result<Work, Problem> {
+    fn prepared_work(&self, branch: &wire::Branch, speaks: BranchContent) -> Result<Work, Problem> {
         calls::check_none(branch, speaks)?;
         let statement_timeout_ms =
             self.timeout("statement_timeout_ms", branch.statement_timeout_ms)?;
@@ -270,10 +272,12 @@ impl Rules {
         let wrong = |detail: String| Err(Problem::new(&codes::WRONG_WORK, detail));
         let name = &branch.resource;
         let (what, field) = match speaks {
-            Speaks::Sql(_) => ("a database", "sql"),
-            Speaks::Keys => ("a shard", "keys"),
-            Speaks::Events => ("the event store", "events"),
-            Speaks::Service => return wrong(format!("`{name}` is a service and takes calls")),
+            BranchContent::Sql(_) => ("a database", "sql"),
+            BranchContent::Keys => ("a shard", "keys"),
+            BranchContent::Events => ("the event store", "events"),
+            BranchContent::Service => {
+                return wrong(format!("`{name}` is a service and takes calls"));
+            }
         };
         let given = calls::of_prepared(branch);
         let is_taken = |other: &str| other == field || (field, other) == ("events", "read");
@@ -425,11 +429,13 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// What the branches of a participant contain.
-pub(crate) fn speaks(can: Capabilities) -> Speaks {
+pub(crate) fn speaks(can: Capabilities) -> BranchContent {
     match can {
-        Capabilities { takes_calls: true, .. } => Speaks::Service,
-        Capabilities { runs_sql: true, converts_texts: true, .. } => Speaks::Sql(Dialect::Postgres),
-        Capabilities { runs_sql: true, .. } => Speaks::Sql(Dialect::Mysql),
-        _ => Speaks::Keys,
+        Capabilities { takes_calls: true, .. } => BranchContent::Service,
+        Capabilities { runs_sql: true, converts_texts: true, .. } => {
+            BranchContent::Sql(Dialect::Postgres)
+        }
+        Capabilities { runs_sql: true, .. } => BranchContent::Sql(Dialect::Mysql),
+        _ => BranchContent::Keys,
     }
 }

@@ -277,9 +277,9 @@ impl Filling {
 
     fn events(&self, append: &str) -> Result<String, Refusal> {
         let filled = || {
-            let mut append: BranchWork = serde_json::from_str(append).map_err(said)?;
+            let mut append: BranchWork = serde_json::from_str(append).map_err(unreadable_events)?;
             template::fill_events(&mut append.events, &self.plan.terms.input, &self.outputs)?;
-            serde_json::to_string(&append).map_err(said)
+            serde_json::to_string(&append).map_err(unreadable_events)
         };
         filled().map_err(missing_output)
     }
@@ -358,6 +358,6 @@ impl Filling {
     }
 }
 
-fn said(error: serde_json::Error) -> String {
+fn unreadable_events(error: serde_json::Error) -> String {
     format!("the events cannot be read: {error}")
 }

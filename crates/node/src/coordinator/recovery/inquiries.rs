@@ -30,7 +30,7 @@ pub(crate) struct Inquire {
 impl Call for Inquire {
     const NAME: &'static str = "inquire";
     const MAY_REPEAT: bool = true;
-    type Answer = wire::Inquiry;
+    type Response = wire::Inquiry;
 }
 
 impl Recovery {

@@ -1,4 +1,4 @@
-//! What the resources show of the time that the log has lost, and of a log that is not here.
+//! Finds branches at the resources that are missing from the log, or belong to another cluster.
 
 mod ending;
 pub(super) mod held;

@@ -41,7 +41,7 @@ impl Resources {
     pub(crate) async fn change_events(
         &self,
         change: ChangeEvents,
-    ) -> Result<<ChangeEvents as Call>::Answer, Problem> {
+    ) -> Result<<ChangeEvents as Call>::Response, Problem> {
         let (resource, events) = self.own_store()?;
         // A hand-over waits for it, so that its answer is not lost.
         let _working = resource.working();
@@ -52,7 +52,7 @@ impl Resources {
     pub(crate) async fn ask_events(
         &self,
         question: AskEvents,
-    ) -> Result<<AskEvents as Call>::Answer, Problem> {
+    ) -> Result<<AskEvents as Call>::Response, Problem> {
         let (resource, events) = self.own_store()?;
         question.at((events, &resource.participant)).await
     }

@@ -9,13 +9,13 @@ use crate::{
     problem::{Problem, codes},
 };
 
-/// The holder's answer as JSON, or its refusal. The refusal travels inside the answer, so that no
-/// fault on the way is taken for a word about the transaction.
+/// The holder's result as JSON, or its refusal. The refusal travels inside the response, so that a
+/// network error is not mistaken for the holder's response.
 pub(crate) type HolderResponse = Result<Box<RawValue>, wire::Problem>;
 
 /// The holder's answer or refusal. A fault on the way is `unknown` if something may have happened,
 /// and else has the status 503: nobody gives up a message for it.
-pub(super) async fn ask_holder<C: Call<Answer = HolderResponse>, T: DeserializeOwned>(
+pub(super) async fn ask_holder<C: Call<Response = HolderResponse>, T: DeserializeOwned>(
     shares: &Members,
     holder: To,
     call: C,

@@ -17,7 +17,7 @@ pub(crate) async fn call_holders<T: Clone, C: Call>(
     items: Vec<T>,
     gid: fn(&T) -> &str,
     call: impl Fn(Vec<T>) -> C,
-) -> Vec<Result<C::Answer, Problem>> {
+) -> Vec<Result<C::Response, Problem>> {
     let map = members.spread.map();
     let holder = |item: &T| map.holder(block(gid(item))).map(|share| share.epoch);
     let (mut lists, mut calls) = (Vec::new(), Vec::new());

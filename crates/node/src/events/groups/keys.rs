@@ -20,14 +20,14 @@ const PAGE_OF_KEY: usize = 100;
 const FIELDS_BYTES: usize = 200;
 
 /// Events by position, and the position up to which they were looked for.
-pub(super) type Found = (Vec<(Position, Event)>, Position);
+pub(super) type EventsUpTo = (Vec<(Position, Event)>, Position);
 
 /// Reads the events of a group after a position.
 pub(super) fn read(
     store: &dyn NodeStore,
     settings: &Settings,
     after: Position,
-) -> Result<Found, ReadError> {
+) -> Result<EventsUpTo, ReadError> {
     let mut events = Vec::new();
     let to = store.read(after, &filter(settings, None), PAGE, &mut |event| {
         events.push((event.position, seen(settings, &event)));
@@ -43,7 +43,7 @@ pub(super) fn find(
     key: &str,
     after: Position,
     to: Position,
-) -> Result<Found, ReadError> {
+) -> Result<EventsUpTo, ReadError> {
     let (mut events, mut is_over) = (Vec::new(), false);
     let Filter { prefix, query } = filter(settings, None);
     let mut visit = |event: Recorded<'_>| {

@@ -12,7 +12,7 @@ use handfast_events::{
 };
 
 use super::{
-    keys::{self, Found},
+    keys::{self, EventsUpTo},
     service::{Groups, Shared},
     troubles::Reading,
 };
@@ -53,8 +53,8 @@ impl Groups {
         name: Arc<str>,
         group: Arc<Group>,
         (reading, from): (Reading, Position),
-        read: impl Fn(&dyn NodeStore) -> Result<Found, ReadError> + Send + Sync + 'static,
-        input: impl FnOnce(Now, Found) -> Input + Send + 'static,
+        read: impl Fn(&dyn NodeStore) -> Result<EventsUpTo, ReadError> + Send + Sync + 'static,
+        input: impl FnOnce(Now, EventsUpTo) -> Input + Send + 'static,
     ) {
         self.0.loops.set_stopping(&name, group.settings.stop_loops);
         let (groups, read) = (self.clone(), Arc::new(read));

@@ -53,7 +53,7 @@ impl Call for ChangeEvents {
     const NAME: &'static str = "change-events";
     /// The refusal of a second try would hide that the first may have been carried out.
     const MAY_REPEAT: bool = false;
-    type Answer = Changed;
+    type Response = Changed;
 }
 
 /// A question to the event store. Each says the type of its answer.
@@ -76,7 +76,7 @@ impl Call for AskEvents {
     const NAME: &'static str = "ask-events";
     const MAY_REPEAT: bool = true;
     /// The error says why the store did not answer.
-    type Answer = Result<Box<RawValue>, String>;
+    type Response = Result<Box<RawValue>, String>;
 }
 
 /// The owner's event store, and the participant through which all branches go.
@@ -116,7 +116,7 @@ impl AskEvents {
     pub(crate) async fn at(
         self,
         (events, store): Store<'_>,
-    ) -> Result<<Self as Call>::Answer, Problem> {
+    ) -> Result<<Self as Call>::Response, Problem> {
         let ownership = events.ownership();
         ownership.check().await?;
         let is_proof = matches!(self, Self::InDoubt | Self::Marks(_));

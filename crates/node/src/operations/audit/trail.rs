@@ -29,7 +29,7 @@ pub(crate) enum WriteAudit {
 impl Call for WriteAudit {
     const NAME: &'static str = "write-audit";
     const MAY_REPEAT: bool = false;
-    type Answer = u64;
+    type Response = u64;
 }
 
 impl Trail {

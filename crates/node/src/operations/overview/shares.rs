@@ -38,7 +38,7 @@ pub(crate) struct Measure {
 impl Call for Measure {
     const NAME: &'static str = "measure";
     const MAY_REPEAT: bool = true;
-    type Answer = Part;
+    type Response = Part;
 }
 
 impl Measure {

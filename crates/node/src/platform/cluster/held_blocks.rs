@@ -1,4 +1,4 @@
-//! Which blocks a share answers for.
+//! The blocks of names that a share holds, and how far each has moved.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -18,15 +18,15 @@ pub(crate) enum Phase {
 }
 
 /// The phase of each block. At the owner, all are away.
-pub(crate) struct Holding([AtomicU8; BLOCKS]);
+pub(crate) struct HeldBlocks([AtomicU8; BLOCKS]);
 
-impl Default for Holding {
+impl Default for HeldBlocks {
     fn default() -> Self {
         Self([const { AtomicU8::new(Phase::Away as u8) }; BLOCKS])
     }
 }
 
-impl Holding {
+impl HeldBlocks {
     pub(crate) fn phase(&self, block: u8) -> Phase {
         let all = [Phase::Away, Phase::Loading, Phase::Served, Phase::Draining];
         all[usize::from(self.0[usize::from(block)].load(Ordering::SeqCst))]
@@ -43,7 +43,7 @@ impl Holding {
         matches!(self.phase(block), Phase::Served | Phase::Draining)
     }
 
-    /// All blocks that it [has](Holding::has).
+    /// All blocks that it [has](HeldBlocks::has).
     pub(crate) fn blocks(&self) -> Blocks {
         Blocks::ALL.iter().filter(|block| self.has(*block)).collect()
     }

@@ -8,7 +8,7 @@ use handfast_storage::Spread;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    platform::cluster::held_blocks::Holding,
+    platform::cluster::held_blocks::HeldBlocks,
     problem::{Problem, codes},
 };
 
@@ -59,7 +59,7 @@ pub(crate) trait Call: Serialize + DeserializeOwned + Send {
     const NAME: &'static str;
     /// Whether it may be sent again after its answer was lost.
     const MAY_REPEAT: bool;
-    type Answer: Serialize + DeserializeOwned;
+    type Response: Serialize + DeserializeOwned;
 }
 
 /// The other nodes, as the owner or a share sees them. Cheap to clone.
@@ -70,12 +70,12 @@ pub struct Members {
     /// How they are reached.
     pub transport: Arc<dyn Transport>,
     /// The blocks that this share answers for.
-    pub(crate) holding: Arc<Holding>,
+    pub(crate) holding: Arc<HeldBlocks>,
 }
 
 impl Members {
     /// Fails as [`Transport::send`] does.
-    pub(crate) async fn call<C: Call>(&self, to: To, call: C) -> Result<C::Answer, Problem> {
+    pub(crate) async fn call<C: Call>(&self, to: To, call: C) -> Result<C::Response, Problem> {
         self.send::<C>(to, encode(&call)).await
     }
 
@@ -84,7 +84,7 @@ impl Members {
         &self,
         map: &Map,
         call: C,
-    ) -> Vec<Result<C::Answer, Problem>> {
+    ) -> Vec<Result<C::Response, Problem>> {
         let (body, mut calls) = (encode(&call), Vec::new());
         for share in &map.shares {
             calls.push(self.send::<C>(To::Share(share.epoch), body.clone()));
@@ -92,7 +92,7 @@ impl Members {
         join_all(calls).await
     }
 
-    async fn send<C: Call>(&self, to: To, body: Vec<u8>) -> Result<C::Answer, Problem> {
+    async fn send<C: Call>(&self, to: To, body: Vec<u8>) -> Result<C::Response, Problem> {
         let sent = Sent { to, name: C::NAME, may_repeat: C::MAY_REPEAT, body };
         serde_json::from_slice(&self.transport.send(sent).await?).map_err(|error| {
             let detail = format!("another node's answer to `{}` is not readable: {error}", C::NAME);
@@ -102,7 +102,7 @@ impl Members {
 }
 
 /// Reads a call, carries it out, and writes its answer.
-pub(crate) async fn serve<C: Call, F: Future<Output = Result<C::Answer, Problem>>>(
+pub(crate) async fn serve<C: Call, F: Future<Output = Result<C::Response, Problem>>>(
     body: &[u8],
     carry_out: impl FnOnce(C) -> F,
 ) -> Result<Vec<u8>, Problem> {

@@ -1,4 +1,4 @@
-//! Asks all shares of a spread cluster the same, and knows for which blocks no answer came.
+//! Sends one call to all shares of a spread cluster, and reports the blocks without a response.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub(crate) async fn part<T: Serialize>(
 /// Asks all shares.
 pub(crate) async fn gather<C, T>(members: &Members, call: C) -> Gathered<T>
 where
-    C: Call<Answer = Part> + Clone,
+    C: Call<Response = Part> + Clone,
     T: DeserializeOwned,
 {
     gather_of(members, Blocks::ALL, call, PATIENCE).await
@@ -77,7 +77,7 @@ pub(crate) async fn gather_of<C, T>(
     patience: Duration,
 ) -> Gathered<T>
 where
-    C: Call<Answer = Part> + Clone,
+    C: Call<Response = Part> + Clone,
     T: DeserializeOwned,
 {
     let (end, mut pauses) = (Instant::now() + patience, PAUSES_MS.into_iter());

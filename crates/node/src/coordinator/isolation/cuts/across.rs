@@ -61,7 +61,7 @@ impl Call for CutStep {
     const NAME: &'static str = "cut";
     const MAY_REPEAT: bool = false;
     /// The blocks for which the share vouches. None if the step has failed.
-    type Answer = Blocks;
+    type Response = Blocks;
 }
 
 /// The cuts that are under way.

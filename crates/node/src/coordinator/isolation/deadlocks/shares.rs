@@ -50,7 +50,7 @@ type Rank = (bool, u64);
 impl Call for ReportWaits {
     const NAME: &'static str = "report-waits";
     const MAY_REPEAT: bool = false;
-    type Answer = ();
+    type Response = ();
 }
 
 /// Tells a share which of its runs give way, each with its branch that waits.
@@ -64,7 +64,7 @@ pub(crate) struct GiveWay {
 impl Call for GiveWay {
     const NAME: &'static str = "give-way";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 /// At a share: the reports on their way.

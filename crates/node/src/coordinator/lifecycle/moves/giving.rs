@@ -23,7 +23,7 @@ use crate::coordinator::{lifecycle::Lifecycle, model::refusal};
 use crate::{
     platform::{
         cluster::{
-            held_blocks::{Holding, Phase},
+            held_blocks::{HeldBlocks, Phase},
             node_calls::Members,
         },
         partition_host::Partition,
@@ -96,7 +96,7 @@ impl Lifecycle {
         &self,
         partition: &mut Partition<Transaction>,
         blocks: Blocks,
-        holding: &Holding,
+        holding: &HeldBlocks,
     ) -> Result<(), LogError> {
         let given_up = partition.give_up(blocks, self.runs.now_ms())?;
         // Before a caller wakes, so that it can tell why its wait has ended.

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Rules, plan::kind, responses};
 use crate::{
-    config::Speaks,
+    config::BranchContent,
     problem::{Problem, codes},
     template::{EVENT_TYPE, PUBLISH, example_path},
 };
@@ -56,9 +56,9 @@ fn named(fields: &[(&'static str, bool)]) -> Vec<&'static str> {
 
 /// Checks that a branch of a database, a shard or the event store prepares, and has no fields of
 /// services.
-pub(super) fn check_none(branch: &wire::Branch, speaks: Speaks) -> Result<(), Problem> {
+pub(super) fn check_none(branch: &wire::Branch, speaks: BranchContent) -> Result<(), Problem> {
     let name = &branch.resource;
-    if kind(branch) != BranchKind::Prepare && matches!(speaks, Speaks::Sql(_)) {
+    if kind(branch) != BranchKind::Prepare && matches!(speaks, BranchContent::Sql(_)) {
         let detail = format!("`{name}` is not a service: its steps and deliveries have `do.sql`");
         let cure = "Write `\"do\": {\"sql\": […]}`, or leave `kind` out for `sql` that prepares.";
         return wrong(detail, cure);

@@ -21,7 +21,7 @@ use handfast_wire::{
 };
 
 use crate::{
-    config::Speaks,
+    config::BranchContent,
     problem::{Problem, codes},
 };
 
@@ -51,7 +51,7 @@ fn wrong<T>(detail: String) -> Result<T, Problem> {
 pub(super) fn guarded(
     mut work: Work,
     (fence, number): (&Fence, i64),
-    speaks: Speaks,
+    speaks: BranchContent,
 ) -> Result<Work, Problem> {
     let lock = &fence.lock;
     let guard = |sql: &mut Sql, dialect| {
@@ -63,8 +63,8 @@ pub(super) fn guarded(
         sql.statements.insert(0, Statement { text, params, ..Statement::default() });
     };
     match (&mut work, speaks) {
-        (Work::Sql(sql), Speaks::Sql(dialect)) => guard(sql, dialect),
-        (Work::Calls(calls), Speaks::Sql(dialect)) => {
+        (Work::Sql(sql), BranchContent::Sql(dialect)) => guard(sql, dialect),
+        (Work::Calls(calls), BranchContent::Sql(dialect)) => {
             calls.act.sql.iter_mut().for_each(|sql| guard(sql, dialect));
         }
         (Work::Keys(ops), _) => {

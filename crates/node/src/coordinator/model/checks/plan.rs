@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 
 use super::{Rules, Trace, retry, rules, sql_steps, within};
 use crate::{
-    config::Speaks,
+    config::BranchContent,
     coordinator::model::items,
     problem::{Problem, codes},
     template::{check, evaluate},
@@ -297,7 +297,7 @@ impl Rules {
         check_asking(&request.branches)?;
         match self.resources.get(&ask.resource) {
             None => return Err(self.unknown_resource(&ask.resource)),
-            Some(Speaks::Service) if !self.brokers.contains_key(&ask.resource) => {}
+            Some(BranchContent::Service) if !self.brokers.contains_key(&ask.resource) => {}
             Some(_) => return wrong("only a service can be asked"),
         }
         let asks = wire::Branch { act: Some(ask.call.clone()), ..wire::Branch::default() };

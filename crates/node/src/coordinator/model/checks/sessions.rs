@@ -5,7 +5,7 @@ use handfast_wire::{self as wire, BeginTransaction};
 
 use super::Rules;
 use crate::{
-    config::Speaks,
+    config::BranchContent,
     coordinator::model::requests::Present,
     problem::{Problem, codes},
 };
@@ -33,7 +33,7 @@ impl Rules {
                 let problem = Problem::new(&codes::WRONG_SHAPE, "`sessions` needs `open`");
                 return Err(problem.cure("Add `\"open\": true`."));
             }
-            let is_database = matches!(self.resources.get(resource), Some(Speaks::Sql(_)));
+            let is_database = matches!(self.resources.get(resource), Some(BranchContent::Sql(_)));
             let (resource, has_ask) = (resource.clone(), request.ask.is_some());
             let session = self.session(name.clone(), resource, is_database, has_ask);
             request.branches.push(session.map_err(|problem| problem.branch(name))?);

@@ -14,7 +14,7 @@ pub(super) fn check(request: &BeginTransaction) -> Result<(), Problem> {
         return Ok(());
     }
     let own_connections = "Take a cut with POST /v1/cuts, and read it in your own connections.";
-    first([
+    reject_unsupported([
         (request.open, "`open`", own_connections),
         (request.hold, "`hold`", NOT_RECORDED),
         (!request.decide.is_log(), "`decide`", NOT_RECORDED),
@@ -28,14 +28,14 @@ pub(super) fn check(request: &BeginTransaction) -> Result<(), Problem> {
         check_branch(branch).map_err(|problem| problem.branch(&branch.name))?;
     }
     let cure = "Give each branch only what it reads, with its values as parameters.";
-    first([(plan::is_needed(request), "`after`, conditions, waits or outputs", cure)])
+    reject_unsupported([(plan::is_needed(request), "`after`, conditions, waits or outputs", cure)])
 }
 
 fn check_branch(branch: &wire::Branch) -> Result<(), Problem> {
     let writes =
         |op: &KeyOp| matches!(op, KeyOp::Put { .. } | KeyOp::Add { .. } | KeyOp::Delete { .. });
     let is_called = branch.kind.is_some() || branch.attempt.is_some();
-    first([
+    reject_unsupported([
         (is_called, "steps, deliveries or reservations", ONLY_READS),
         (branch.keys.iter().flatten().any(writes), "`put`, `add` or `delete`", ONLY_READS),
         (branch.events.is_some(), "`events`", ONLY_READS),
@@ -48,9 +48,9 @@ fn check_branch(branch: &wire::Branch) -> Result<(), Problem> {
     ])
 }
 
-/// Refuses the first that is there: whether it is, what it is, and the cure.
-fn first<const N: usize>(all: [(bool, &str, &str); N]) -> Result<(), Problem> {
-    let Some((_, what, cure)) = all.into_iter().find(|(is_there, ..)| *is_there) else {
+/// Rejects the first unsupported option. Each entry is (is set, name, cure).
+fn reject_unsupported<const N: usize>(all: [(bool, &str, &str); N]) -> Result<(), Problem> {
+    let Some((_, what, cure)) = all.into_iter().find(|(is_set, ..)| *is_set) else {
         return Ok(());
     };
     let detail = format!("the isolation `snapshot` does not go with {what}");

@@ -207,7 +207,9 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         | Record::Returned { branch, .. }
         | Record::Responded { branch, .. }
         | Record::Refused { branch, .. }
-        | Record::Rescheduled { branch, .. } => about(view, branch, |it| waits::said(it, record)),
+        | Record::Rescheduled { branch, .. } => {
+            about(view, branch, |it| waits::describe(it, record))
+        }
     }
 }
 
@@ -221,7 +223,7 @@ fn done(view: &wire::Transaction, branch: Index) -> (&'static str, CallKind) {
 fn about(
     view: &wire::Transaction,
     at: Index,
-    say: impl FnOnce(&wire::BranchView) -> waits::Said,
+    say: impl FnOnce(&wire::BranchView) -> waits::KindAndDetail,
 ) -> Line {
     let branch = view.branches.get(usize::from(at));
     let (what, detail) = branch.map(say).unwrap_or_default();

@@ -29,7 +29,7 @@ pub(crate) struct ResourceAtShare {
 impl Call for ListResources {
     const NAME: &'static str = "seen-resources";
     const MAY_REPEAT: bool = true;
-    type Answer = Vec<ResourceAtShare>;
+    type Response = Vec<ResourceAtShare>;
 }
 
 /// Each resource as each share sees it, with the share's number, and whether no share is missing.

@@ -39,7 +39,7 @@ pub(crate) struct OpenRunsPage {
 impl Call for ListOpenRuns {
     const NAME: &'static str = "open-runs";
     const MAY_REPEAT: bool = true;
-    type Answer = OpenRunsPage;
+    type Response = OpenRunsPage;
 }
 
 pub(crate) async fn prune(

@@ -39,19 +39,19 @@ pub(crate) struct ServerChanged {
 impl Call for EndedBranches {
     const NAME: &'static str = "ended-branches";
     const MAY_REPEAT: bool = true;
-    type Answer = Vec<FinishedBranch>;
+    type Response = Vec<FinishedBranch>;
 }
 
 impl Call for Differences {
     const NAME: &'static str = "differences";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl Call for ServerChanged {
     const NAME: &'static str = "server-changed";
     const MAY_REPEAT: bool = true;
-    type Answer = bool;
+    type Response = bool;
 }
 
 pub(super) async fn ended(

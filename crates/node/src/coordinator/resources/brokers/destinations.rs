@@ -24,13 +24,13 @@ pub(crate) enum Destination {
     Unknown,
 }
 
-/// An answer, and until when it counts. Those who ask at the same time share one question.
-type Answer = Arc<OnceCell<(Destination, Instant)>>;
+/// The broker's response, and when it expires. Concurrent callers share one request.
+type CachedLookup = Arc<OnceCell<(Destination, Instant)>>;
 
 pub(super) struct Destinations {
     /// How long a transaction may wait for an answer.
     within: Duration,
-    answers: Mutex<HashMap<String, Answer>>,
+    answers: Mutex<HashMap<String, CachedLookup>>,
 }
 
 impl Destinations {
@@ -68,16 +68,16 @@ impl Destinations {
         self.answers.lock().remove(to);
     }
 
-    fn answer(&self, to: &str) -> Answer {
+    fn answer(&self, to: &str) -> CachedLookup {
         let mut answers = self.answers.lock();
-        let counts = |answer: &&Answer| answer.get().is_none_or(|it| Instant::now() < it.1);
+        let counts = |answer: &&CachedLookup| answer.get().is_none_or(|it| Instant::now() < it.1);
         if let Some(answer) = answers.get(to).filter(counts) {
             return Arc::clone(answer);
         }
         if answers.len() >= DESTINATIONS_MAX {
             answers.clear();
         }
-        let answer = Answer::default();
+        let answer = CachedLookup::default();
         answers.insert(to.into(), Arc::clone(&answer));
         answer
     }

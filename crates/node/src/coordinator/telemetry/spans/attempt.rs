@@ -25,7 +25,7 @@ use super::{
     server::ServerAddress,
 };
 use crate::{
-    config::Speaks,
+    config::BranchContent,
     coordinator::{
         model::{CallKind, checks::speaks, first_run_id},
         telemetry::otlp::{Kind, Span},
@@ -117,7 +117,7 @@ fn describe(
         span.text("messaging.system", system);
         span.text("messaging.operation.name", "send");
         span.text("messaging.operation.type", "send");
-    } else if let Speaks::Sql(dialect) = speaks(at.can) {
+    } else if let BranchContent::Sql(dialect) = speaks(at.can) {
         let system = if dialect == Dialect::Postgres { "postgresql" } else { "mysql" };
         span.text("db.system.name", system);
         // Other calls run the user's statements, which have no single name.

@@ -73,20 +73,20 @@ impl Call for AskLocks {
     const NAME: &'static str = "ask-resource-locks";
     const MAY_REPEAT: bool = true;
     /// The owner's epoch, if they are granted.
-    type Answer = Result<u32, Refusal>;
+    type Response = Result<u32, Refusal>;
 }
 
 impl Call for KeepLocks {
     const NAME: &'static str = "keep-resource-locks";
     const MAY_REPEAT: bool = true;
-    type Answer = ();
+    type Response = ();
 }
 
 impl Call for PollLocks {
     const NAME: &'static str = "poll-resource-locks";
     const MAY_REPEAT: bool = true;
     /// The blocks whose holders are all among these.
-    type Answer = (Blocks, Vec<Holder>);
+    type Response = (Blocks, Vec<Holder>);
 }
 
 /// What wakes the task of a share, or that of the owner.

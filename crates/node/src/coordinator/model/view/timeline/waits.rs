@@ -11,10 +11,10 @@ use crate::{
 };
 
 /// What happened, and its detail.
-pub(super) type Said = (&'static str, String);
+pub(super) type KindAndDetail = (&'static str, String);
 
 /// What a record about the rules of a branch means; nothing for any other record.
-pub(super) fn said(branch: &BranchView, record: Record) -> Said {
+pub(super) fn describe(branch: &BranchView, record: Record) -> KindAndDetail {
     match record {
         Record::Reached { .. } => reached(branch),
         Record::Skipped { cancelled, .. } => skipped(branch, cancelled),
@@ -28,12 +28,12 @@ pub(super) fn said(branch: &BranchView, record: Record) -> Said {
             ("refused", bounded(refusal_text(&code, &message)))
         }
         Record::Rescheduled { until_ms, reason, .. } => rescheduled(until_ms, &reason),
-        _ => Said::default(),
+        _ => KindAndDetail::default(),
     }
 }
 
 /// A branch's turn has come, and its rules let it go on.
-fn reached(branch: &BranchView) -> Said {
+fn reached(branch: &BranchView) -> KindAndDetail {
     let conditions = [&branch.only_if, &branch.require].into_iter().flatten();
     let conditions = conditions.map(String::as_str).collect::<Vec<_>>().join("; ");
     match branch.kind {
@@ -47,7 +47,7 @@ fn reached(branch: &BranchView) -> Said {
 }
 
 /// `cancelled` is the note of a cancellation.
-fn skipped(branch: &BranchView, cancelled: Option<String>) -> Said {
+fn skipped(branch: &BranchView, cancelled: Option<String>) -> KindAndDetail {
     match (cancelled, &branch.only_if) {
         (Some(note), _) => ("cancelled", note),
         (None, only_if) => {
@@ -56,7 +56,7 @@ fn skipped(branch: &BranchView, cancelled: Option<String>) -> Said {
     }
 }
 
-fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) -> Said {
+fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) -> KindAndDetail {
     let until = until(until_ms);
     match &branch.signal {
         Some(_) if !branch.signals.is_empty() => {
@@ -68,7 +68,7 @@ fn waiting(branch: &BranchView, undo: bool, until_ms: Option<u64>) -> Said {
     }
 }
 
-fn rescheduled(until_ms: u64, reason: &str) -> Said {
+fn rescheduled(until_ms: u64, reason: &str) -> KindAndDetail {
     ("rescheduled", format!("{}: {reason}", until(Some(until_ms))))
 }
 
@@ -79,12 +79,12 @@ fn until(at_ms: Option<u64>) -> String {
 }
 
 /// `refused` is the message of a refusal.
-fn replied(undo: bool, refused: Option<String>, late: bool) -> Said {
+fn replied(undo: bool, refused: Option<String>, late: bool) -> KindAndDetail {
     let result = refused.map_or("is done".into(), |why| format!("is refused: {why}"));
     (if late { "replied too late" } else { "replied" }, format!("its {} {result}", call(undo)))
 }
 
-fn responded(Response { status, rule, begins_polling, .. }: Response) -> Said {
+fn responded(Response { status, rule, begins_polling, .. }: Response) -> KindAndDetail {
     let rule = rule.map(|rule| format!(", which matches `{rule}`")).unwrap_or_default();
     let polled = if begins_polling { "; its result is polled" } else { "" };
     ("responded", format!("{status}{rule}{polled}"))
