@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from files import Container, dockerfile, run
+from handfast.testing import Process
 
 #: Not 127.0.0.1, where any outgoing connection could take a port before its server does.
 HOST = "127.0.0.2"
@@ -34,7 +35,7 @@ class Stage:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.ports: dict[str, int] = {}
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Process] = {}
         # No setting or proxy of the caller gets in.
         self.variables = {"PATH": f"{directory}/bin:{os.environ['PATH']}"}
         (directory / "bin").mkdir()
@@ -77,15 +78,12 @@ class Stage:
     def spawn(self, container: Container, command: list[str], directory: Path) -> None:
         """Starts a process, which the kernel kills if this one dies."""
         variables = {key: self.mapped(container, it) for key, it in container.variables.items()}
-        with (self.directory / f"{container.name}.log").open("a") as log:
-            self.processes[container.name] = subprocess.Popen(
-                ["setpriv", "--pdeathsig=KILL", *command],
-                env=self.variables | variables,
-                cwd=directory,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
+        self.processes[container.name] = Process(
+            ["setpriv", "--pdeathsig=KILL", *command],
+            self.directory / f"{container.name}.log",
+            env=self.variables | variables,
+            cwd=directory,
+        )
 
     def start(self, node: Container) -> None:
         """Starts a node, and waits until it is well."""
@@ -127,12 +125,9 @@ class Stage:
 
     def wait(self, container: Container) -> None:
         """Waits until all probes succeed."""
-
-        def is_well() -> bool:
-            assert self.processes[container.name].poll() is None, f"{container.name} has ended"
-            return all(self.passes(container, probe) for probe in container.probes)
-
-        until(f"{container.name} is well", is_well)
+        self.processes[container.name].wait_until(
+            lambda: all(self.passes(container, probe) for probe in container.probes), interval=0.2
+        )
 
     def stop(self, node: Container) -> None:
         """Stops a node as a runtime does. It must end by itself, and then fail every probe."""
@@ -143,9 +138,7 @@ class Stage:
 
     def kill(self, node: Container) -> None:
         """Ends a node without warning."""
-        process = self.processes.pop(node.name)
-        process.kill()
-        process.wait()
+        self.processes.pop(node.name).kill()
 
     def close(self) -> None:
         """Ends what still runs."""

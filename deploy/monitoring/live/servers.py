@@ -19,6 +19,8 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
 
+from handfast.testing import Process
+
 Command = list[str | Path]
 
 MONITORING = Path(__file__).resolve().parent.parent
@@ -118,7 +120,7 @@ class Servers:
 
     def __init__(self, binary: str, directory: Path, stack: ExitStack) -> None:
         self.binary, self.directory, self.stack = binary, directory, stack
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Process] = {}
         service, self.till = ServiceServer(), ServiceServer()
         for one in (service, self.till):
             threading.Thread(target=one.serve_forever, daemon=True).start()
@@ -161,25 +163,13 @@ class Servers:
         return done.returncode, done.stdout + done.stderr
 
     def start(self, name: str, command: Command, **options: Any) -> None:
-        with (self.directory / f"{name}.log").open("w") as log:
-            process = subprocess.Popen(
-                command, cwd=self.directory, env=ENV, stdout=log, stderr=log, **options
-            )
-        self.processes[name] = process
+        log = self.directory / f"{name}.log"
+        self.processes[name] = process = Process(command, log, cwd=self.directory, **options)
         self.stack.callback(process.wait)
         self.stack.callback(process.terminate)
 
-    def await_ready(self, name: str, is_ready: Callable[[], bool]) -> None:
-        def problems() -> list[str]:
-            log = (self.directory / f"{name}.log").read_text()
-            if self.processes[name].poll() is not None:
-                raise SystemExit(f"{name} has exited:\n{log}")
-            return [] if is_ready() else [f"{name} is not ready:\n{log}"]
-
-        until_none(problems)
-
     def await_url(self, name: str, url: str) -> None:
-        self.await_ready(name, lambda: call("GET", url)[0] == 200)
+        self.processes[name].wait_until(lambda: call("GET", url)[0] == 200)
 
     def start_postgres(self, port: str) -> None:
         programs, data = postgres_programs(), self.directory / "postgres"
@@ -198,7 +188,7 @@ class Servers:
         address = ["-h", HOST, "-p", port]
         self.start("postgres", [programs / "postgres", "-D", data, *address, *settings], **user)
         ready: Command = [programs / "pg_isready", "--quiet", *address]
-        self.await_ready("postgres", lambda: subprocess.run(ready).returncode == 0)
+        self.processes["postgres"].wait_until(lambda: not subprocess.call(ready), interval=0.25)
         table = "CREATE TABLE account AS SELECT 1 AS id, 0 AS balance"
         psql: Command = [programs / "psql", "-Xq", "-U", "postgres", *address]
         subprocess.run([*psql, "-c", "CREATE DATABASE store", "-c", table], check=True)

@@ -1,4 +1,4 @@
-"""What the scenarios run on. It uses no SDK, so that no SDK judges itself."""
+"""What the scenarios run on. It uses an SDK only to start nodes, so that none judges itself."""
 
 import time
 from collections.abc import Callable

@@ -1,38 +1,19 @@
 """The real node, which scenarios kill and start again."""
 
 import secrets
-import signal
-import socket
-import subprocess
 from pathlib import Path
 from typing import Any
 
 import httpx
 
+from handfast import testing
+
 from . import PATIENCE, SCOPED_TOKEN, SECRET, TOKEN, WRITE_TOKEN, eventually
 
 
-def reserve_port() -> socket.socket:
-    """A port that refuses connections. Only a server with SO_REUSEADDR, like the node, gets it."""
-    held = socket.socket()
-    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    held.bind(("127.0.0.1", 0))
-    return held
-
-
 class Node:
-    def __init__(self, binary: str, directory: Path, resources: dict[str, str]) -> None:
-        self.binary, self.directory = binary, directory
-        self.reserved = reserve_port()
-        self.port: int = self.reserved.getsockname()[1]
-        self.url = f"http://127.0.0.1:{self.port}"
-        self.http = httpx.Client(
-            base_url=self.url,
-            headers={"Authorization": f"Bearer {TOKEN}"},
-            timeout=PATIENCE,
-            trust_env=False,
-            verify=False,
-        )
+    def __init__(self, directory: Path, resources: dict[str, str]) -> None:
+        self.binary, self.directory = testing.binary(), directory
         files = {"token": TOKEN, "scoped": SCOPED_TOKEN, "write": WRITE_TOKEN, "secret": SECRET}
         for name, content in files.items():
             (directory / name).touch(0o600)
@@ -40,9 +21,7 @@ class Node:
         self.cluster = f"c{secrets.token_hex(3)}"
         lines = [
             f'cluster = "{self.cluster}"',
-            f'listen = "127.0.0.1:{self.port}"',
             "recovery_interval_ms = 1000",
-            "test_clock = true",
             '[auth.tokens.suite]\nrole = "operate"\ntoken_file = "token"',
             '[auth.tokens.writer]\nrole = "write"\ntoken_file = "write"',
             '[auth.tokens.scoped]\nrole = "write"\ntoken_file = "scoped"',
@@ -52,31 +31,18 @@ class Node:
             lines.append(f'[resources.{name}]\nurl = "{url}"')
             if url.startswith("service+"):
                 lines.append('signing_secret_file = "secret"')
-        (directory / "handfast.toml").write_text("\n".join(lines))
-        self.start()
-
-    def start(self) -> None:
-        with (self.directory / "node.log").open("a") as log:
-            command = [self.binary, "serve", "--config", "handfast.toml"]
-            self.process = subprocess.Popen(command, cwd=self.directory, stderr=log, env={})
-        eventually(self.is_ready)
-
-    def is_ready(self) -> bool:
-        assert self.process.poll() is None, (self.directory / "node.log").read_text()
-        try:
-            return self.http.get("/readyz").is_success
-        except httpx.TransportError:
-            return False
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def pause(self) -> None:
-        self.process.send_signal(signal.SIGSTOP)
-
-    def resume(self) -> None:
-        self.process.send_signal(signal.SIGCONT)
+        config = directory / "handfast.toml"
+        config.write_text("\n".join(lines))
+        node = testing.Node(config=config, directory=directory, env={}, timeout=PATIENCE)
+        self.url, self.start, self.kill = node.url, node.start, node.kill
+        self.pause, self.resume = node.pause, node.resume
+        self.http = httpx.Client(
+            base_url=self.url,
+            headers={"Authorization": f"Bearer {TOKEN}"},
+            timeout=PATIENCE,
+            trust_env=False,
+            verify=False,
+        )
 
     def advance(self, by_ms: int) -> None:
         """Skips time, for every transaction of this node."""

@@ -70,7 +70,7 @@ def service(any_service):
 def node(tmp_path_factory, ledger, shop, any_service):
     resources = {"ledger": ledger.node_url, "shop": shop.node_url}
     resources["service"] = f"service+{any_service.url}"
-    node = Node(os.environ["HANDFAST_BINARY"], tmp_path_factory.mktemp("node"), resources)
+    node = Node(tmp_path_factory.mktemp("node"), resources)
     yield node
     node.kill()
 

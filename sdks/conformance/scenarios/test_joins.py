@@ -34,7 +34,7 @@ class World:
             database.let_node_end_connections()
             resources[database.resource] = database.node_url
         self.service = service
-        self.node = Node(os.environ["HANDFAST_BINARY"], directory, resources)
+        self.node = Node(directory, resources)
         self.network = Network(self.node.url)
         self.programs = Programs(self.network.to_node.url, self.ledger.url)
 

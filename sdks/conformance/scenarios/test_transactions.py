@@ -1,10 +1,10 @@
 import json
+import socket
 import threading
 from decimal import Decimal
 
 import httpx
 from harness import PATIENCE
-from harness.node import reserve_port
 
 
 def step(name="a", **more):
@@ -75,7 +75,8 @@ def test_a_killed_node_is_waited_for(program, node, service, name):
 
 
 def test_a_dead_address_is_passed_over(start, node, service):
-    with reserve_port() as dead:
+    with socket.socket() as dead:
+        dead.bind(("127.0.0.1", 0))
         program = start(f"http://127.0.0.1:{dead.getsockname()[1]},{node.url}")
         assert program.run("submit", branches=[step()])["outcome"] == "committed"
 

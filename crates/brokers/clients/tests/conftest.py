@@ -10,8 +10,10 @@ pytest.register_assert_rewrite("every_broker")
 def node(tmp_path):
     node = Node(tmp_path)
     yield node
-    node.kill()
-    print(*(line for line in node.log.open() if '"INFO"' not in line))
+    if node.launcher:
+        node.kill()
+        node.launcher.close()
+        print(*(line for line in node.launcher.log().splitlines(True) if '"INFO"' not in line))
 
 
 @pytest.fixture

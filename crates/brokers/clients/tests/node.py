@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import threading
 import time
@@ -10,6 +9,8 @@ import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
+
+from handfast import testing
 
 HANDFAST = os.environ["HANDFAST_BINARY"]
 ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith("HANDFAST_")}
@@ -32,8 +33,7 @@ def until(find):
 
 class Node:
     def __init__(self, directory):
-        self.directory, self.process = directory, None
-        self.log = directory / "node.log"
+        self.directory, self.launcher = directory, None
 
     def start(self, url, resources=None, **subscriptions):
         """Starts it with a broker `bus`. A subscription reads that, unless it says otherwise."""
@@ -44,30 +44,17 @@ class Node:
         for name, settings in subscriptions.items():
             for key, value in {"resource": "bus", **settings}.items():
                 lines.append(f"subscriptions.{name}.{key} = {json.dumps(value)}")
-        (self.directory / "node.toml").write_text("\n".join(lines))
-        self.restart()
+        config = self.directory / "node.toml"
+        config.write_text("\n".join(lines))
+        if self.launcher:
+            return self.restart()
+        options = {"config": config, "directory": self.directory, "timeout": PATIENCE_SECONDS}
+        self.launcher = testing.Node(settings={"test_clock": False}, **options)
+        self.url, self.kill = self.launcher.url, self.launcher.kill
 
     def restart(self):
-        self.kill()
-        serve = [HANDFAST, "serve", "--config", "node.toml", "--data-dir", "data"]
-        with self.log.open("wb") as log:
-            self.process = subprocess.Popen(
-                [*serve, "--listen", "127.0.0.1:0", "--json"],
-                cwd=self.directory,
-                env=ENVIRONMENT,
-                stdout=log,
-                stderr=log,
-            )
-        self.url = until(self._listens)[1]
-
-    def _listens(self):
-        assert self.process.poll() is None, self.log.read_text()
-        return re.search(r"(http://127\.0\.0\.1:\d+)\D", self.log.read_text())
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+        self.launcher.kill()
+        self.launcher.start()
 
     def api(self, line, body=None):
         method, path = line.split()

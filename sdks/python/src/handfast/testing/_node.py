@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
+import sys
 import tempfile
-import time
 from collections.abc import Mapping
+from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
@@ -18,6 +21,7 @@ import httpx
 from .._io import block
 from .._link.node_calls import millis
 from ..client import Handfast
+from ._process import Process
 
 
 def binary() -> str:
@@ -28,12 +32,26 @@ def binary() -> str:
     return found
 
 
+def _reserve_port(stack: ExitStack) -> int:
+    """Keeps other sockets off a killed node's port. Only Linux lets the node share a held port."""
+    if sys.platform != "linux":
+        return 0
+    held = stack.enter_context(socket.socket())
+    held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    held.bind(("127.0.0.1", 0))
+    return int(held.getsockname()[1])
+
+
 class Node:
     """A node on a free loopback port with a temporary directory. It is ready when this returns.
 
-    `resources` maps names to addresses; `settings` are those of `handfast serve --set`.
-    Its clock runs as usual, and `advance` moves it ahead.
+    `resources` maps names to addresses; `settings` are those of `handfast serve --set`, and
+    `config` is its file of settings. A `directory` of your own takes the data and the log, and is
+    kept. `env` is that of `Process`. Its clock runs as usual, and `advance` moves it ahead.
     """
+
+    process: Process
+    """The process of its last start."""
 
     def __init__(
         self,
@@ -41,42 +59,49 @@ class Node:
         settings: Mapping[str, object] | None = None,
         *,
         timeout: float = 60,
+        config: Path | None = None,
+        directory: Path | None = None,
+        env: Mapping[str, str] | None = None,
     ) -> None:
-        self._command = [binary(), "serve", "--json", "--test-clock"]
+        self._command = [
+            binary(),
+            "serve",
+            "--json",
+            *(["--config", str(config)] if config else []),
+        ]
         for name, address in (resources or {}).items():
             self._command += ["--resource", f"{name}={address}"]
-        for key, value in (settings or {}).items():
+        for key, value in {"test_clock": True, **(settings or {})}.items():
             text = str(value).lower() if isinstance(value, bool) else value
             self._command += ["--set", f"{key}={text}"]
-        self._timeout = timeout
-        self._process: subprocess.Popen[bytes] | None = None
-        self.directory = Path(tempfile.mkdtemp(prefix="handfast-"))
-        self.url = "http://127.0.0.1:0"
-        try:
-            self.start()
-        except BaseException:
-            self.close()
-            raise
+        self._timeout, self._env = timeout, env
+        with ExitStack() as stack:
+            self.directory = directory or Path(tempfile.mkdtemp(prefix="handfast-"))
+            if directory is None:
+                stack.callback(shutil.rmtree, self.directory, ignore_errors=True)
+            self.url = f"http://127.0.0.1:{_reserve_port(stack)}"
+            self._launch()
+            self._stack = stack.pop_all()
 
     def start(self) -> None:
         """Starts the node again after `kill`, with the same address and data."""
-        if self._process is not None:
+        if self.process.poll() is None:
             raise RuntimeError("the node runs already: call `kill` first")
+        self._launch()
+
+    def _launch(self) -> None:
         listen = self.url.removeprefix("http://")
         command = [*self._command, "--listen", listen, "--data-dir", str(self.directory / "data")]
-        # The developer's own settings must not point a test at real data.
-        env = {name: text for name, text in os.environ.items() if not name.startswith("HANDFAST_")}
-        with (self.directory / "log").open("wb") as log:
-            self._process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env
-            )
-        end = time.monotonic() + self._timeout
-        with httpx.Client(trust_env=False, verify=False) as http:
-            while not self._is_ready(http):
-                if self._process.poll() is not None or time.monotonic() > end:
-                    self.kill()
-                    raise RuntimeError(f"the node did not become ready:\n{self.log()}")
-                time.sleep(0.01)
+        self.process = Process(command, self.directory / "log", env=self._env)
+        try:
+            with httpx.Client(trust_env=False, verify=False) as http:
+                is_ready = functools.partial(self._is_ready, http)
+                self.process.wait_until(is_ready, timeout=self._timeout, interval=0.01)
+        except BaseException as error:
+            self.kill()
+            if isinstance(error, RuntimeError):
+                raise RuntimeError(f"the node did not become ready:\n{self.log()}") from None
+            raise
 
     def _is_ready(self, http: httpx.Client) -> bool:
         for line in self.log().split("\n")[:-1]:
@@ -97,39 +122,27 @@ class Node:
 
     def log(self) -> str:
         """What the node has logged since its last start."""
-        return (self.directory / "log").read_text(errors="replace")
+        return self.process.output()
 
     def kill(self) -> None:
         """Ends the node as a crash would."""
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-            self._process = None
+        self.process.kill()
 
     def pause(self) -> None:
         """Freezes the node. Its connections stay open."""
-        self._signal(signal.SIGSTOP)
+        self.process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
         """Lets a paused node go on."""
-        self._signal(signal.SIGCONT)
-
-    def _signal(self, number: int) -> None:
-        if self._process is not None:
-            self._process.send_signal(number)
+        self.process.send_signal(signal.SIGCONT)
 
     def close(self) -> None:
         """Stops the node, which first finishes what it has decided, and removes its directory."""
-        try:
-            if self._process is not None:
-                self.resume()
-                self._process.terminate()
-                self._process.wait(10)
-        except subprocess.TimeoutExpired:
-            pass
-        finally:
-            self.kill()
-            shutil.rmtree(self.directory, ignore_errors=True)
+        with self._stack, suppress(subprocess.TimeoutExpired):
+            self._stack.callback(self.kill)
+            self.resume()
+            self.process.terminate()
+            self.process.wait(10)
 
     def __enter__(self) -> Node:
         return self
