@@ -6,6 +6,7 @@
 
 mod api;
 mod execution;
+mod for_features;
 mod incoming_calls;
 mod isolation;
 mod lifecycle;
@@ -92,10 +93,6 @@ impl Coordinator {
     /// It did not start; nothing has happened.
     pub fn start(settings: NodeSettings) -> Result<Self, StartError> {
         Lifecycle::start(settings).map(Self)
-    }
-
-    pub(crate) fn parts(&self) -> &Arc<Lifecycle> {
-        &self.0
     }
 
     /// The cluster's name.

@@ -230,7 +230,7 @@ impl Opened {
             tracing::warn!(%error, "the storage was not closed cleanly; nothing is lost");
         }
         if let Some(coordinator) = coordinator {
-            coordinator.parts().telemetry().spans().flush().await;
+            coordinator.telemetry().spans().flush().await;
         }
     }
 }

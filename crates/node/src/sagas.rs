@@ -120,7 +120,7 @@ impl Definitions {
             problem.hide(&self.scope);
             problem
         })?;
-        let resources = self.transactions.coordinator().parts().recovery().resources_now();
+        let resources = self.transactions.coordinator().local_resources();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));
         if let Some(there) = there {
@@ -201,7 +201,7 @@ impl Definitions {
             self.refresh().await?;
             RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
         };
-        self.transactions.coordinator().parts().role().run_or_forward(wanted, forwarded, here).await
+        self.transactions.coordinator().role().run_or_forward(wanted, forwarded, here).await
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

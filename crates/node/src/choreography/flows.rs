@@ -116,7 +116,7 @@ impl Flows {
 
     /// Whether an event that a run waits for may be among data that was lost.
     fn is_on_hold(&self) -> bool {
-        let holds = [self.hold(), self.0.transactions.coordinator().parts().runs().loss().hold()];
+        let holds = [self.hold(), self.0.transactions.coordinator().loss().hold()];
         holds.into_iter().flatten().any(Hold::is_on)
     }
 

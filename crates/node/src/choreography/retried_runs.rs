@@ -63,14 +63,14 @@ impl<'a> RetriedRuns<'a> {
     /// one waits.
     pub async fn go_to_known(&mut self, numbers: Vec<usize>) -> Result<(), Problem> {
         let gids = numbers.iter().map(|number| gid_of(self.first_gid, *number)).collect();
-        let found = self.transactions.coordinator().parts().api().first_known(gids).await?;
+        let found = self.transactions.coordinator().api().first_known(gids).await?;
         self.number = found.map_or(1, |index| numbers[index]);
         Ok(())
     }
 
     /// Whether a later try may be known. It is much cheaper than [`Self::go_to_known`].
     pub async fn may_have_later_try(&self) -> Result<bool, Problem> {
-        let api = self.transactions.coordinator().parts().api();
+        let api = self.transactions.coordinator().api();
         Ok(api.may_have_later_try(self.first_gid).await?)
     }
 
@@ -99,7 +99,7 @@ impl<'a> RetriedRuns<'a> {
                 Fate::Open => self.backoff.wait().await,
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
                 Fate::Again(_) if !self.has_begun => {
-                    let api = self.transactions.coordinator().parts().api();
+                    let api = self.transactions.coordinator().api();
                     match api.is_end_stored(&run.gid).await.map_err(Problem::from)? {
                         true => self.number += 1,
                         false => self.backoff.wait().await,

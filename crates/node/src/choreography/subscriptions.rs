@@ -84,10 +84,10 @@ impl Subscriptions {
             if let Action::Publish { broker, to } = &settings.action
                 && let Some(to) = handfast_wire::template::constant(to)
             {
-                coordinator.parts().resources().name_destinations(broker, [to]);
+                coordinator.participants().name_destinations(broker, [to]);
             }
             if let Some(broker) = &settings.broker {
-                coordinator.parts().resources().name_destinations(broker, [settings.from.clone()]);
+                coordinator.participants().name_destinations(broker, [settings.from.clone()]);
                 tasks.push(context.tasks.spawn(consumer::run(Arc::clone(&subscriber))));
             }
             tasks.push(context.tasks.spawn(worker::run(subscriber)));

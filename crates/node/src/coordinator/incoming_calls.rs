@@ -21,7 +21,7 @@ impl Transactions {
         name: &str,
         body: &[u8],
     ) -> Result<Vec<u8>, Problem> {
-        let parts = self.coordinator().parts();
+        let parts = &self.coordinator().0;
         let (isolation, resources, recovery) =
             (parts.isolation(), parts.resources(), parts.recovery());
         match name {
@@ -42,7 +42,7 @@ impl Transactions {
         name: &str,
         body: &[u8],
     ) -> Result<Vec<u8>, Problem> {
-        let parts = self.coordinator().parts();
+        let parts = &self.coordinator().0;
         let (isolation, execution, recovery) =
             (parts.isolation(), parts.execution(), parts.recovery());
         match name {

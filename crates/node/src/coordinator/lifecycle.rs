@@ -53,35 +53,35 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(crate) fn role(&self) -> &Role {
+    pub(super) fn role(&self) -> &Role {
         &self.role
     }
 
-    pub(crate) fn telemetry(&self) -> &Telemetry {
+    pub(super) fn telemetry(&self) -> &Telemetry {
         &self.telemetry
     }
 
-    pub(crate) fn runs(&self) -> &Arc<Runs> {
+    pub(super) fn runs(&self) -> &Arc<Runs> {
         &self.runs
     }
 
-    pub(crate) fn resources(&self) -> &Resources {
+    pub(super) fn resources(&self) -> &Resources {
         &self.resources
     }
 
-    pub(crate) fn isolation(&self) -> &Arc<Isolation> {
+    pub(super) fn isolation(&self) -> &Arc<Isolation> {
         &self.isolation
     }
 
-    pub(crate) fn execution(&self) -> &Execution {
+    pub(super) fn execution(&self) -> &Execution {
         &self.execution
     }
 
-    pub(crate) fn recovery(&self) -> &Arc<Recovery> {
+    pub(super) fn recovery(&self) -> &Arc<Recovery> {
         &self.recovery
     }
 
-    pub(crate) fn api(&self) -> &Arc<Api> {
+    pub(super) fn api(&self) -> &Arc<Api> {
         &self.api
     }
 

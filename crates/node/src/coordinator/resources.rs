@@ -145,7 +145,7 @@ impl Resources {
         }
     }
 
-    pub(crate) fn runs(&self) -> &Arc<Runs> {
+    pub(super) fn runs(&self) -> &Arc<Runs> {
         &self.runs
     }
 }

@@ -145,9 +145,7 @@ impl Node {
         let Features { coordinator, locks, keys, events, groups, projections, .. } =
             &self.0.features;
         let mut registry = Registry::with_prefix("handfast");
-        coordinator.register(&mut registry);
-        coordinator.parts().isolation().register_cuts(&mut registry);
-        coordinator.parts().telemetry().spans().register(&mut registry);
+        coordinator.register_all(&mut registry);
         self.overview().register(&mut registry).await;
         locks.register(&mut registry);
         keys.register(&mut registry);
@@ -255,7 +253,7 @@ impl Features {
         let coordinator = Coordinator::open(context, settings)?;
         opened.coordinator = Some(coordinator.clone());
         events.begin_maintenance();
-        coordinator.parts().runs().erase_deleted_events(&events);
+        coordinator.erase_deleted_events(&events);
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());

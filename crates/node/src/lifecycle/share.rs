@@ -106,9 +106,7 @@ impl Share {
     pub async fn metrics(&self) -> String {
         let Features { coordinator, keys, .. } = &self.0.features;
         let mut registry = Registry::with_prefix("handfast");
-        coordinator.register(&mut registry);
-        coordinator.parts().isolation().register_cuts(&mut registry);
-        coordinator.parts().telemetry().spans().register(&mut registry);
+        coordinator.register_all(&mut registry);
         keys.register(&mut registry);
         coordinator.metrics(&registry).await
     }

@@ -91,8 +91,7 @@ impl Call for Resume {
 
 impl Resume {
     pub(crate) fn at(coordinator: &Coordinator, keys: &Keys) -> Result<(), Problem> {
-        let holds = coordinator.parts().runs().loss().hold().into_iter().chain([keys.hold()]);
-        holds.for_each(Hold::end);
+        coordinator.loss().hold().into_iter().chain([keys.hold()]).for_each(Hold::end);
         Ok(())
     }
 }
@@ -145,10 +144,7 @@ impl Losses {
     /// The node must not answer, or its log cannot be read.
     pub async fn status(&self) -> Result<wire::Loss, Problem> {
         self.context.ownership.check().await?;
-        self.coordinator.parts().runs().read_held().await?;
-        let mut loss = self.known();
-        self.coordinator.parts().recovery().add_lost(&mut loss).await?;
-        Ok(loss)
+        Ok(self.coordinator.complete_loss_report(|| self.known()).await?)
     }
 
     /// Ends the hold, and returns what the node still cannot know. Held transactions go on waiting
@@ -181,12 +177,12 @@ impl Losses {
         let wire::EndBranches { branch, outcome, reason, anyway } = wanted;
         let (branch, commits) = (parse_branch(&branch)?, checks::seen(outcome)?);
         let signed = format!("{} (by {by})", needed_reason(reason)?);
-        self.coordinator.parts().recovery().end_lost(branch, (commits, anyway), signed).await
+        self.coordinator.end_lost_branches(branch, (commits, anyway), signed).await
     }
 
     /// A share that joins later reads from the store that the hold has ended.
     async fn resume_shares(&self) -> Result<(), Problem> {
-        let answers = self.coordinator.parts().role().call_all_shares(Resume {}).await?;
+        let answers = self.coordinator.role().call_all_shares(Resume {}).await?;
         answers.into_iter().collect::<Result<(), _>>().map_err(|why| {
             let detail = format!("a node may still be on hold: {}", why.line());
             Problem::new(&codes::NOT_WRITTEN, detail).cure("Repeat the command.")
@@ -195,15 +191,7 @@ impl Losses {
 
     fn holds(&self) -> Vec<&Hold> {
         let others = [self.locks.hold(), self.keys.hold(), self.groups.hold()];
-        self.coordinator
-            .parts()
-            .runs()
-            .loss()
-            .hold()
-            .into_iter()
-            .chain(others)
-            .chain(self.flows.hold())
-            .collect()
+        self.coordinator.loss().hold().into_iter().chain(others).chain(self.flows.hold()).collect()
     }
 
     /// What is known without asking anybody.
@@ -212,9 +200,8 @@ impl Losses {
         let mut loss = wire::Loss::default();
         loss.on_hold.extend(holds.iter().filter(|it| it.is_on()).map(|it| it.name().into()));
         loss.until_ms = holds.iter().filter_map(|hold| hold.lost_at_ms()).max();
-        loss.held = self.coordinator.parts().runs().loss().held();
-        let is_recent =
-            self.coordinator.parts().runs().loss().hold().and_then(Hold::lost_at_ms).is_some();
+        loss.held = self.coordinator.loss().held();
+        let is_recent = self.coordinator.loss().hold().and_then(Hold::lost_at_ms).is_some();
         let restored = self.restored.as_deref().filter(|_| is_recent);
         if let Some(restored) = restored.filter(|restored| restored.backup != Restored::COPY) {
             (loss.backup, loss.from_ms) =

@@ -86,7 +86,7 @@ impl Overview {
             shares::take_samples(coordinator.clone(), Arc::clone(&meter), Arc::clone(&history));
         context.tasks.spawn(samples);
         Self(Arc::new(Shared {
-            started_at_ms: coordinator.parts().role().time_of_day_ms(),
+            started_at_ms: coordinator.role().time_of_day_ms(),
             coordinator,
             groups,
             projections,
@@ -117,7 +117,7 @@ impl Overview {
         });
         // Rows stay locked also while the store is down, so the resources are reported then too.
         let (concerns, unchecked) = checked.await.unwrap_or_else(|| {
-            let resources = self.0.coordinator.parts().recovery().resources_now();
+            let resources = self.0.coordinator.local_resources();
             (concerns::of_resources(&resources, handfast_runtime::now_ms()), 1)
         });
         let is_subscription = |group: &str| self.0.groups.is_reserved(group);
@@ -179,14 +179,10 @@ impl Shared {
     /// An overview with all concerns, in no order.
     async fn check(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
         let Self { coordinator, meter, .. } = self;
-        let at_ms = coordinator.parts().role().time_of_day_ms();
-        let resources = coordinator
-            .parts()
-            .recovery()
-            .with_shares(coordinator.parts().recovery().resources_now());
+        let at_ms = coordinator.role().time_of_day_ms();
         let (census, mut resources, measured) = tokio::join!(
-            coordinator.parts().api().census_within(scope),
-            resources,
+            coordinator.api().census_within(scope),
+            coordinator.cluster_resources(),
             meter.measure(Some(scope))
         );
         let Measured { reading, damaged, refused, outcomes, .. } = measured;

@@ -77,7 +77,7 @@ impl Search<'_> {
             part.found.push(found("transaction", text, "gid"));
         }
         if let Some(id) = branch_id_in(text)
-            && let Some(gid) = coordinator.parts().api().gid_of_branch(&id).await?
+            && let Some(gid) = coordinator.api().gid_of_branch(&id).await?
         {
             part.found.push(found("transaction", &gid, "branch id"));
         }
@@ -105,8 +105,7 @@ impl Search<'_> {
     async fn by_trace(&self, text: &str) -> Part {
         let mut part = Searched::default();
         let Some(id) = trace_id_in(text) else { return Ok(part) };
-        let traced =
-            self.transactions.coordinator().parts().api().traced(id, TRACED_MAX + 1).await?;
+        let traced = self.transactions.coordinator().api().traced(id, TRACED_MAX + 1).await?;
         if traced.gids.len() > TRACED_MAX {
             part.incomplete.push(format!("The trace has more than {TRACED_MAX} transactions."));
         }
@@ -125,8 +124,7 @@ impl Search<'_> {
         }
         let limit = u32::try_from(FOUND_MAX + 1).ok();
         let filter = wire::ListFilter { prefix: Some(text.into()), limit, ..Default::default() };
-        let page =
-            self.transactions.coordinator().parts().api().list_within(filter, self.scope).await?;
+        let page = self.transactions.coordinator().api().list_within(filter, self.scope).await?;
         let gids = page.transactions.into_iter().map(|line| line.gid);
         let mut part = named("transaction", text, gids, page.next.is_some());
         part.found.retain(|it| it.name != text);
@@ -201,7 +199,7 @@ impl Search<'_> {
     }
 
     fn resource_names(&self, text: &str) -> Searched {
-        let names = self.transactions.coordinator().parts().api().resource_names();
+        let names = self.transactions.coordinator().api().resource_names();
         named("resource", text, names.filter(|name| self.scope.has_resource(name)), false)
     }
 }

@@ -71,13 +71,13 @@ impl CountRuns {
         &self,
         coordinator: &Coordinator,
     ) -> Result<Vec<(String, wire::VersionRuns)>, Rejected> {
-        let mut positions = coordinator.parts().api().positions().await?;
+        let mut positions = coordinator.api().positions().await?;
         positions.retain(|(gid, _)| self.scope.has_name(gid));
         let waiting = self
             .scope
             .prefixes()
             .is_none()
-            .then(|| coordinator.parts().telemetry().troubles().waiting.groups());
+            .then(|| coordinator.telemetry().troubles().waiting.groups());
         let versions = Open::of(positions, waiting.unwrap_or_default());
         Ok(versions.into_iter().map(|(saga, runs)| (saga.to_string(), runs)).collect())
     }
@@ -118,9 +118,8 @@ impl Counts {
         };
         let shared = Arc::clone(self.windows.lock().entry(name.into()).or_default());
         let window = shared.get(|before| {
-            let (name, is_spread) =
-                (name.to_owned(), coordinator.parts().runs().scans().has_many_writers());
-            coordinator.parts().runs().read_unless_store_is_down(move |reader| {
+            let name = name.to_owned();
+            coordinator.read_log(move |reader, is_spread| {
                 let mut window = Window::clone(&before);
                 window.look(reader, &name, is_spread).map(|()| window)
             })
@@ -150,13 +149,12 @@ impl Open {
     /// Adds up the counts of all coordinators.
     async fn count(coordinator: &Coordinator, scope: Scope) -> Result<Self, Rejected> {
         let (count, mut open) = (CountRuns { scope }, Self::default());
-        let all =
-            coordinator.parts().role().gather(count.clone(), count.count(coordinator)).await?;
+        let all = coordinator.role().gather(count.clone(), count.count(coordinator)).await?;
         open.unchecked.extend(all.unchecked("open runs"));
         for (saga, runs) in all.found().flatten() {
             add_runs(open.versions.entry(saga.into()).or_default(), runs);
         }
-        Ok(Self { at_ms: coordinator.parts().role().time_of_day_ms(), ..open })
+        Ok(Self { at_ms: coordinator.role().time_of_day_ms(), ..open })
     }
 
     /// The runs of one saga whose gids are in a scope. The shared counts of those that only wait
@@ -170,7 +168,7 @@ impl Open {
         let mut open = Self::count(coordinator, scope.clone()).await?;
         let (saga, waiting) = (Some(name.into()), Some(true));
         let filter = wire::ListFilter { saga, waiting, ..wire::ListFilter::default() };
-        let page = coordinator.parts().api().lines_within(filter, scope).await?;
+        let page = coordinator.api().lines_within(filter, scope).await?;
         open.unchecked.extend(page.unchecked);
         for definition in versions {
             let saga = format!("{name}@{}", definition.version);

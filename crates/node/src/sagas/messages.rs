@@ -88,7 +88,7 @@ impl Caused {
 pub(super) fn name_destinations(coordinator: &Coordinator, definition: &SagaDefinition) {
     for branch in &definition.branches {
         let named = messages_of(branch).filter_map(|(_, message)| constant(message.to.as_ref()?));
-        coordinator.parts().resources().name_destinations(&branch.resource, named);
+        coordinator.participants().name_destinations(&branch.resource, named);
     }
 }
 

@@ -53,7 +53,7 @@ impl RunRequest<'_> {
     /// The version of the run that this request may repeat, and whether it was an older one then.
     async fn first_version(&self, wanted: &wire::RunSaga) -> Result<Option<(u32, bool)>, Problem> {
         let Some(gid) = &wanted.gid else { return Ok(None) };
-        let run = self.definitions.transactions.coordinator().parts().api().saga_of(gid).await?;
+        let run = self.definitions.transactions.coordinator().api().saga_of(gid).await?;
         Ok(run.and_then(|(saga, fingerprint)| {
             let version = saga.strip_prefix(self.name)?.strip_prefix('@')?.parse().ok()?;
             let is_older = fingerprint.ends_with(OLDER_VERSION);
@@ -115,7 +115,7 @@ impl RunRequest<'_> {
             begin.fingerprint += OLDER_VERSION;
         }
         self.add_context(&saga, &mut begin);
-        definitions.transactions.coordinator().parts().api().check_and_begin(begin, trace).await
+        definitions.transactions.coordinator().api().check_and_begin(begin, trace).await
     }
 
     /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.

@@ -211,12 +211,8 @@ impl Flows {
             if let Some(branch) = rules.definition().on_overdue.as_ref().and_then(action::delivery)
             {
                 let to = branch.message.and_then(|it| handfast_wire::template::constant(&it.to?));
-                self.0
-                    .transactions
-                    .coordinator()
-                    .parts()
-                    .resources()
-                    .name_destinations(&branch.resource, to);
+                let participants = self.0.transactions.coordinator().participants();
+                participants.name_destinations(&branch.resource, to);
             }
         }
         self.0.groups.set_flow_types(types);

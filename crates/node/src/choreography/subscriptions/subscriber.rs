@@ -120,7 +120,7 @@ impl Subscriber {
     }
 
     pub fn broker(&self, name: &str) -> Result<Arc<dyn Broker>, String> {
-        let broker = self.transactions.coordinator().parts().resources().broker(name);
+        let broker = self.transactions.coordinator().participants().broker(name);
         broker.ok_or_else(|| format!("the resource `{name}` is not a broker"))
     }
 

@@ -42,7 +42,7 @@ impl Node {
             let cure = format!("Give at most {BY_MS_MAX} milliseconds.");
             return Err(Problem::new(&BAD_TIME, detail).cure(cure));
         }
-        let now_ms = self.coordinator().parts().api().skip_all(by_ms).await?;
+        let now_ms = self.coordinator().api().skip_all(by_ms).await?;
         tracing::info!(by_ms, now_ms, "the test clock was moved");
         Ok(wire::ClockTime { now_ms })
     }

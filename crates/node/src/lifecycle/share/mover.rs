@@ -95,7 +95,7 @@ impl Mover {
 
     fn may_take(&self) -> bool {
         let ownership = &self.context.ownership;
-        ownership.why_inactive_now().is_none() && !self.coordinator.parts().role().is_stopping()
+        ownership.why_inactive_now().is_none() && !self.coordinator.role().is_stopping()
     }
 
     async fn take(&self, wanted: Blocks) -> Result<(), NotTaken> {
@@ -106,7 +106,7 @@ impl Mover {
         let since = Instant::now();
         self.members.holding.set(blocks, Phase::Loading);
         self.keys.adopt(&self.members, blocks).await?;
-        self.coordinator.parts().adopt(&self.members, blocks).await?;
+        self.coordinator.adopt(&self.members, blocks).await?;
         tracing::info!(blocks = blocks.len(), took = ?since.elapsed(), "blocks were taken");
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Mover {
     /// Gives away those of the draining blocks that can leave now, and returns them.
     async fn give(&self, draining: Blocks) -> Result<Blocks, NotTaken> {
         let grace = *self.grace.lock();
-        let blocks = self.coordinator.parts().drain(&self.members, draining, grace).await?;
+        let blocks = self.coordinator.drain(&self.members, draining, grace).await?;
         if !blocks.is_empty() {
             self.keys.give_up(blocks).await?;
             self.ask(move |spread| spread.give(blocks)).await?;

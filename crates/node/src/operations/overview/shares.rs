@@ -71,12 +71,13 @@ pub(super) struct Measured {
 
 impl Measured {
     fn of(coordinator: &Coordinator, keys: &Keys, outcomes_of: Option<&Scope>) -> Self {
-        let outcomes = outcomes_of.map(|it| coordinator.parts().telemetry().outcomes_within(it));
+        let outcomes = outcomes_of.map(|it| coordinator.telemetry().outcomes_within(it));
+        let (damaged, refused) = coordinator.damaged_and_refused();
         Self {
-            reading: Reading::of(&coordinator.parts().telemetry().metrics().own_text()),
-            open: coordinator.parts().runs().open_and_stuck(),
-            damaged: coordinator.parts().runs().damaged(),
-            refused: coordinator.parts().isolation().refused_lately(),
+            reading: Reading::of(&coordinator.telemetry().metrics().own_text()),
+            open: coordinator.open_and_stuck(),
+            damaged,
+            refused,
             outcomes: outcomes.unwrap_or_default(),
             unknown_key_ago: keys.last_unknown().map(|at| at.elapsed()),
         }
@@ -101,7 +102,7 @@ struct Sums {
 
 impl Meter {
     pub fn new(coordinator: Coordinator, keys: Keys) -> Self {
-        let older = coordinator.parts().role().last_epoch().unwrap_or(0);
+        let older = coordinator.role().last_epoch().unwrap_or(0);
         Self { coordinator, keys, sums: Mutex::new(Sums { older, ..Sums::default() }) }
     }
 
@@ -167,23 +168,21 @@ pub(super) async fn take_samples(
         loop {
             tokio::time::sleep(SAMPLE_EVERY).await;
             let Measured { reading, open, .. } = meter.measure(None).await;
-            history.lock().add(coordinator.parts().role().time_of_day_ms(), reading, open);
+            history.lock().add(coordinator.role().time_of_day_ms(), reading, open);
         }
     }
     let (mut reading, mut was_idle) = (Reading::default(), None);
     loop {
         tokio::time::sleep(SAMPLE_EVERY).await;
         // The histograms stay as they are while nothing is open and nothing begins.
-        let (begun, open) = (
-            coordinator.parts().telemetry().metrics().begun_count(),
-            coordinator.parts().runs().open_and_stuck(),
-        );
+        let (begun, open) =
+            (coordinator.telemetry().metrics().begun_count(), coordinator.open_and_stuck());
         let is_idle = (open.0 == 0).then_some(begun);
         if is_idle.is_none() || is_idle != was_idle {
-            reading = Reading::of(&coordinator.parts().telemetry().metrics().own_text());
+            reading = Reading::of(&coordinator.telemetry().metrics().own_text());
         }
         was_idle = is_idle;
-        history.lock().add(coordinator.parts().role().time_of_day_ms(), reading.clone(), open);
+        history.lock().add(coordinator.role().time_of_day_ms(), reading.clone(), open);
     }
 }
 

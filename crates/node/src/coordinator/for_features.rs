@@ -1,0 +1,121 @@
+//! What the node's other features may use of the coordinator.
+//!
+//! They get the parts that take requests or report. The parts that change runs (`runs`,
+//! `isolation`, `execution`, `recovery`, `lifecycle`) are reached only by the methods here.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::{id::BranchId, share::Blocks};
+use handfast_log::{LogError, LogReader};
+use handfast_runtime::NotTaken;
+use handfast_wire as wire;
+use prometheus_client::registry::Registry;
+
+use super::{
+    Coordinator, Rejected, api::Api, resources::Resources, role::Role, runs::Loss,
+    telemetry::Telemetry,
+};
+use crate::{events::Events, platform::cluster::node_calls::Members, problem::Problem};
+
+impl Coordinator {
+    pub(crate) fn api(&self) -> &Arc<Api> {
+        self.0.api()
+    }
+
+    pub(crate) fn role(&self) -> &Role {
+        self.0.role()
+    }
+
+    pub(crate) fn telemetry(&self) -> &Telemetry {
+        self.0.telemetry()
+    }
+
+    pub(crate) fn participants(&self) -> &Resources {
+        self.0.resources()
+    }
+}
+
+/// For the overview, and the counts of sagas.
+impl Coordinator {
+    pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
+        self.0.runs().open_and_stuck()
+    }
+
+    /// The numbers of damaged transactions, and of those that the queue has refused lately.
+    pub(crate) fn damaged_and_refused(&self) -> (u64, u64) {
+        (self.0.runs().damaged(), self.0.isolation().refused_lately())
+    }
+
+    /// The last known state of the resources at this node. It calls nobody.
+    pub(crate) fn local_resources(&self) -> Vec<wire::Resource> {
+        self.0.recovery().resources_now()
+    }
+
+    /// The last known state of the resources at all shares.
+    pub(crate) async fn cluster_resources(&self) -> Vec<wire::Resource> {
+        self.0.recovery().with_shares(self.local_resources()).await
+    }
+
+    /// Reads the log, unless its store is down. `read` is told whether the log has several writers.
+    pub(crate) async fn read_log<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn LogReader, bool) -> Result<T, LogError> + Send + 'static,
+    ) -> Result<T, Rejected> {
+        let has_many_writers = self.0.runs().scans().has_many_writers();
+        self.0.runs().read_unless_store_is_down(move |log| read(log, has_many_writers)).await
+    }
+}
+
+/// For the report of a loss.
+impl Coordinator {
+    pub(crate) fn loss(&self) -> &Loss {
+        self.0.runs().loss()
+    }
+
+    /// Reads the held transactions again, and adds the resources' findings to `report`.
+    pub(crate) async fn complete_loss_report(
+        &self,
+        report: impl FnOnce() -> wire::Loss,
+    ) -> Result<wire::Loss, Rejected> {
+        self.0.runs().read_held().await?;
+        let mut loss = report();
+        self.0.recovery().add_lost(&mut loss).await?;
+        Ok(loss)
+    }
+
+    pub(crate) async fn end_lost_branches(
+        &self,
+        branch: BranchId,
+        (commits, anyway): (bool, bool),
+        reason: String,
+    ) -> Result<wire::EndedBranches, Problem> {
+        self.0.recovery().end_lost(branch, (commits, anyway), reason).await
+    }
+}
+
+/// For the life cycle of a node or a share.
+impl Coordinator {
+    /// As [`Coordinator::register`], with the metrics of cuts and spans.
+    pub(crate) fn register_all(&self, registry: &mut Registry) {
+        self.register(registry);
+        self.0.isolation().register_cuts(registry);
+        self.0.telemetry().spans().register(registry);
+    }
+
+    pub(crate) fn erase_deleted_events(&self, events: &Events) {
+        self.0.runs().erase_deleted_events(events);
+    }
+
+    pub(crate) async fn adopt(&self, members: &Members, blocks: Blocks) -> Result<(), NotTaken> {
+        self.0.adopt(members, blocks).await
+    }
+
+    pub(crate) async fn drain(
+        &self,
+        members: &Members,
+        blocks: Blocks,
+        grace: Duration,
+    ) -> Result<Blocks, NotTaken> {
+        self.0.drain(members, blocks, grace).await
+    }
+}
