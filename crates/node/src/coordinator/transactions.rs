@@ -114,6 +114,16 @@ impl Transactions {
         self.unscoped().make_room(gid, permit).await
     }
 
+    /// Commits a transaction that is held or open. `by` is kept for the audit trail.
+    pub async fn commit(
+        &self,
+        gid: &str,
+        wanted: wire::CommitTransaction,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        self.unscoped().commit(gid, wanted, by).await
+    }
+
     /// Gives a transaction a command, and returns its state after that. `by` is kept for the audit
     /// trail.
     pub async fn command(

@@ -359,11 +359,14 @@ impl ToOne<'_> {
 ))]
 async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let place = body.extensions().get::<Place>().cloned();
-    let command = OperatorCommand::CommitWith(body::json_or_empty(body).await?);
+    let wanted = body::json_or_empty(body).await?;
     if let Some(place) = &place {
         to.transactions.make_room(to.gid, place).await?;
     }
-    to.give(command, outcome).await
+    if to.dry_run {
+        return Box::pin(to.give(OperatorCommand::CommitWith(wanted), outcome)).await;
+    }
+    Ok(outcome(to.transactions.commit(to.gid, wanted, &to.by.0).await?))
 }
 
 /// Aborts a transaction that is not decided.

@@ -33,6 +33,9 @@ impl Api {
         (reason, by): (&str, &str),
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
+        if let Command::CommitWith(commit) = command {
+            return Box::pin(self.commit(gid, commit, (reason, by), wait_ms)).await;
+        }
         self.check_begun(gid).await?;
         // Boxed, because every command holds this future, and few come far.
         match Box::pin(self.recovery.check_lost_period(gid, &command)).await? {
@@ -54,13 +57,37 @@ impl Api {
             self.runs.release(gid, command.branch()).await?;
         }
         let (name, branch) = (command.name(), command.branch());
-        // Programs commit all the time, and read neither the log line nor the timeline.
-        let detail = if matches!(command, Command::CommitWith(_)) {
-            ResponseDetail::WithBranches
-        } else {
-            tracing::info!(gid, by, command = name, branch, reason, "a command");
-            ResponseDetail::WithTimeline
-        };
+        tracing::info!(gid, by, command = name, branch, reason, "a command");
+        self.send_command(gid, command, (reason, by), ResponseDetail::WithTimeline, wait_ms).await
+    }
+
+    /// An application's commit. It is frequent, so it has neither a log line nor a timeline.
+    pub(super) async fn commit(
+        &self,
+        gid: &str,
+        commit: Box<CommitRequest>,
+        reason_and_caller: (&str, &str),
+        wait_ms: u64,
+    ) -> Result<wire::Transaction, Rejected> {
+        self.check_begun(gid).await?;
+        let (command, detail) = (Command::CommitWith(commit), ResponseDetail::WithBranches);
+        // Boxed, because every commit holds this future, and few come far.
+        let verdict = Box::pin(self.recovery.check_lost_period(gid, &command)).await?;
+        if !matches!(verdict, HeldCommandVerdict::AsUsual) {
+            return self.show(gid, false).await;
+        }
+        self.send_command(gid, command, reason_and_caller, detail, wait_ms).await
+    }
+
+    /// Gives a checked command to the machine, and waits for its response.
+    async fn send_command(
+        &self,
+        gid: &str,
+        command: Command,
+        (reason, by): (&str, &str),
+        detail: ResponseDetail,
+        wait_ms: u64,
+    ) -> Result<wire::Transaction, Rejected> {
         let resolves = matches!(command, Command::Resolve { .. });
         let waiting = self.runs.callers().wait(detail);
         let input = command_input(waiting.request, command, reason, by);
@@ -97,16 +124,15 @@ impl Api {
     ) -> Result<wire::Transaction, Rejected> {
         use wire::BranchState::{Finished, ReadOnly, Resolved, Skipped};
         let (asked, each_ms) = (Instant::now(), APPLIED_WITHIN_MS.min(wait_ms));
-        let command = || Command::CommitWith(commit.clone().into());
-        let mut known = self.command(gid, command(), reason_and_caller, each_ms).await?;
+        let send = || self.commit(gid, commit.clone().into(), reason_and_caller, each_ms);
+        let mut known = send().await?;
         // Steps or votes have used the time. The commit is under way, so errors are not reported.
         for waited_ms in (each_ms..wait_ms).step_by(APPLIED_WITHIN_MS as usize) {
             let has_timed_out = asked.elapsed() >= Duration::from_millis(waited_ms);
             if known.outcome != wire::Outcome::Unknown || !has_timed_out {
                 break;
             }
-            let again = self.command(gid, command(), reason_and_caller, each_ms);
-            known = again.await.unwrap_or(known);
+            known = send().await.unwrap_or(known);
         }
         let is_pending = |branch: &wire::BranchView| {
             branch.kind == wire::BranchKind::Prepare

@@ -34,7 +34,7 @@ pub enum OperatorCommand {
     Commit(wire::Because),
     /// Aborts a transaction that is not decided.
     Abort(wire::Because),
-    /// As `Commit`, with all that a caller can say.
+    /// An application's commit, for a dry run. To carry it out, use [`Scoped::commit`].
     CommitWith(wire::CommitTransaction),
     /// As `Abort`, with all that a caller can say.
     AbortWith(wire::AbortTransaction),
@@ -186,6 +186,32 @@ impl Scoped<'_> {
         }
     }
 
+    /// Commits a transaction that is held or open.
+    pub async fn commit(
+        self,
+        gid: &str,
+        wanted: wire::CommitTransaction,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        self.check_transaction(gid).await?;
+        let committed = async {
+            let (command, reason) = self.checked_commit(gid, wanted)?;
+            let (api, wait_ms) = (self.api, self.rules.limits.wait_ms_max);
+            let known = match command {
+                Command::CommitWith(commit) if commit.ack == AckWhen::PreparedApplied => {
+                    api.commit_and_await_writes(gid, &commit, (&reason, by), wait_ms).await
+                }
+                Command::CommitWith(commit) => {
+                    api.commit(gid, commit, (&reason, by), wait_ms).await
+                }
+                // A commit without options is what an operator sends, so it is logged.
+                command => api.command(gid, command, (&reason, by), wait_ms).await,
+            };
+            known.map_err(|rejected| self.explain(rejected))
+        };
+        self.scope.hidden(committed.await)
+    }
+
     /// Gives a transaction a command.
     pub async fn command(
         self,
@@ -193,16 +219,14 @@ impl Scoped<'_> {
         command: OperatorCommand,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
+        if let OperatorCommand::CommitWith(wanted) = command {
+            return Box::pin(self.commit(gid, wanted, by)).await;
+        }
         self.check_command(gid, &command).await?;
         let given = async {
             let (command, reason) = self.checked_command(gid, command).await?;
             let (is_abort, wait_ms) = (command.is_abort(), self.rules.limits.wait_ms_max);
-            let known = match command {
-                Command::CommitWith(commit) if commit.ack == AckWhen::PreparedApplied => {
-                    self.api.commit_and_await_writes(gid, &commit, (&reason, by), wait_ms).await
-                }
-                command => self.api.command(gid, command, (&reason, by), wait_ms).await,
-            };
+            let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
             let known = known.map_err(|rejected| self.explain(rejected))?;
             if is_abort && known.outcome == wire::Outcome::Committed {
                 return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
@@ -254,10 +278,7 @@ impl Scoped<'_> {
                 (Command::Commit, operator_commands::reason(why.reason)?)
             }
             OperatorCommand::Abort(why) => (Command::Abort, operator_commands::reason(why.reason)?),
-            OperatorCommand::CommitWith(mut wanted) => {
-                let reason = operator_commands::reason(std::mem::take(&mut wanted.reason))?;
-                (self.rules.commit(gid, wanted)?, reason)
-            }
+            OperatorCommand::CommitWith(wanted) => self.checked_commit(gid, wanted)?,
             OperatorCommand::AbortWith(wanted) => {
                 let command =
                     if wanted.retryable { Command::AbortRetryable } else { Command::Abort };
@@ -277,6 +298,15 @@ impl Scoped<'_> {
             }
             OperatorCommand::Reschedule(wanted) => self.checked_reschedule(gid, wanted).await?,
         })
+    }
+
+    fn checked_commit(
+        self,
+        gid: &str,
+        mut wanted: wire::CommitTransaction,
+    ) -> Result<(Command, String), Problem> {
+        let reason = operator_commands::reason(std::mem::take(&mut wanted.reason))?;
+        Ok((self.rules.commit(gid, wanted)?, reason))
     }
 
     /// The command for an edit, and its reason. New messages are checked as those of a request.
