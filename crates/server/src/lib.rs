@@ -17,13 +17,10 @@ pub mod shard;
 
 // The paths that parts of the node had in the first release.
 pub mod config;
-pub mod events;
-pub mod keys;
-pub mod locks;
 pub mod node;
-pub mod sagas;
 pub mod transactions;
 
+pub use handfast_node::{events, keys, locks, sagas};
 pub use handfast_runtime::stop_point;
 
 pub use self::{
