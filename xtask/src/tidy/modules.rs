@@ -15,8 +15,13 @@ struct Siblings {
     only: &'static [&'static str],
 }
 
-const SIBLINGS: [Siblings; 3] = [
+const SIBLINGS: [Siblings; 8] = [
     Siblings { sources: "crates/node/src/", parent: &[], only: &[] },
+    Siblings { sources: "crates/node/src/", parent: &["platform"], only: &[] },
+    Siblings { sources: "crates/node/src/", parent: &["platform", "cluster"], only: &[] },
+    Siblings { sources: "crates/node/src/", parent: &["choreography"], only: &[] },
+    Siblings { sources: "crates/node/src/", parent: &["operations"], only: &[] },
+    Siblings { sources: "crates/node/src/", parent: &["lifecycle"], only: &[] },
     Siblings { sources: "crates/server/src/", parent: &[], only: &[] },
     Siblings {
         sources: "crates/node/src/",

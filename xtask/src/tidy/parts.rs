@@ -1,9 +1,27 @@
-//! The parts of the coordinator: each imports only those below it, and few files test the role.
+//! The layers of the node and the parts of its coordinator: each imports only those below it. Few
+//! files test the role.
 
 use super::paths::{Named, named};
 use crate::repo::File;
 
 const NODE: &str = "crates/node/src/";
+
+/// The modules beside `lib.rs`, from the bottom up. Twelve is the limit: a new module goes into one
+/// of these. The re-exports of `lib.rs` are above all of them.
+const LAYERS: [&str; 12] = [
+    "config",
+    "problem",
+    "platform",
+    "keys",
+    "locks",
+    "events",
+    "template",
+    "coordinator",
+    "sagas",
+    "choreography",
+    "operations",
+    "lifecycle",
+];
 
 /// From the bottom up. Everything else in the coordinator is a handle, and above all of them.
 const PARTS: [&str; 10] = [
@@ -48,20 +66,34 @@ pub fn check(files: &[File], findings: &mut Vec<String>) {
             findings.push(format!("{}: it tests the node's role; let `Role` route", file.path));
         }
         let module: Vec<_> = path.trim_end_matches(".rs").split('/').collect();
-        let Some(own) = level(&module).filter(|_| !module.contains(&"tests")) else { continue };
+        if path != "lib.rs" && !LAYERS.contains(&module[0]) {
+            let cure = "move it into one of the folders that ARCHITECTURE.md shows";
+            findings.push(format!("{}: the node has no layer `{}`; {cure}", file.path, module[0]));
+        }
+        if module.contains(&"tests") {
+            continue;
+        }
         for Named { path, line, .. } in named(&file.text, &module) {
-            if level(&path).is_some_and(|used| used > own) {
-                let (part, used) = (module[1], path.join("::"));
-                findings.push(format!("{}:{line}: `{used}` is above `{part}`", file.path));
+            if let Some(own) = lower_module(&module, &path) {
+                findings.push(format!(
+                    "{}:{line}: `{}` is above `{own}`",
+                    file.path,
+                    path.join("::")
+                ));
             }
         }
     }
 }
 
-/// How high a path is within the coordinator; `None` outside of it.
-fn level(path: &[&str]) -> Option<usize> {
-    let ["coordinator", name, ..] = path else { return None };
-    Some(PARTS.iter().position(|part| part == name).unwrap_or(PARTS.len()))
+/// The layer or part of `module`, if it is below that of the path `used`.
+fn lower_module<'a>(module: &[&'a str], used: &[&str]) -> Option<&'a str> {
+    let (order, own, used): (&[&str], _, _) = match (module, used) {
+        (["coordinator", own, ..], ["coordinator", used, ..]) => (&PARTS, own, used),
+        ([own, ..], [used, ..]) => (&LAYERS, own, used),
+        _ => return None,
+    };
+    let level = |name: &str| order.iter().position(|it| *it == name).unwrap_or(order.len());
+    (level(used) > level(own)).then_some(own)
 }
 
 #[cfg(test)]
@@ -86,9 +118,27 @@ mod tests {
     }
 
     #[test]
+    fn a_layer_imports_neither_a_higher_one_nor_a_re_export() {
+        let counts = "sagas/counts.rs";
+        assert_eq!(findings(counts, "use crate::{coordinator::A, platform::scope::B};"), [""; 0]);
+        for text in ["use crate::operations::A;", "use crate::scope::B;", "use crate::Node;"] {
+            assert_eq!(findings(counts, text).len(), 1, "{text}");
+        }
+        assert_eq!(findings("coordinator/api.rs", "use crate::sagas::A;").len(), 1);
+        assert_eq!(findings("lib.rs", "pub use self::lifecycle::node::Node;"), [""; 0]);
+    }
+
+    #[test]
+    fn the_node_has_no_other_modules_than_its_layers() {
+        for path in ["backoff.rs", "flows/runs.rs", "tests.rs"] {
+            assert_eq!(findings(path, "").len(), 1, "{path}");
+        }
+    }
+
+    #[test]
     fn only_the_listed_files_test_the_role() {
         let text = "fn f() { ownership.members().is_some() }";
         assert_eq!(findings("coordinator/role.rs", text), [""; 0]);
-        assert_eq!(findings("flows.rs", text).len(), 1);
+        assert_eq!(findings("sagas.rs", text).len(), 1);
     }
 }
