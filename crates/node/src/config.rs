@@ -6,8 +6,7 @@
 
 pub mod table;
 
-#[doc(hidden)]
-pub mod spelling;
+pub(crate) mod spelling;
 pub(crate) mod subscription_store;
 
 mod check;

@@ -36,7 +36,7 @@ mod lifecycle;
 pub use self::sagas::saga_test;
 pub use self::{
     choreography::flows,
-    config::{Config, spelling as nearest},
+    config::Config,
     coordinator::{StartError, check_broker},
     lifecycle::{
         node::{Node, Participants},
@@ -50,3 +50,8 @@ pub use self::{
     },
     problem::Problem,
 };
+
+/// Suggests the correct spelling of a mistyped word.
+pub mod nearest {
+    pub use crate::config::spelling::nearest;
+}
