@@ -57,7 +57,7 @@ fn fault(branch: &str, detail: String) -> Fault {
 /// Converts the durations of a branch. Without an input, those that need it get some value.
 ///
 /// # Errors
-/// One is no duration, or is given in both forms.
+/// A field is not a duration, or is given in both forms.
 pub fn resolve_branch(branch: &mut Branch, input: Option<&Value>) -> Result<(), Fault> {
     if fields_of(branch).all(|(_, text, _)| text.is_none()) {
         return Ok(());
