@@ -2,8 +2,7 @@
 
 use std::{
     io::{BufRead, BufReader, Read},
-    os::unix::process::CommandExt,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -13,11 +12,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use handfast_testkit::{Process, Signal};
 
 use crate::Result;
 
-/// How long a process may take to stop, and its descendants to close its output.
+/// How long the descendants of a process may take to close its output.
 const GRACE: Duration = Duration::from_secs(5);
 /// How often a wait looks at the clock and at Ctrl-C.
 const TICK: Duration = Duration::from_millis(50);
@@ -66,48 +65,6 @@ pub enum Stream {
     Err,
 }
 
-/// A process in a group of its own, stopped when dropped.
-pub struct Running {
-    child: Child,
-    stop: Signal,
-}
-
-impl Running {
-    /// Starts it. `stop` is the signal that ends it at once and cleanly.
-    pub fn spawn(command: &mut Command, stop: Signal) -> Result<Self> {
-        let child = command
-            .process_group(0)
-            .spawn()
-            .map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-        Ok(Self { child, stop })
-    }
-
-    /// How it ended, if it did.
-    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
-        Ok(self.child.try_wait()?)
-    }
-
-    /// Its process id.
-    pub fn pid(&self) -> Pid {
-        Pid::from_child(&self.child)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // Errors below mean that the process has ended already.
-        if matches!(self.child.try_wait(), Ok(None)) {
-            let _ = kill_process(self.pid(), self.stop);
-            let until = Instant::now() + GRACE;
-            while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < until {
-                thread::sleep(Duration::from_millis(5));
-            }
-        }
-        let _ = kill_process_group(self.pid(), Signal::KILL);
-        let _ = self.child.wait();
-    }
-}
-
 /// Runs a command to its end, and passes on every line that it writes, in order of arrival.
 ///
 /// Fails if it was interrupted or took longer than `limit`; the whole group is killed then.
@@ -118,7 +75,7 @@ pub fn follow(
     mut line: impl FnMut(Stream, &str),
 ) -> Result<ExitStatus> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = Running::spawn(command, Signal::TERM)?;
+    let mut running = Process::spawn_group(command, Signal::TERM)?;
     let (sender, lines) = mpsc::sync_channel(1024);
     forward(running.child.stdout.take().expect("piped above"), Stream::Out, sender.clone());
     forward(running.child.stderr.take().expect("piped above"), Stream::Err, sender);

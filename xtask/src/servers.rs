@@ -9,7 +9,6 @@ mod kinds;
 mod nats;
 mod patroni;
 mod pooler;
-mod ports;
 mod rabbitmq;
 mod standby;
 mod user;
@@ -23,6 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_testkit::{Process, free_port};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
@@ -32,7 +32,7 @@ use self::{
 };
 use crate::{
     Result, install,
-    process::{Interrupt, Running, output},
+    process::{Interrupt, output},
 };
 
 pub use self::{
@@ -40,7 +40,6 @@ pub use self::{
     kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
     nats::NATS,
     patroni::Patroni,
-    ports::free_port,
     rabbitmq::RABBITMQ,
 };
 
@@ -110,7 +109,7 @@ pub struct Server {
     pub url: String,
     kind: &'static Kind,
     recipe: Recipe,
-    process: Running,
+    process: Process,
     directory: TempDir,
 }
 
@@ -202,7 +201,7 @@ pub fn run(keep: bool, wanted: Options) -> Result<()> {
 struct Beginning {
     kind: &'static Kind,
     recipe: Recipe,
-    initializing: Option<Running>,
+    initializing: Option<Process>,
     directory: TempDir,
 }
 
@@ -248,10 +247,10 @@ impl Beginning {
     }
 }
 
-fn spawn(command: &mut Command, directory: &Path, stop: Signal) -> Result<Running> {
+fn spawn(command: &mut Command, directory: &Path, stop: Signal) -> Result<Process> {
     let log = File::options().create(true).append(true).open(directory.join("log"))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    Running::spawn(command, stop)
+    Ok(Process::spawn_group(command, stop)?)
 }
 
 /// The last lines of a server's log.
@@ -274,13 +273,13 @@ impl Server {
 
     /// How its process ended, if it did.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
-        self.process.ended()
+        Ok(self.process.ended()?)
     }
 
     /// Starts a server that has ended, with the data that it left on disk, and returns when it
     /// answers. Must be called on the thread that first started it.
     pub fn restart(&mut self) -> Result<()> {
-        self.process = Running::spawn(&mut self.recipe.serve, self.recipe.stop)?;
+        self.process = Process::spawn_group(&mut self.recipe.serve, self.recipe.stop)?;
         self.first_answer(&Interrupt::default()).map(drop)
     }
 

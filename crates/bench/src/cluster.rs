@@ -10,9 +10,7 @@ mod store;
 
 use std::time::{Duration, Instant};
 
-use tokio_postgres::{Client, NoTls};
-
-use crate::{Args, Line, Result};
+use crate::{Args, Line, Result, link::connect};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -42,12 +40,6 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
         store.check_standby()?;
     }
     Ok(lines)
-}
-
-async fn connect(url: &str) -> Result<Client> {
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
-    Ok(client)
 }
 
 /// Waits a moment, or fails if the wait that began at `since` has lasted too long.

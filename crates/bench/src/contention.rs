@@ -14,10 +14,10 @@ use futures_util::future::{try_join, try_join_all};
 use serde_json::json;
 
 use self::{
-    bank::{ACCOUNTS, Accounts, Bank, Kind},
+    bank::{Accounts, Bank, Kind},
     crowd::Tally,
 };
-use crate::{Args, Line, Result, figure, median, saga::Connection};
+use crate::{Args, Line, Result, bank::ACCOUNTS, figure, median, saga::Connection};
 
 const KINDS: [(&str, Kind); 6] = [
     ("postgres", Kind::Postgres),

@@ -18,11 +18,15 @@ use std::{
 
 use futures_util::future::{join_all, try_join};
 use handfast_client::{Handfast, params, wire::AckWhen};
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::Client;
 
-use crate::{Args, Line, Result, median, node};
+use crate::{
+    Args, Line, Result,
+    bank::{ACCOUNTS, check_total, eventually},
+    link::connect,
+    median, node,
+};
 
-const ACCOUNTS: u64 = 10_000;
 const BALANCE: i64 = 1_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,12 +119,6 @@ fn compare(clients: usize, of: &impl Fn(Way) -> Round) -> Vec<Line> {
             sequential.per_second,
         ),
     ]
-}
-
-async fn connect(url: &str) -> Result<Client> {
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
-    Ok(client)
 }
 
 async fn set_up(url: &str) -> Result<()> {
@@ -250,23 +248,14 @@ impl Bench {
         let whole = i64::try_from(ACCOUNTS)? * BALANCE;
         for (url, expected) in self.urls.iter().zip([whole - moved, whole + moved]) {
             let client = connect(url).await?;
-            let start = Instant::now();
-            loop {
-                let prepared =
-                    client.query_one("SELECT count(*) FROM pg_prepared_xacts", &[]).await?;
-                if prepared.get::<_, i64>(0) == 0 {
-                    break;
-                }
-                if start.elapsed() > Duration::from_secs(10) {
-                    return Err("branches stay prepared".into());
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            let prepared = "SELECT count(*) FROM pg_prepared_xacts";
+            eventually(async || match client.query_one(prepared, &[]).await?.get::<_, i64>(0) {
+                0 => Ok(()),
+                _ => Err("branches stay prepared".into()),
+            })
+            .await?;
             let sum = "SELECT sum(balance)::bigint FROM handfast_bench.account";
-            let found: i64 = client.query_one(sum, &[]).await?.get(0);
-            if found != expected {
-                return Err(format!("the books say {found}, the callers {expected}").into());
-            }
+            check_total(client.query_one(sum, &[]).await?.get(0), expected)?;
         }
         Ok(())
     }

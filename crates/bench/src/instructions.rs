@@ -7,7 +7,8 @@ use std::{fs, path::Path, process::Command, time::Duration};
 
 use crate::{
     Args, Line, Result,
-    contention::bank::{ACCOUNTS, Bank, Kind},
+    bank::ACCOUNTS,
+    contention::bank::{Bank, Kind},
     events, keys,
     node::{self, Process},
     saga::{self, Connection},

@@ -8,8 +8,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::{
     Args, Line, Result,
+    bank::ACCOUNTS,
     contention::{
-        bank::{ACCOUNTS, Accounts, Bank, Kind},
+        bank::{Accounts, Bank, Kind},
         crowd::{self, Tally},
     },
     instructions, median,

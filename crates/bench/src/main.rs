@@ -4,6 +4,7 @@
 //! `cargo xtask bench` runs it: it builds the binary for production and starts the databases.
 
 mod backup;
+mod bank;
 mod brokers;
 mod chart;
 mod cluster;
@@ -16,6 +17,7 @@ mod grpc;
 mod instructions;
 mod isolation;
 mod keys;
+mod link;
 mod locks;
 mod node;
 mod recovery;

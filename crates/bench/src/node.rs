@@ -2,23 +2,23 @@
 
 use std::{
     fs::File,
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     os::unix::fs::FileExt as _,
     path::Path,
-    process::{Child, Command, Stdio},
-    sync::atomic::{AtomicU16, Ordering},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
 use handfast_client::Handfast;
-use rustix::process::{Pid, Signal, kill_process};
+use handfast_testkit::Signal;
+pub use handfast_testkit::free_port;
 use tempfile::TempDir;
 
 use crate::Result;
 
 /// A running process; killed with SIGKILL when dropped.
 pub struct Process {
-    child: Child,
+    process: handfast_testkit::Process,
     /// The port that it listens on.
     pub port: u16,
     /// Its base address.
@@ -61,11 +61,12 @@ impl Process {
     /// Starts any program, and waits until it takes connections at `port`.
     pub async fn listening(program: &mut Command, port: u16) -> Result<Self> {
         let name = program.get_program().display().to_string();
-        let child = program.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
-        let mut process = Self { child, port, url: format!("http://127.0.0.1:{port}") };
+        let process =
+            handfast_testkit::Process::spawn(program.stdin(Stdio::null()).stdout(Stdio::null()))?;
+        let mut process = Self { process, port, url: format!("http://127.0.0.1:{port}") };
         let start = Instant::now();
         while tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
-            if let Some(status) = process.child.try_wait()? {
+            if let Some(status) = process.process.ended()? {
                 return Err(format!("{name} ended: {status}").into());
             }
             if start.elapsed() > Duration::from_secs(60) {
@@ -78,10 +79,10 @@ impl Process {
 
     /// Sends SIGTERM, and waits until it has ended with success.
     pub async fn terminate(mut self) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        self.process.signal(Signal::TERM)?;
         let start = Instant::now();
         while start.elapsed() < Duration::from_secs(60) {
-            match self.child.try_wait()? {
+            match self.process.ended()? {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => return Err(format!("{} ended: {status}", self.url).into()),
                 None => tokio::time::sleep(Duration::from_millis(2)).await,
@@ -92,7 +93,7 @@ impl Process {
 
     /// Its process id.
     pub fn id(&self) -> u32 {
-        self.child.id()
+        self.process.child.id()
     }
 
     /// Resident memory, in MiB.
@@ -106,7 +107,7 @@ impl Process {
     }
 
     fn status_mib(&self, key: &str) -> Result<f64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()))?;
         let line = status.lines().find(|line| line.starts_with(key));
         let kib = line.and_then(|line| line.split_whitespace().nth(1)).ok_or(key)?;
         Ok(kib.parse::<f64>()? / 1024.0)
@@ -114,7 +115,7 @@ impl Process {
 
     /// Processor time that it has used so far, in seconds.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        Ok(usage(self.child.id())?.seconds)
+        Ok(usage(self.id())?.seconds)
     }
 }
 
@@ -143,28 +144,6 @@ pub fn usage(id: u32) -> Result<Usage> {
         seconds: seconds(11)? + seconds(12)?,
         seconds_of_ended_children: seconds(13)? + seconds(14)?,
     })
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // SIGKILL, because a benchmark's log is not worth a graceful stop.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// A free port below the range that the kernel uses for outgoing connections. There are thousands
-/// of those, and one of them would sooner or later take the port before its server does.
-pub fn free_port() -> Result<u16> {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 20_000 + (std::process::id() % 100) as u16 * 100;
-    for _ in 0..1000 {
-        let port = first + NEXT.fetch_add(1, Ordering::Relaxed) % 2_000;
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return Ok(port);
-        }
-    }
-    Err("no free port".into())
 }
 
 /// A directory for one process.

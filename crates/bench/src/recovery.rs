@@ -7,9 +7,8 @@ use futures_util::{StreamExt as _, stream};
 use handfast_client::{Handfast, params};
 use handfast_core::machine::Summary;
 use handfast_log::{Batch, Change, Log, Sqlite, SqliteOptions};
-use tokio_postgres::NoTls;
 
-use crate::{Args, Line, Result, node};
+use crate::{Args, Line, Result, link::connect, node};
 
 const TRANSACTIONS: usize = 1_000;
 const FINISHED: usize = 1_000_000;
@@ -82,8 +81,7 @@ async fn prepared(args: &Args) -> Result<Vec<Line>> {
 }
 
 async fn empty_table(url: &str) -> Result<tokio_postgres::Client> {
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
+    let client = connect(url).await?;
     client.batch_execute("DROP TABLE IF EXISTS handfast_bench_row").await?;
     client.batch_execute("CREATE TABLE handfast_bench_row (id text)").await?;
     Ok(client)

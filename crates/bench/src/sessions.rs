@@ -3,7 +3,6 @@
 
 mod bank;
 mod caller;
-mod link;
 
 use std::time::{Duration, Instant};
 

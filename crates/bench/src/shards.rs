@@ -13,9 +13,8 @@ use std::{
 use futures_util::future::join_all;
 use handfast_client::{Handfast, Shard, ShardValue, wire::KeyOp};
 
-use crate::{Args, Line, Result, median, node};
+use crate::{Args, Line, Result, bank::ACCOUNTS, median, node};
 
-const ACCOUNTS: u64 = 10_000;
 const BALANCE: i64 = 1_000;
 const CLIENTS: usize = 64;
 
@@ -24,7 +23,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     let mut shards = Vec::new();
     let mut flags = Vec::new();
     let values: BTreeMap<_, _> =
-        (0..ACCOUNTS).map(|n| (format!("account:{n}"), ShardValue::Int(BALANCE))).collect();
+        (1..=ACCOUNTS).map(|n| (format!("account:{n}"), ShardValue::Int(BALANCE))).collect();
     for name in ["left", "right"] {
         // The shards have no `--coordinator`: without crashes they never need to ask one.
         let shard =
@@ -68,7 +67,7 @@ async fn transfers(handfast: &Handfast, moved: &Arc<AtomicU64>, seconds: f64) ->
     rate(seconds, move |number| {
         let (handfast, moved) = (handfast.clone(), Arc::clone(&moved));
         async move {
-            let key = format!("account:{}", number.wrapping_mul(7_919) % ACCOUNTS);
+            let key = format!("account:{}", number.wrapping_mul(7_919) % ACCOUNTS + 1);
             let add = |by| KeyOp::Add { key: key.clone(), by, min: None, max: None };
             let transaction = handfast.new_transaction();
             let transaction = transaction.keys("debit", "left", vec![add(-1)]).keys(

@@ -1,7 +1,7 @@
 //! What the tests of all brokers use.
 
 use std::{
-    env, fs,
+    fs,
     ops::Range,
     path::PathBuf,
     sync::atomic::{AtomicU64, Ordering},
@@ -22,12 +22,7 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The broker that all tests share; `None` if the test must be left out.
 pub fn shared(kind: &Kind) -> Option<Settings> {
-    let Ok(url) = env::var(kind.variable) else {
-        let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| env::var(v).is_ok());
-        assert!(!is_required, "{} is not set; use `cargo xtask test`", kind.variable);
-        eprintln!("NOT RUN: {}: {} is not set", kind.name, kind.variable);
-        return None;
-    };
+    let url = handfast_testkit::server_urls(kind.variable)?.join(",");
     Some(Settings { timeout: PATIENCE / 2, ..Settings::new(&url) })
 }
 

@@ -39,14 +39,10 @@ fn only_old_rows_are_deleted(database: &str) {
 
 /// The first test server in a variable, and the name and address of a new database there.
 fn server(variable: &str) -> Option<(String, String, String)> {
-    let Ok(urls) = std::env::var(variable) else {
-        assert!(std::env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "{variable} is not set");
-        return None;
-    };
-    let url = urls.split(',').next().unwrap();
+    let url = handfast_testkit::server_url(variable)?;
     let name = format!("prune_{}", std::process::id());
     let own = format!("{}/{name}", url.rsplit_once('/').unwrap().0);
-    Some((url.into(), name, own))
+    Some((url, name, own))
 }
 
 #[test]

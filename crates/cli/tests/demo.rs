@@ -1,5 +1,6 @@
 //! `handfast demo`: everything at once, on a small scale.
 
+use handfast_testkit::server_url;
 use serde_json::Value;
 
 use crate::run;
@@ -67,17 +68,7 @@ fn no_money_is_lost_between_real_databases() {
 
 /// The test servers, if there are any.
 fn databases() -> Option<(String, String)> {
-    let first = |name: &str| {
-        let urls = std::env::var(name).ok()?;
-        urls.split(',').next().map(str::to_owned)
-    };
-    let found = first("HANDFAST_TEST_POSTGRES").zip(first("HANDFAST_TEST_MYSQL"));
-    if found.is_none() {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "no database servers are given; use `cargo xtask test`");
-        eprintln!("NOT RUN: the demo over databases: use `cargo xtask test`");
-    }
-    found
+    server_url("HANDFAST_TEST_POSTGRES").zip(server_url("HANDFAST_TEST_MYSQL"))
 }
 
 #[test]

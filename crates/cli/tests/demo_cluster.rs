@@ -20,13 +20,7 @@ use crate::{ended, handfast, run};
 
 /// Whether PostgreSQL is installed, as it is for the test servers.
 fn has_postgres() -> bool {
-    let has = std::env::var_os("HANDFAST_TEST_POSTGRES").is_some();
-    if !has {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "no database servers are given; use `cargo xtask test`");
-        eprintln!("NOT RUN: the demo of a cluster: use `cargo xtask test`");
-    }
-    has
+    handfast_testkit::server_url("HANDFAST_TEST_POSTGRES").is_some()
 }
 
 /// The demo, and the directory of its temporary files.

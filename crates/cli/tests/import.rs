@@ -1,6 +1,7 @@
 //! `stream import` and `export` against a real node and real databases.
 
 use handfast_client::wire::NewEvent;
+use handfast_testkit::server_url;
 use mysql_async::prelude::Queryable as _;
 
 use crate::live::Node;
@@ -95,13 +96,7 @@ fn an_export_is_imported_as_it_was() {
 
 /// The addresses of PostgreSQL and of MariaDB or MySQL.
 fn databases() -> Option<(String, String)> {
-    let urls = ["POSTGRES", "MYSQL"].map(|name| std::env::var(format!("HANDFAST_TEST_{name}")));
-    let [Ok(postgres), Ok(mysql)] = urls else {
-        assert!(std::env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "there are no databases");
-        eprintln!("NOT RUN: import of tables: there are no databases");
-        return None;
-    };
-    Some((postgres.split(',').next().unwrap().into(), mysql))
+    server_url("HANDFAST_TEST_POSTGRES").zip(server_url("HANDFAST_TEST_MYSQL"))
 }
 
 #[tokio::test]

@@ -32,13 +32,14 @@ mod world;
 
 use std::time::{Duration, Instant};
 
+use handfast_testkit::{PATIENCE, host_and_port, http};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
 /// Most time from the moment when everything is up to the one when nothing is in doubt.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 /// Most time for a stop to be reached.
 const REACHED_WITHIN: Duration = Duration::from_secs(30);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
-/// Most time for a start, and for anything in a cluster, even the fail-over of its store.
-const PATIENCE: Duration = Duration::from_secs(90);
 const BETWEEN_TRIES: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(125);
 
@@ -73,4 +74,13 @@ async fn until<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Res
             answer => return answer,
         }
     }
+}
+
+/// Sends one request to the server at a URL, and never repeats it.
+async fn exchange(url: &str, call: &str, headers: &[&str], body: &str) -> Result<http::Response> {
+    let (address, mut received) = (host_and_port(url), String::new());
+    let mut socket = tokio::net::TcpStream::connect(address).await.map_err(said)?;
+    socket.write_all(http::request(address, call, headers, body).as_bytes()).await.map_err(said)?;
+    socket.read_to_string(&mut received).await.map_err(said)?;
+    http::Response::parse(&received).map_err(said)
 }

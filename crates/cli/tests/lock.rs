@@ -4,11 +4,12 @@ mod terminal;
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
+use handfast_testkit::{Process, Signal, until};
+
 use crate::{HANDFAST, handfast, live::Node, program};
-use rustix::process::{Pid, Signal, kill_process};
 
 impl Node {
     fn lock(&self, args: &[&str]) -> (i32, String, String) {
@@ -16,27 +17,28 @@ impl Node {
     }
 
     /// Starts a command under a lock, and waits until it runs.
-    fn holding(&self, lock: &str, flags: &[&str], script: &str) -> Child {
+    fn holding(&self, lock: &str, flags: &[&str], script: &str) -> Process {
         let script = format!("echo runs; {script}");
         let args = [&["lock", "run", lock], flags, &["--", "sh", "-c", &script]].concat();
         let mut command = handfast(&args);
         command.env("HANDFAST_SERVER", &self.url).stdin(Stdio::null());
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut holder =
+            Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped())).unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(holder.child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "runs\n");
-        child
+        holder
     }
 }
 
 /// A command under the lock `job`, whose input and output the test has.
-struct Running(Child);
+struct Running(Process);
 
 impl Running {
     /// Waits until the command prints `runs`.
     fn start(node: &Node, mut command: Command) -> Self {
         command.env("HANDFAST_SERVER", &node.url).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut running = Self(command.spawn().unwrap());
+        let mut running = Self(Process::spawn(&mut command).unwrap());
         running.prints("runs\n");
         running
     }
@@ -48,30 +50,26 @@ impl Running {
 
     fn prints(&mut self, text: &str) {
         let mut read = vec![0; text.len()];
-        self.0.stdout.as_mut().unwrap().read_exact(&mut read).unwrap();
+        self.0.child.stdout.as_mut().unwrap().read_exact(&mut read).unwrap();
         assert_eq!(String::from_utf8_lossy(&read), text);
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
+        self.0.signal(signal).unwrap();
     }
 
     fn enter(&mut self) {
-        self.0.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+        self.0.child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
     }
 
     fn code(mut self) -> Option<i32> {
-        self.0.wait().unwrap().code()
+        self.0.child.wait().unwrap().code()
     }
 }
 
 /// Waits a little, so that a release that is under way is seen.
 fn is_held(node: &Node) -> bool {
     node.lock(&["run", "job", "--wait", "300ms", "-E", "9", "--", "true"]).0 == 9
-}
-
-fn stop(child: &Child) {
-    kill_process(Pid::from_child(child), Signal::TERM).unwrap();
 }
 
 #[test]
@@ -106,8 +104,8 @@ fn who_holds_a_lock_is_shown_and_the_others_do_not_run() {
     assert!(out.contains("deploy") && out.contains("me") && out.contains("exclusive"), "{out}");
     let (_, out, _) = node.lock(&["show", "deploy"]);
     assert!(out.contains("me holds it (exclusive)"), "{out}");
-    stop(&holder);
-    assert_eq!(holder.wait().unwrap().code(), Some(128 + 15), "the signal is passed on");
+    holder.signal(Signal::TERM).unwrap();
+    assert_eq!(holder.child.wait().unwrap().code(), Some(128 + 15), "the signal is passed on");
     let (code, out, _) = node.lock(&["show", "deploy"]);
     assert!(code == 0 && out.contains("nobody holds it") && out.contains("released"), "{out}");
 }
@@ -121,7 +119,7 @@ fn a_command_whose_lock_is_taken_away_is_killed() {
     let mut holder = node.holding("deploy", &["--ttl", "1s"], &script);
     let (code, out, err) = node.lock(&["release", "deploy", "--reason", "it hangs"]);
     assert!(code == 0 && out.contains("nobody holds it"), "{out} {err}");
-    assert_eq!(holder.wait().unwrap().code(), Some(124));
+    assert_eq!(holder.child.wait().unwrap().code(), Some(124));
     let grandchild = std::fs::read_to_string(file).unwrap();
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", grandchild.trim()));
     let is_dead = stat.map_or(true, |stat| stat.contains(") Z"));
@@ -183,7 +181,7 @@ fn the_command_does_not_outlive_a_killed_lock_run() {
     let mut job = Running::script(&node, &[], "sleep 0.1; echo runs; sleep 60; echo alone");
     job.signal(Signal::KILL);
     let mut rest = String::new();
-    job.0.stdout.as_mut().unwrap().read_to_string(&mut rest).unwrap();
+    job.0.child.stdout.as_mut().unwrap().read_to_string(&mut rest).unwrap();
     assert_eq!((rest.as_str(), job.code()), ("", None));
 }
 
@@ -215,21 +213,12 @@ fn a_short_job_that_starts_on_several_hosts_runs_once() {
 
 #[test]
 fn the_log_of_a_refused_request_has_no_lease() {
-    let directory = tempfile::tempdir().unwrap();
-    let data = directory.path().to_str().unwrap();
-    let mut serve = handfast(&["serve", "--data-dir", data, "--listen", "127.0.0.1:0"]);
-    let mut node = serve.stderr(Stdio::piped()).spawn().unwrap();
-    let mut log = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let listens = log.find(|line| line.contains("listening")).unwrap();
-    let port = listens.split("127.0.0.1:").nth(1).unwrap();
-    let port: String = port.chars().take_while(char::is_ascii_digit).collect();
-    let logged =
-        ["POST /v1/leases/7.am9i.secret:renew", "DELETE /v1/leases/7.am9i.secret"].map(|line| {
-            let mut stream = std::net::TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
-            write!(stream, "{line} HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-            log.find(|line| line.contains("/v1/leases/")).unwrap()
-        });
-    node.kill().unwrap();
-    node.wait().unwrap();
-    assert!(logged.iter().all(|line| !line.contains("secret")), "{logged:?}");
+    let node = Node::start();
+    for call in ["POST /v1/leases/7.am9i.secret:renew", "DELETE /v1/leases/7.am9i.secret"] {
+        node.server.send(call, "").unwrap();
+    }
+    let is_logged = |line: &&str| line.contains("/v1/leases/") && line.ends_with('}');
+    until("both log lines", || node.server.log().lines().filter(is_logged).count() >= 2);
+    let log = node.server.log();
+    assert!(log.lines().filter(is_logged).all(|line| !line.contains("secret")), "{log}");
 }

@@ -2,15 +2,12 @@
 //! transfers: they are found, listed and run again, over real servers. And what an operator is
 //! told of a database that is away, that hangs, or that cannot take part.
 
-use std::{
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use handfast_client::{Handfast, Outcome, params, wire};
+use handfast_testkit::{Node, free_address, server_url};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
-use tokio::process::{Child, Command};
 use tokio_postgres::NoTls;
 use xtask::{
     process::Interrupt,
@@ -25,8 +22,8 @@ const BALANCE: i64 = 1_000;
 /// A node over two databases, `left` and `right`.
 struct World {
     servers: Vec<Server>,
+    node: Option<Node>,
     data: tempfile::TempDir,
-    node: Option<Child>,
     hf: Handfast,
     url: String,
 }
@@ -34,19 +31,12 @@ struct World {
 impl World {
     /// None where there are no servers.
     async fn start(prepared_max: u32) -> Option<Self> {
-        if std::env::var_os("HANDFAST_TEST_POSTGRES").is_none() {
-            let required = ["CI", "HANDFAST_TEST_REQUIRED"];
-            let required = required.iter().any(|name| std::env::var_os(name).is_some());
-            assert!(!required, "no database servers are given; use `cargo xtask test`");
-            eprintln!("NOT RUN: lost transfers: use `cargo xtask test`");
-            return None;
-        }
+        server_url("HANDFAST_TEST_POSTGRES")?;
         let prepared = format!("max_prepared_transactions={prepared_max}");
         let arguments = ["-c", "max_connections=50", "-c", &prepared].map(Into::into).into();
         let options = Options { arguments, ..Options::of([&POSTGRES; 2]) };
         let servers = Servers::start(&options, &Interrupt::default()).unwrap().0;
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let url = format!("http://127.0.0.1:{port}");
+        let url = format!("http://{}", free_address());
         let hf = Handfast::builder(&url).timeout(Duration::from_secs(30)).build().unwrap();
         let mut world = Self { servers, data: tempfile::tempdir().unwrap(), node: None, hf, url };
         let tables = format!(
@@ -69,15 +59,8 @@ impl World {
             (resource("left", &self.servers[0]), resource("right", &self.servers[1]));
         let args = ["serve", "--data-dir", &data, "--listen", &listen, "--resource", &left];
         let args = [&args[..], &["--resource", &right, "--set", "recovery_interval_ms=300"]];
-        let mut command = Command::from(handfast(&args.concat()));
-        command.kill_on_drop(true).stdin(Stdio::null()).stderr(Stdio::null());
-        self.node = Some(command.spawn().unwrap());
+        self.node.insert(Node::new(handfast(&args.concat()), &listen)).launch(&[]).unwrap();
         until("the node is ready", async || self.hf.ready().await.is_ok()).await;
-    }
-
-    async fn kill_node(&mut self) {
-        let mut node = self.node.take().unwrap();
-        node.kill().await.unwrap();
     }
 
     async fn transfer(&self, numbers: std::ops::Range<i32>) {
@@ -197,7 +180,7 @@ async fn what_a_restored_database_has_lost_is_listed_and_run_again_once() {
     assert_eq!(dry["taken"].as_array().unwrap().len(), 14, "{dry}");
     assert_eq!(world.says(&[&rerun[..], &["--yes"]].concat()).0, 0);
     until("the work is done", async || world.books().await[1].1 == 25).await;
-    world.kill_node().await;
+    world.node = None;
     world.start_node().await;
     until("all are whole", async || world.mixed().await.is_empty()).await;
     let (_, again) = world.says(&[&rerun[..], &["--yes"]].concat());
@@ -241,7 +224,7 @@ async fn a_branch_is_not_declared_finished_while_its_database_is_only_away() {
         until("it is taken", async || run(&anyway).0 == 0).await;
     }
     let id = world.hf.get("done").await.unwrap().branches[1].id.clone();
-    world.kill_node().await;
+    world.node = None;
     world.servers[1].restart().unwrap();
     sql(&world.servers[1], &format!("COMMIT PREPARED '{id}'")).await;
     world.start_node().await;

@@ -26,11 +26,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_testkit::{free_port, server_url};
 use rustix::process::{Pid, Signal, kill_process_group};
 use xtask::{
     install::{Needs, find_in_path, install},
     process::Interrupt,
-    servers::{MARIADB, Options, POSTGRES, Servers, free_port},
+    servers::{MARIADB, Options, POSTGRES, Servers},
 };
 
 use crate::{HANDFAST, program};
@@ -81,12 +82,7 @@ sdks() {
 
 #[test]
 fn tutorials_and_guides_work() {
-    if std::env::var_os("HANDFAST_TEST_POSTGRES").is_none() {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"];
-        let required = required.iter().any(|name| std::env::var_os(name).is_some());
-        assert!(!required, "no database servers are given; use `cargo xtask test`");
-        return eprintln!("NOT RUN: the manual: use `cargo xtask test`");
-    }
+    let Some(_) = server_url("HANDFAST_TEST_POSTGRES") else { return };
     install(&[TOOLS]).unwrap();
     // The pages create users and change settings, so they get servers of their own.
     let servers = Servers::start(&Options::of([&POSTGRES, &MARIADB]), &Interrupt::default());

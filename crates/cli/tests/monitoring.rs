@@ -1,23 +1,9 @@
 //! What a node on a data directory tells of itself, in its metrics and its log.
 
-use std::{
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::TcpStream,
-    process::Stdio,
-};
-
 use axum::{http::StatusCode, routing::post};
 use serde_json::json;
 
 use crate::{handfast, live::Node};
-
-fn metrics(node: &Node) -> String {
-    let mut socket = TcpStream::connect(node.url.strip_prefix("http://").unwrap()).unwrap();
-    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut text = String::new();
-    socket.read_to_string(&mut text).unwrap();
-    text
-}
 
 fn value(metrics: &str, series: &str) -> f64 {
     let line = metrics.lines().find_map(|line| line.strip_prefix(&format!("handfast_{series} ")));
@@ -51,7 +37,7 @@ fn sagas_errors_and_the_disk_have_metrics() {
     for gid in ["unknown", "other"] {
         assert_eq!(node.run(&["tx", "show", gid]).0, 6);
     }
-    let text = metrics(&node);
+    let text = node.metrics();
     crate::reference::metrics::assert_listed(&text);
     let runs =
         [("yes", "committed"), ("yes", "aborted"), ("no", "aborted")].map(|(saga, outcome)| {
@@ -71,11 +57,9 @@ fn sagas_errors_and_the_disk_have_metrics() {
 fn the_start_names_version_cluster_and_storage() {
     let directory = tempfile::tempdir().unwrap();
     let mut serve = handfast(&["serve", "--listen=127.0.0.1:0", "--data-dir=d", "--set=cluster=c"]);
-    let mut child = serve.current_dir(&directory).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let line = lines.find(|line| line.contains("starting") || line.contains("listening"));
-    child.kill().unwrap();
-    child.wait().unwrap();
+    serve.current_dir(&directory);
+    let log = handfast_testkit::Node::start(serve).log();
+    let line = log.lines().find(|line| line.contains("starting") || line.contains("listening"));
     let (line, version) = (line.unwrap(), format!(r#""version":"{}""#, env!("CARGO_PKG_VERSION")));
     for part in [&version, r#""cluster":"c""#, r#""storage":"d""#] {
         assert!(line.contains(part), "{line}");

@@ -1,7 +1,5 @@
 //! `projection` and the metrics of projections, against a real node.
 
-use std::io::{Read as _, Write as _};
-
 use handfast_client::{Handfast, wire::ProjectionProgress};
 
 use crate::live::Node;
@@ -22,10 +20,7 @@ async fn progress_and_lag_are_listed_also_after_a_restart() {
     for part in ["sums 1 live 4 0 -", "sums 2 building 25%, failing 1 3", "2: no room [2J"] {
         assert!(list.contains(part), "{list}");
     }
-    let mut socket = std::net::TcpStream::connect(&node.url["http://".len()..]).unwrap();
-    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut metrics = String::new();
-    socket.read_to_string(&mut metrics).unwrap();
+    let metrics = node.metrics();
     assert!(metrics.contains("handfast_projection_lag{projection=\"sums\",version=\"2\"} 3\n"));
 
     report(2, 4, true, None).await;

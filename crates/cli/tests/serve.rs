@@ -1,10 +1,11 @@
 //! `handfast serve`: settings, and a graceful end.
 
 use std::{
-    io::{BufRead as _, BufReader, Read as _, Write as _},
+    io::{Read as _, Write as _},
     net::TcpStream,
-    process::{Child, Stdio},
 };
+
+use handfast_testkit::{Node, Signal};
 
 use crate::{HANDFAST, handfast, program, run};
 
@@ -26,27 +27,12 @@ fn a_port_that_is_taken_exits_with_1() {
     assert!(err.contains(&listen) && err.contains("another process listens there"), "{err}");
 }
 
-/// A server that a shell starts with so many open files; and its address.
-fn with_files(ulimit: &str, kind: &str, directory: &tempfile::TempDir) -> (Child, String) {
-    let data = directory.path().join(kind);
+/// A server that a shell starts with so many open files.
+fn with_files(ulimit: &str, kind: &str, directory: &tempfile::TempDir) -> Node {
     let start = format!("ulimit {ulimit} && exec \"$0\" \"$@\"");
-    let args = [
-        "-c",
-        &start,
-        HANDFAST,
-        kind,
-        "--data-dir",
-        data.to_str().unwrap(),
-        "--listen",
-        "127.0.0.1:0",
-    ];
-    let mut child = program("sh", &args).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let listens = lines.find(|line| line.contains("listen")).unwrap();
-    std::thread::spawn(move || lines.for_each(drop));
-    let (_, address) = listens.split_once("127.0.0.1:").unwrap();
-    let port: String = address.chars().take_while(char::is_ascii_digit).collect();
-    (child, format!("127.0.0.1:{port}"))
+    let mut shell = program("sh", &["-c", &start, HANDFAST, kind, "--listen", "127.0.0.1:0"]);
+    shell.arg("--data-dir").arg(directory.path().join(kind));
+    Node::start(shell)
 }
 
 #[test]
@@ -54,15 +40,13 @@ fn silent_connections_keep_nobody_from_asking_how_it_is() {
     let directory = tempfile::tempdir().unwrap();
     for kind in ["serve", "shard"] {
         // All that it ever gets: fewer than those who connect and say nothing.
-        let (mut child, address) = with_files("-n 256", kind, &directory);
-        let silent: Vec<_> = (0..300).map(|_| TcpStream::connect(&address).unwrap()).collect();
-        let mut asking = TcpStream::connect(&address).unwrap();
+        let node = with_files("-n 256", kind, &directory);
+        let silent: Vec<_> = (0..300).map(|_| TcpStream::connect(&node.address).unwrap()).collect();
+        let mut asking = TcpStream::connect(&node.address).unwrap();
         asking.set_read_timeout(Some(std::time::Duration::from_secs(5))).unwrap();
         asking.write_all(b"GET /healthz HTTP/1.0\r\n\r\n").unwrap();
         let mut answer = String::new();
         let read = asking.read_to_string(&mut answer);
-        child.kill().unwrap();
-        child.wait().unwrap();
         assert!(answer.contains(" 200 OK"), "{kind}: {read:?} {answer}");
         drop(silent);
     }
@@ -71,10 +55,8 @@ fn silent_connections_keep_nobody_from_asking_how_it_is() {
 #[test]
 fn an_address_with_the_wrong_scheme_is_told() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut child, address) = with_files("-n 1024", "serve", &directory);
-    let (code, _, err) = run(&["tx", "ls", "--server", &format!("https://{address}")]);
-    child.kill().unwrap();
-    child.wait().unwrap();
+    let node = with_files("-n 1024", "serve", &directory);
+    let (code, _, err) = run(&["tx", "ls", "--server", &format!("https://{}", node.address)]);
     assert!(code == 4 && err.contains("use `http://`"), "{code} {err}");
 }
 
@@ -83,10 +65,9 @@ fn an_address_with_the_wrong_scheme_is_told() {
 fn it_takes_all_the_files_that_it_may_open() {
     let directory = tempfile::tempdir().unwrap();
     for kind in ["serve", "shard"] {
-        let (mut child, _) = with_files("-Sn 128", kind, &directory);
-        let limits = std::fs::read_to_string(format!("/proc/{}/limits", child.id())).unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        let mut node = with_files("-Sn 128", kind, &directory);
+        let id = node.process().child.id();
+        let limits = std::fs::read_to_string(format!("/proc/{id}/limits")).unwrap();
         let files = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
         let numbers: Vec<_> = files.split_whitespace().skip(3).take(2).collect();
         assert_eq!(numbers[0], numbers[1], "{kind}: {files}");
@@ -99,13 +80,11 @@ fn a_node_whose_log_is_removed_stops_and_saves_it() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
     let args = ["serve", "--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
-    let mut child = handfast(&args).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(lines.any(|line| line.contains("listening")));
+    let mut node = Node::start(handfast(&args));
     std::fs::remove_file(data.join("log.db")).unwrap();
-    let said: Vec<_> = lines.collect();
-    assert_eq!(child.wait().unwrap().code(), Some(1), "{said:?}");
-    assert!(said.iter().any(|line| line.contains("log.db.saved-1")), "{said:?}");
+    let (status, log) = (node.process().child.wait().unwrap(), node.log());
+    assert_eq!(status.code(), Some(1), "{log}");
+    assert!(log.contains("log.db.saved-1"), "{log}");
     assert!(data.join("log.db.saved-1").exists());
 }
 
@@ -115,15 +94,8 @@ fn sigterm_ends_it_well() {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path().join("data");
         let args = [kind, "--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
-        let mut child = handfast(&args).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let seen = lines.find(|line| line.as_ref().unwrap().contains("listen"));
-        assert!(seen.is_some(), "{kind} does not say that it listens");
-        // The rest is read, so that it never waits for us.
-        let rest = std::thread::spawn(move || lines.map(Result::unwrap).collect::<Vec<_>>());
-        let process = rustix::process::Pid::from_child(&child);
-        rustix::process::kill_process(process, rustix::process::Signal::TERM).unwrap();
-        let status = child.wait().unwrap();
-        assert_eq!(status.code(), Some(0), "{kind}: {:?}", rest.join().unwrap());
+        let mut node = Node::start(handfast(&args));
+        node.process().signal(Signal::TERM).unwrap();
+        assert_eq!(node.process().child.wait().unwrap().code(), Some(0), "{kind}: {}", node.log());
     }
 }

@@ -1,11 +1,6 @@
 //! The first transaction of the manual, with the commands, rights and settings of its page.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::TcpStream,
-    process::{Child, Stdio},
-};
+use std::fs;
 
 use mysql_async::{Conn, prelude::Queryable as _};
 use serde_json::{Value, json};
@@ -52,8 +47,7 @@ async fn prepare_databases(servers: &Servers) -> (Client, Conn) {
 
 /// A node with the settings of the page. Dropping it ends it.
 struct Node {
-    process: Child,
-    address: String,
+    server: handfast_testkit::Node,
     _directory: TempDir,
 }
 
@@ -72,19 +66,13 @@ impl Node {
         }
         let mut serve =
             handfast(&["serve", "--config", "handfast.toml", "--listen", "127.0.0.1:0"]);
-        let mut process = serve.current_dir(&directory).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let listens = lines.find(|line| line.contains("listen")).unwrap();
-        std::thread::spawn(move || lines.for_each(drop));
-        let (_, rest) = listens.split_once("127.0.0.1:").unwrap();
-        let port: String = rest.chars().take_while(char::is_ascii_digit).collect();
-        Self { process, address: format!("127.0.0.1:{port}"), _directory: directory }
+        serve.current_dir(&directory);
+        Self { server: handfast_testkit::Node::start(serve), _directory: directory }
     }
 
     /// The exit code and the output of `handfast resource check`.
     fn check(&self) -> (i32, String) {
-        let server = format!("http://{}", self.address);
-        let (code, out, err) = run(&["resource", "check", "--server", &server]);
+        let (code, out, err) = run(&["resource", "check", "--server", &self.server.url]);
         (code, out + &err)
     }
 
@@ -92,20 +80,7 @@ impl Node {
     fn post(&self, mut transaction: Value) -> Value {
         transaction["ack"] = "applied".into();
         transaction["timeout_ms"] = 30_000.into();
-        let (body, mut answer) = (transaction.to_string(), String::new());
-        let mut socket = TcpStream::connect(&self.address).unwrap();
-        let head = "POST /v1/transactions HTTP/1.0\r\nHost: localhost\r\n\
-                    Content-Type: application/json";
-        write!(socket, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
-        socket.read_to_string(&mut answer).unwrap();
-        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.server.send("POST /v1/transactions", &transaction.to_string()).unwrap().body
     }
 }
 

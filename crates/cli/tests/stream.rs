@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},
-    process::{Child, Stdio},
+    process::Stdio,
     sync::mpsc,
     time::Duration,
 };
@@ -13,6 +13,7 @@ use handfast_client::{
     Handfast,
     wire::{AppendEvents, EventFilter, NewEvent, StoredEvent},
 };
+use handfast_testkit::Process;
 use serde_json::{Value, json};
 
 use crate::{ended, handfast, live::Node};
@@ -154,14 +155,17 @@ fn an_event_is_one_line_and_does_not_control_the_terminal() {
 }
 
 /// A running `stream watch`, and the types of the events that it prints.
-struct Watch(Child, mpsc::Receiver<String>);
+struct Watch {
+    _process: Process,
+    types: mpsc::Receiver<String>,
+}
 
 impl Watch {
     fn start(node: &Node, args: &[&str]) -> Self {
         let mut command = handfast(&[&["stream", "watch", "--json"], args].concat());
         command.env("HANDFAST_SERVER", &node.url).stdout(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut process = Process::spawn(&mut command).unwrap();
+        let lines = BufReader::new(process.child.stdout.take().unwrap()).lines();
         let (types, seen) = mpsc::channel();
         std::thread::spawn(move || {
             for line in lines {
@@ -169,14 +173,7 @@ impl Watch {
                 let _ = types.send(event.event_type);
             }
         });
-        Self(child, seen)
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        Self { _process: process, types: seen }
     }
 }
 
@@ -184,9 +181,9 @@ impl Drop for Watch {
 fn watch_prints_new_events_also_after_a_restart() {
     let mut node = Node::start();
     node.done(&["append", "a", "Old"]);
-    let Watch(_, all) = &Watch::start(&node, &["--after", "0"]);
+    let Watch { types: all, .. } = &Watch::start(&node, &["--after", "0"]);
     assert_eq!(all.recv().unwrap(), "Old");
-    let Watch(_, new) = &Watch::start(&node, &["a"]);
+    let Watch { types: new, .. } = &Watch::start(&node, &["a"]);
     // It begins with what is appended after its start, which shows only by an event.
     let first = (1..).find_map(|number| {
         let event_type = format!("New{number}");
@@ -205,7 +202,7 @@ fn watch_prints_new_events_also_after_a_restart() {
 #[test]
 fn watch_prints_nothing_before_a_time_that_is_still_to_come() {
     let node = Node::start();
-    let Watch(_, later) = &Watch::start(&node, &["--since", "2999-12-01"]);
+    let Watch { types: later, .. } = &Watch::start(&node, &["--since", "2999-12-01"]);
     for _ in 0..10 {
         node.done(&["append", "a", "Today"]);
         assert!(later.recv_timeout(Duration::from_millis(50)).is_err());

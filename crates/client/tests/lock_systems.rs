@@ -3,7 +3,6 @@
 //! Variables such as `HANDFAST_TEST_ETCD` say where they are; `cargo xtask test` starts them.
 
 mod bed;
-mod cable;
 mod cases;
 mod etcd_keys;
 mod switch_over;
@@ -32,7 +31,7 @@ macro_rules! suite {
         $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $case() {
             let bed: Bed = $bed;
-            if bed.is_there(stringify!($case)) {
+            if bed.is_there() {
                 cases::$case(&bed).await;
             }
         })*

@@ -3,33 +3,16 @@
 
 mod checker;
 mod random;
-mod relay;
 mod request;
 mod servers;
 mod table;
 mod world;
 
-use std::time::{Duration, Instant};
+use handfast_testkit::{PATIENCE, until, within};
 
-/// The longest wait for anything that must happen.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Asks until the answer is yes, and returns whether that was in time.
-fn within(limit: Duration, mut is_so: impl FnMut() -> bool) -> bool {
-    let began = Instant::now();
-    while !is_so() {
-        if began.elapsed() > limit {
-            return false;
-        }
-        std::thread::sleep(Duration::from_millis(3));
-    }
-    true
-}
-
-/// Waits for what must happen.
-#[track_caller]
-fn until(what: &str, is_so: impl FnMut() -> bool) {
-    assert!(within(PATIENCE, is_so), "waited in vain for {what}");
+/// Whether a request is the commit of a prepared branch at PostgreSQL, MariaDB or a shard.
+fn is_commit(request: &str) -> bool {
+    ["COMMIT PREPARED", "XA COMMIT", "/commit"].iter().any(|commit| request.contains(commit))
 }
 
 /// A seeded generator (SplitMix64).

@@ -10,11 +10,12 @@ use std::{
 };
 
 use handfast_histories::{Anomaly, Found, Key, Shape, Transaction, check};
+use handfast_testkit::Relay;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::{
-    Random,
-    relay::Hold,
+    Random, is_commit,
     request::{Level, Op, Request},
     servers::Kind,
     until, within,
@@ -38,6 +39,17 @@ enum Role {
     ReadsAndAppends,
     /// The same with keyed statements alone, so that such transactions run side by side.
     Keyed,
+}
+
+/// Delays each commit a little, so that commits arrive in any order.
+fn delay_commits(relay: &Relay, seed: u64) {
+    let random = Mutex::new(Random(seed));
+    relay.observe(move |request| {
+        if is_commit(request) {
+            let delay = random.lock().pick(&[0, 0, 0, 2, 5, 20]);
+            thread::sleep(Duration::from_millis(delay));
+        }
+    });
 }
 
 #[test]
@@ -112,9 +124,9 @@ fn record(world: &World, prefix: &str, requests: &[Request], kills: &[&str]) -> 
             let turn = requests.len() * (kill + 1) / (kills.len() + 1);
             until("the next kill", || next.load(SeqCst) >= turn || is_over());
             let relay = &world.relays[resource];
-            relay.hold(Hold::Commits);
+            relay.hold(is_commit);
             until("a commit", || relay.is_holding() || is_over());
-            world.node.lock().kill_and_start();
+            world.kill_and_start_node();
             within(Duration::from_secs(2), || world.is_ready());
             thread::sleep(IN_DOUBT_FOR);
             relay.release();
@@ -158,7 +170,7 @@ struct Maker {
 impl Maker {
     fn new(world: &World) -> Self {
         let seed = std::env::var("HANDFAST_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
-        world.relays.values().zip(seed..).for_each(|(relay, seed)| relay.delay_commits(seed));
+        world.relays.values().zip(seed..).for_each(|(relay, seed)| delay_commits(relay, seed));
         Self { random: Random(seed), appends: BTreeMap::new() }
     }
 

@@ -2,13 +2,13 @@
 
 use std::{
     env,
-    fs::OpenOptions,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::atomic::{AtomicU32, Ordering},
 };
 
 use handfast_histories::{Key, Shape};
+use handfast_testkit::{Node, PATIENCE, server_urls, skip, within};
 use mysql_async::prelude::Queryable as _;
 
 use crate::request::name;
@@ -57,10 +57,8 @@ impl Database {
     pub fn create(resource: &'static str) -> Option<Self> {
         let is_postgres = Kind::of(resource) == Kind::Postgres;
         let variable = if is_postgres { "HANDFAST_TEST_POSTGRES" } else { "HANDFAST_TEST_MYSQL" };
-        let Ok(servers) = env::var(variable) else { return missing(variable) };
-        let mut servers = servers.split(',');
-        let server = if resource.ends_with('b') { servers.next_back() } else { servers.next() };
-        let server = server.unwrap().to_owned();
+        let mut servers = server_urls(variable)?.into_iter();
+        let server = if resource.ends_with('b') { servers.next_back() } else { servers.next() }?;
         let database = format!("histories_{}_{}", std::process::id(), next());
         execute(&server, &format!("CREATE DATABASE {database}")).unwrap();
         let url = format!("{}/{database}", server.rsplit_once('/').unwrap().0);
@@ -107,57 +105,24 @@ fn execute(url: &str, statements: &str) -> Result<(), Box<dyn std::error::Error>
     })
 }
 
-/// A node or a shard. It is killed when it is dropped.
-pub struct Process {
-    command: Command,
-    child: Child,
-}
-
-impl Process {
-    /// Runs `handfast` with these words. `None` if it is not built.
-    pub fn start(words: &[String], address: &str, data: &Path) -> Option<Self> {
-        let beside = env::current_exe().unwrap().parent().unwrap().with_file_name("handfast");
-        let program = env::var_os("HANDFAST_BINARY").map_or(beside, PathBuf::from);
-        if !program.exists() {
-            return missing("the program `handfast`");
-        }
-        let log = OpenOptions::new().create(true).append(true).open(data.with_extension("log"));
-        let mut command = Command::new(program);
-        command.args(words).args(["--listen", address, "--data-dir"]).arg(data).env_clear();
-        command.env("HANDFAST_LOG_LEVEL", "warn");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.unwrap());
-        Some(Self { child: command.spawn().unwrap(), command })
+/// Runs `handfast` with these arguments, and waits until it is ready. `None` if it is not built.
+pub fn start_server(arguments: &[String], address: &str, data: &Path) -> Option<Node> {
+    let beside = env::current_exe().unwrap().parent().unwrap().with_file_name("handfast");
+    let program = env::var_os("HANDFAST_BINARY").map_or(beside, PathBuf::from);
+    if !program.exists() {
+        return skip("the program `handfast` is missing");
     }
-
-    /// Ends it with SIGKILL, and starts it again.
-    pub fn kill_and_start(&mut self) {
-        assert_eq!(self.child.try_wait().unwrap(), None, "it has ended by itself");
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-        self.child = self.command.spawn().unwrap();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// An address that no other test gets.
-pub fn free_address() -> String {
-    format!("127.0.0.1:{}", xtask::servers::free_port().unwrap())
+    let mut command = Command::new(program);
+    command.args(arguments).args(["--listen", address, "--data-dir"]).arg(data).env_clear();
+    command.env("HANDFAST_LOG_LEVEL", "warn");
+    let mut server = Node::new(command, address);
+    server.launch(&[]).unwrap();
+    let is_ready = within(PATIENCE, || server.is_ready());
+    assert!(is_ready, "it is not ready:\n{}", server.log_tail());
+    Some(server)
 }
 
 fn next() -> u32 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)
-}
-
-fn missing<T>(what: &str) -> Option<T> {
-    let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|it| env::var_os(it).is_some());
-    assert!(!is_required, "{what} is missing; use `cargo xtask test`");
-    eprintln!("NOT RUN: histories: {what} is missing; use `cargo xtask test`");
-    None
 }

@@ -9,8 +9,7 @@ use handfast_histories::{Anomaly, Found, Key, Shape, Transaction, check};
 use serde_json::json;
 
 use crate::{
-    PATIENCE,
-    relay::Hold,
+    PATIENCE, is_commit,
     request::{
         Level,
         Op::{Append, Read},
@@ -147,7 +146,10 @@ impl Story {
 
     fn run(&self, world: &World, patience: Duration) -> Found {
         let (gid, relay) = (&self.gid, &world.relays[self.resource]);
-        relay.hold(self.stop.map_or(Hold::NextCommit, |key| Hold::Next(name(key))));
+        match self.stop.map(name) {
+            Some(key) => relay.hold_next(move |request| request.contains(&key)),
+            None => relay.hold_next(is_commit),
+        }
         let mut history = thread::scope(|scope| {
             let first = scope.spawn(|| self.run_first(world));
             let far: &[_] =

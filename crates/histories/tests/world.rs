@@ -2,34 +2,29 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    sync::Arc,
     time::Duration,
 };
 
 use handfast_histories::Transaction;
+use handfast_testkit::{Node, Relay, free_address, http};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    PATIENCE,
-    relay::Relay,
     request::{Level, Op, Request},
-    servers::{Database, Kind, Process, free_address},
+    servers::{Database, Kind, start_server},
     until, within,
 };
 
 pub struct World {
-    pub node: Mutex<Process>,
+    node: Mutex<Node>,
     /// The event store is in the node, and has none.
-    pub relays: BTreeMap<&'static str, Arc<Relay>>,
+    pub relays: BTreeMap<&'static str, Relay>,
     address: String,
-    _shards: Vec<Process>,
+    _shards: Vec<Node>,
     _databases: Vec<Database>,
-    directory: TempDir,
+    _directory: TempDir,
 }
 
 impl World {
@@ -44,8 +39,7 @@ impl World {
                 Kind::Shard => {
                     let words = ["shard".into(), format!("--coordinator=http://{address}")];
                     let own = free_address();
-                    shards.push(Process::start(&words, &own, &directory.path().join(resource))?);
-                    until("a shard", || is_ready(&own));
+                    shards.push(start_server(&words, &own, &directory.path().join(resource))?);
                     format!("http://{own}")
                 }
                 Kind::Postgres | Kind::Mysql => {
@@ -53,22 +47,32 @@ impl World {
                     databases.last()?.url.clone()
                 }
             };
-            let server = url.split('/').nth(2).unwrap().rsplit('@').next().unwrap();
-            let (relay, own) = Relay::start(server);
-            relays.insert(resource, relay);
+            let relay = Relay::to(&url);
             // A relay must be able to read what it passes on.
             let clear = if Kind::of(resource) == Kind::Postgres { "?sslmode=disable" } else { "" };
-            words.push(format!("--resource={resource}={}{clear}", url.replace(server, &own)));
+            words.push(format!("--resource={resource}={}{clear}", relay.url));
+            relays.insert(resource, relay);
         }
-        let node = Mutex::new(Process::start(&words, &address, &directory.path().join("node"))?);
-        let world =
-            Self { node, relays, address, _shards: shards, _databases: databases, directory };
-        until("the node", || world.is_ready());
-        Some(world)
+        let node = Mutex::new(start_server(&words, &address, &directory.path().join("node"))?);
+        Some(Self {
+            node,
+            relays,
+            address,
+            _shards: shards,
+            _databases: databases,
+            _directory: directory,
+        })
     }
 
     pub fn is_ready(&self) -> bool {
-        is_ready(&self.address)
+        matches!(call(&self.address, "GET /readyz", ""), Some((200, _)))
+    }
+
+    /// Ends the node with SIGKILL, and starts it again.
+    pub fn kill_and_start_node(&self) {
+        let mut node = self.node.lock();
+        assert_eq!(node.process().ended().unwrap(), None, "it has ended by itself");
+        node.launch(&[]).unwrap();
     }
 
     /// The status and body of the answer at `/v1/transactions` and this path, if one arrives.
@@ -130,27 +134,12 @@ impl Drop for World {
         self.relays.values().for_each(|relay| relay.release());
         within(Duration::from_secs(5), || self.is_settled());
         if std::thread::panicking() {
-            let log = fs::read_to_string(self.directory.path().join("node.log"));
-            let log = log.unwrap_or_default();
-            let lines: Vec<_> = log.lines().collect();
-            eprintln!("the node said:\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
+            eprintln!("the node said:\n{}", self.node.lock().log_tail());
         }
     }
 }
 
-fn is_ready(address: &str) -> bool {
-    matches!(call(address, "GET /readyz", ""), Some((200, _)))
-}
-
 /// One request, which is never repeated: the history needs every answer, and every lack of one.
 fn call(address: &str, line: &str, body: &str) -> Option<(u16, Value)> {
-    let mut socket = TcpStream::connect(address).ok()?;
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let head = format!("{line} HTTP/1.0\r\nhost: {address}\r\ncontent-type: application/json");
-    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-    socket.write_all(request.as_bytes()).ok()?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).unwrap_or_default()))
+    http::send(address, line, &[], body).ok().map(|response| (response.status, response.body))
 }

@@ -131,8 +131,8 @@ async fn the_rule_holds_in_every_race() {
 #[tokio::test]
 async fn a_commit_in_doubt_keeps_its_lock_also_after_a_restart() {
     let Some(bank) = Bank::new(MYSQL).await else { return };
-    let (url, may_pass) = bank::with_held_commits(&bank.urls[0]).await;
-    let flags = [("resources.a.url", &*url)];
+    let relay = bank::with_held_commits(&bank.urls[0]);
+    let flags = [("resources.a.url", &*relay.url)];
     let mut node = bank.open(&flags).await;
     assert_eq!(end(&begin(&node, opening(10, false)).await), "committed");
     for id in [11, 13] {
@@ -149,7 +149,7 @@ async fn a_commit_in_doubt_keeps_its_lock_also_after_a_restart() {
             node = bank.open(&flags).await;
         }
     }
-    may_pass.send_replace(true);
+    relay.release();
     assert_eq!(end(&begin(&node, opening(13, false)).await), "rows_mismatch");
     assert_eq!(bank.sum(RICH).await, 1);
     bank.remove(node).await;

@@ -7,7 +7,6 @@ mod conformance;
 mod http;
 mod mysql;
 mod postgres;
-mod relay;
 mod service;
 mod sessions;
 mod steps;

@@ -1,7 +1,6 @@
 //! The connections, the fences and the log, on real servers.
 
 mod bed;
-mod relay;
 
 mod answers;
 mod fences;

@@ -18,7 +18,6 @@ use xtask::{
 mod losses;
 mod promotion;
 mod refusals;
-mod relay;
 mod restores;
 mod shared_logs;
 mod shares;

@@ -307,14 +307,9 @@ async fn whether_a_node_is_ready_is_answered_at_once_though_a_resource_hangs() {
 /// On a real PostgreSQL, which infers what each place wants.
 #[tokio::test]
 async fn what_a_service_puts_out_fits_a_place_of_any_type_that_loses_nothing() {
-    let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-        let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!is_required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-        return eprintln!("NOT RUN: outputs in PostgreSQL: HANDFAST_TEST_POSTGRES is not set");
-    };
+    let Some(bank) = &handfast_testkit::server_url("HANDFAST_TEST_POSTGRES") else { return };
     let put_out = json!({ "id": 42, "paid": true, "share": 0.5, "name": "7" });
     let service = Service::start(move |_| (200, put_out.clone())).await;
-    let bank = urls.split(',').next().unwrap();
     let world = World::new(&[("resources.svc.url", &service.url), ("resources.bank.url", bank)]);
     let select = "SELECT $1::text, $1::text || '!', $2::bigint, $3::numeric, $4::text, \
                   $5::boolean, $6::text, $7::int";

@@ -19,9 +19,10 @@ use std::{cell::Cell, collections::BTreeSet};
 use futures_util::future::join_all;
 use handfast_client::Handfast;
 use handfast_server::cluster::ClusterError;
+use handfast_testkit::{Flow, Relay};
 use serde_json::{Value as Json, json};
 
-use self::nodes::{Flow, Line, Member, Store};
+use self::nodes::{Member, Store};
 use crate::{
     requests::{World, nowhere},
     service::Service,
@@ -104,11 +105,12 @@ async fn a_request_at_the_leaving_node_is_answered_by_the_next_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_owner_is_replaced_and_becomes_a_standby() {
     let Some(store) = Store::new() else { return };
-    let ((to_store, url), to_a) = (store.line().await, Line::new().await);
-    let advertise = format!("http://{}", to_a.address);
+    let (to_store, to_a) = (Relay::to(&store.url), Relay::without_server());
+    let url = to_store.url.clone();
+    let advertise = to_a.url.clone();
     let soon = ("store.takeover_after_ms", "2000");
     let a = store.node("a", &[("store.url", &url), ("advertise", &advertise), soon]).await;
-    to_a.to.send_replace(Some(a.address()));
+    to_a.lead_to(&a.url);
     let b = store.node("b", &[soon]).await;
     assert_eq!(b.post("/v1/locks/l:acquire", json!({ "ttl_ms": 600_000 })).await.status, 200);
     to_store.set(Flow::Paused);
@@ -132,7 +134,8 @@ async fn a_paused_owner_is_replaced_and_becomes_a_standby() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_is_down_is_waited_for_and_a_wrong_one_is_not() {
     let Some(store) = Store::new() else { return };
-    let (line, url) = store.line().await;
+    let line = Relay::to(&store.url);
+    let url = line.url.clone();
     line.set(Flow::Cut);
     let flags = [("store.url", &*url), ("store.takeover_after_ms", "500"), ("cluster", "us")];
     let a = store.start("a", &flags).await;

@@ -28,14 +28,8 @@ impl Database {
     /// None if there is no such server.
     pub async fn new(variable: &str, number: usize) -> Option<Self> {
         static TABLES: AtomicU64 = AtomicU64::new(0);
-        let Ok(urls) = std::env::var(variable) else {
-            let required =
-                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-            assert!(!required, "{variable} is not set; use `cargo xtask test`");
-            eprintln!("NOT RUN: deadlocks: {variable} is not set");
-            return None;
-        };
-        let url = urls.split(',').nth(number).unwrap().replacen("mariadb://", "mysql://", 1);
+        let url =
+            handfast_testkit::server_urls(variable)?[number].replacen("mariadb://", "mysql://", 1);
         let table = format!("hot_{}_{}", std::process::id(), TABLES.fetch_add(1, Relaxed));
         let database = Self { url, table };
         let Self { table, .. } = &database;

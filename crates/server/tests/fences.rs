@@ -31,14 +31,7 @@ impl Database {
     /// None if there is no such server.
     async fn new(variable: &str, dialect: Dialect) -> Option<Self> {
         static DATABASES: AtomicU64 = AtomicU64::new(0);
-        let Ok(urls) = std::env::var(variable) else {
-            let required =
-                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-            assert!(!required, "{variable} is not set; use `cargo xtask test`");
-            eprintln!("NOT RUN: fences: {variable} is not set");
-            return None;
-        };
-        let url = urls.split(',').next().unwrap().replacen("mariadb://", "mysql://", 1);
+        let url = handfast_testkit::server_url(variable)?.replacen("mariadb://", "mysql://", 1);
         let number = DATABASES.fetch_add(1, Relaxed);
         let name = format!("hf_fences_{}_{number}", std::process::id());
         let server = Self { url, dialect };

@@ -10,17 +10,9 @@ use handfast_client::{
     Handfast,
     wire::{AppendEvents, ForgetSubject, NewEvent},
 };
+use handfast_testkit::{Process, server_url};
 use serde_json::json;
 use sqlx::{PgPool, query_as};
-
-fn server(variable: &str) -> Option<String> {
-    let Ok(urls) = std::env::var(variable) else {
-        assert!(std::env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "{variable} is not set");
-        eprintln!("NOT RUN: the bank: {variable} is not set");
-        return None;
-    };
-    urls.split(',').next().map(Into::into)
-}
 
 struct Bank {
     node: String,
@@ -60,18 +52,17 @@ impl Bank {
             self.append(vec![cent.clone(); 1_000]).await;
         }
         let (before, began) = (self.balance(stream).await, Instant::now());
-        let mut projection = self.command("project").spawn().unwrap();
+        let projection = Process::spawn(&mut self.command("project")).unwrap();
         while self.balance(stream).await == before && began.elapsed() < Duration::from_secs(60) {}
         // Each round hits another moment of the next transaction.
         tokio::time::sleep(Duration::from_millis(round * 3)).await;
-        projection.kill().unwrap();
-        projection.wait().unwrap();
+        drop(projection);
     }
 }
 
 #[tokio::test]
 async fn the_balances_have_each_event_once() {
-    let servers = server("HANDFAST_TEST_NODE").zip(server("HANDFAST_TEST_POSTGRES"));
+    let servers = server_url("HANDFAST_TEST_NODE").zip(server_url("HANDFAST_TEST_POSTGRES"));
     let Some((node, postgres)) = servers else { return };
     let (hf, pool) = (Handfast::connect(&node).await, PgPool::connect(&postgres).await);
     let bank = Bank { node, postgres, hf: hf.unwrap(), pool: pool.unwrap() };

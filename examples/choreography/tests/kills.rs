@@ -56,10 +56,7 @@ async fn on_rabbitmq() {
 
 async fn on(kind: &'static Kind) {
     // The shared broker only shows that this machine can run one.
-    if env::var_os(kind.variable).is_none() {
-        assert!(env::var_os("HANDFAST_TEST_REQUIRED").is_none(), "{} is not set", kind.variable);
-        return eprintln!("NOT RUN: the choreography: {} is not set", kind.variable);
-    }
+    let Some(_) = handfast_testkit::server_url(kind.variable) else { return };
     let mut servers = Servers::start(&Options::of([kind]), &Interrupt::default()).unwrap();
     the_books_are_right_after_kills(servers.0.pop()).await;
 }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use handfast_client::{Handfast, wire::EventFilter};
+use handfast_testkit::{Process, free_port};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use xtask::{process::Running, servers::free_port};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_choreography");
 /// Only a test that fails waits so long.
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 pub struct Shop {
     pub hf: Handfast,
     /// Before the directory, so that all processes have ended when that is removed.
-    up: Running,
+    up: Process,
     port: u16,
     directory: TempDir,
 }
@@ -32,7 +32,8 @@ impl Shop {
         let mut up = command(directory.path(), port);
         up.env("HANDFAST_BINARY", env::var_os("HANDFAST_BINARY").unwrap_or(beside.into()));
         up.arg("up").args(broker.into_iter().flat_map(|url| ["--broker", url]));
-        let up = Running::spawn(up.stdout(log.try_clone().unwrap()).stderr(log), Signal::TERM);
+        let up =
+            Process::spawn_group(up.stdout(log.try_clone().unwrap()).stderr(log), Signal::TERM);
         let hf = Handfast::builder(&format!("http://127.0.0.1:{port}")).build().unwrap();
         let mut shop = Self { hf, up: up.unwrap(), port, directory };
         shop.until("the start", async |shop| shop.file("up.log").contains("ready at")).await;
@@ -61,11 +62,11 @@ impl Shop {
         arguments: A,
     ) -> impl AsyncFnMut(&mut Self) -> bool + use<A> {
         let mut order = command(self.directory.path(), self.port);
-        let mut running = Running::spawn(order.args(arguments), Signal::KILL).unwrap();
+        let mut running = Process::spawn_group(order.args(arguments), Signal::KILL).unwrap();
         async move |_: &mut Self| {
             let Some(status) = running.ended().unwrap() else { return false };
             if !status.success() {
-                running = Running::spawn(&mut order, Signal::KILL).unwrap();
+                running = Process::spawn_group(&mut order, Signal::KILL).unwrap();
             }
             status.success()
         }

@@ -39,7 +39,7 @@ async fn the_same_transaction() {
 
 #[tokio::test]
 async fn a_lease() {
-    if has_redis("the cases of the lease") {
+    if has_redis() {
         assert_eq!(check_pattern("lease").await, [""; 0]);
     }
 }

@@ -41,7 +41,7 @@ async fn a_transaction_does_not_take_back_what_is_printed() {
 /// knows.
 #[tokio::test]
 async fn a_lease_does_not_tell_whether_the_payment_was_made() {
-    if !has_redis("the end of a lease") {
+    if !has_redis() {
         return;
     }
     let printer = Printer::new().await;

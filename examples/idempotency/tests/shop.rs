@@ -1,16 +1,13 @@
 //! The services as real processes, which can be killed, and their printer.
 
-use std::{
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::{process::Command, time::Duration};
 
 use handfast_client::{
     Call,
     testing::{Answer, Services, Unanswered},
 };
 use handfast_example_kit::{Book, process::wait_until_ready};
+use handfast_testkit::{Node, free_address, server_url};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{
@@ -20,36 +17,36 @@ use tokio::{
 
 /// A service with one of the patterns.
 pub struct Shop {
-    pattern: &'static str,
-    printer: Option<String>,
-    address: String,
+    node: Node,
     directory: TempDir,
-    process: Child,
 }
 
 impl Shop {
-    pub async fn open(pattern: &'static str, printer: Option<&Printer>) -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = free.local_addr().unwrap().to_string();
-        drop(free);
-        let (directory, printer) = (tempfile::tempdir().unwrap(), printer.map(Printer::address));
-        let process = start(pattern, &address, directory.path(), printer.as_deref());
-        let shop = Self { pattern, printer, address, directory, process };
-        wait_until_ready(&shop.url(), Duration::from_secs(30)).await.unwrap();
+    pub async fn open(pattern: &str, printer: Option<&Printer>) -> Self {
+        let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_handfast-example-idempotency"));
+        command.args([pattern, "--listen", &address, "--data"]);
+        command.arg(directory.path().join("shop.db"));
+        if let Some(printer) = printer {
+            command.args(["--printer", &printer.address()]);
+        }
+        if let Ok(redis) = std::env::var("HANDFAST_TEST_REDIS") {
+            command.args(["--redis", redis.split(',').next().unwrap()]);
+        }
+        let mut shop = Self { node: Node::new(command, &address), directory };
+        shop.crash().await;
         shop
     }
 
-    /// Kills it with SIGKILL, and starts it again.
+    /// Kills it with SIGKILL if it runs, and starts it.
     pub async fn crash(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-        let printer = self.printer.as_deref();
-        self.process = start(self.pattern, &self.address, self.directory.path(), printer);
-        wait_until_ready(&self.url(), Duration::from_secs(30)).await.unwrap();
+        self.node.launch(&[]).unwrap();
+        let ready = wait_until_ready(&self.node.url, Duration::from_secs(30)).await;
+        ready.unwrap_or_else(|why| panic!("{why}\n{}", self.node.log_tail()));
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.node.url.clone()
     }
 
     /// Sends Alice's payment; in a task, so that the test can go on.
@@ -67,27 +64,7 @@ impl Shop {
     }
 }
 
-impl Drop for Shop {
-    fn drop(&mut self) {
-        // It fails only if the process has ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 pub type Paying = tokio::task::JoinHandle<Result<Answer, Unanswered>>;
-
-fn start(pattern: &str, address: &str, directory: &Path, printer: Option<&str>) -> Child {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_handfast-example-idempotency"));
-    command.args([pattern, "--listen", address, "--data"]).arg(directory.join("shop.db"));
-    if let Some(printer) = printer {
-        command.args(["--printer", printer]);
-    }
-    if let Ok(redis) = std::env::var("HANDFAST_TEST_REDIS") {
-        command.args(["--redis", redis.split(',').next().unwrap()]);
-    }
-    command.stdin(Stdio::null()).spawn().unwrap()
-}
 
 /// A printer that prints when the test says so.
 pub struct Printer(TcpListener);
@@ -117,12 +94,6 @@ impl Printer {
 }
 
 /// Without a server the test does not run, which is no success where it must.
-pub fn has_redis(test: &str) -> bool {
-    let has_it = std::env::var("HANDFAST_TEST_REDIS").is_ok();
-    let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-    assert!(has_it || !required, "HANDFAST_TEST_REDIS is not set; use `cargo xtask test`");
-    if !has_it {
-        eprintln!("NOT RUN: {test}: HANDFAST_TEST_REDIS is not set");
-    }
-    has_it
+pub fn has_redis() -> bool {
+    server_url("HANDFAST_TEST_REDIS").is_some()
 }

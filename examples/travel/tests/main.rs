@@ -13,13 +13,7 @@ fn travel(args: &[&str]) -> (i32, String) {
 
 /// Runs it over the test server, if there is one.
 fn over_postgres(args: &[&str]) -> Option<String> {
-    let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "no database servers are given; use `cargo xtask test`");
-        eprintln!("NOT RUN: the travel example: use `cargo xtask test`");
-        return None;
-    };
-    let first = urls.split(',').next().unwrap();
+    let first = &handfast_testkit::server_url("HANDFAST_TEST_POSTGRES")?;
     let (code, said) = travel(&[&["--postgres", first], args].concat());
     assert_eq!(code, 0, "{said}");
     Some(said)

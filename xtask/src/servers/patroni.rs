@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_testkit::{Process, free_port};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -18,7 +19,7 @@ use super::{ETCD, Options, POSTGRES, Servers, kinds::Site, spawn, tail, user::Us
 use crate::{
     Result,
     install::{Needs, install},
-    process::{Interrupt, Running},
+    process::Interrupt,
 };
 
 /// The longest time until there is a primary with a synchronous standby.
@@ -40,7 +41,7 @@ pub struct Patroni {
 
 /// Its fields are dropped in order: Patroni first, which would start its server again.
 struct Member {
-    _patroni: Running,
+    _patroni: Process,
     _warden: Warden,
     address: String,
     api: String,
@@ -60,11 +61,11 @@ impl Patroni {
     /// after seconds, so they must not be from the range of outgoing connections.
     ///
     /// Must be called on a thread that lives as long as the members.
-    pub fn start(mut free_port: impl FnMut() -> u16) -> Result<Self> {
+    pub fn start() -> Result<Self> {
         install(&[Self::NEEDS, POSTGRES.needs])?;
         let etcd = Servers::start(&Options::of([&ETCD]), &Interrupt::default())?;
         let (user, host) = (User::choose()?, etcd.0[0].url.trim_start_matches("http://"));
-        let members = (0..3).map(|_| Member::start(&user, host, [free_port(), free_port()]));
+        let members = (0..3).map(|_| Member::start(&user, host, [free_port()?, free_port()?]));
         let patroni = Self { members: members.collect::<Result<_>>()?, _etcd: etcd };
         patroni.primary()?;
         Ok(patroni)

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_testkit::http::Response;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use xtask::Result;
@@ -60,7 +61,7 @@ impl Load {
     }
 
     /// Sends a request that is no part of the load.
-    pub fn ask(&self, call: &str, body: &Value) -> Result<http::Reply> {
+    pub fn ask(&self, call: &str, body: &Value) -> Result<Response> {
         let (_, node) = *self.nodes.lock().first().ok_or("there is no node")?;
         Ok(http::send(http::connect(node)?, call, body)?)
     }

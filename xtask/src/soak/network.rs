@@ -8,11 +8,12 @@ use std::{
     process::Command,
 };
 
+use handfast_testkit::Process;
 use rustix::process::{Signal, geteuid};
 use xtask::{
     Result,
     install::find_in_path,
-    process::{Interrupt, Running, output},
+    process::{Interrupt, output},
 };
 
 use super::wait_for;
@@ -60,7 +61,7 @@ pub fn make_hub() -> Result<()> {
 pub struct Place {
     /// The last part of its address, from 2.
     pub number: u8,
-    holder: Running,
+    holder: Process,
 }
 
 impl Place {
@@ -68,7 +69,7 @@ impl Place {
     pub fn new(number: u8, interrupt: &Interrupt) -> Result<Self> {
         let mut hold = Command::new("setpriv");
         hold.args(["--pdeathsig=KILL", "unshare", "--net", "sleep", "infinity"]);
-        let place = Self { number, holder: Running::spawn(&mut hold, Signal::KILL)? };
+        let place = Self { number, holder: Process::spawn_group(&mut hold, Signal::KILL)? };
         let (id, address) = (place.holder.pid().as_raw_nonzero(), place.address().ip());
         let own = fs::read_link("/proc/self/ns/net")?;
         wait_for(interrupt, || match fs::read_link(format!("/proc/{id}/ns/net"))? == own {

@@ -9,11 +9,11 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rustix::process::{Signal, kill_process};
+use handfast_testkit::{Process, Signal, http::header};
 use serde_json::Value;
 use xtask::{
     Result,
-    process::{Interrupt, Running, output},
+    process::{Interrupt, output},
 };
 
 use super::{
@@ -36,12 +36,12 @@ const DRAIN: Duration = Duration::from_millis(600);
 /// A place for a node, and its process if it has one.
 pub struct Node {
     pub place: Place,
-    process: Option<Process>,
+    process: Option<FakeClockProcess>,
 }
 
-struct Process(Running);
+struct FakeClockProcess(Process);
 
-impl Drop for Process {
+impl Drop for FakeClockProcess {
     fn drop(&mut self) {
         // libfaketime leaves these behind if its process is killed.
         for name in ["faketime_shm", "sem.faketime_sem"] {
@@ -111,7 +111,8 @@ impl<'a> Nodes<'a> {
         serve.arg(&self.binary).args(["serve", "--listen", &address.to_string(), "--config"]);
         serve.arg(self.directory.join("handfast.toml"));
         serve.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let process = process.insert(Process(Running::spawn(&mut serve, Signal::KILL)?));
+        let process =
+            process.insert(FakeClockProcess(Process::spawn_group(&mut serve, Signal::KILL)?));
         let ready = wait_for(self.interrupt, || match process.0.ended()? {
             Some(status) => Ok(Err(format!("node {number} has ended at its start: {status}"))),
             None => http::get(address, "/readyz").map(Ok),
@@ -129,7 +130,7 @@ impl<'a> Nodes<'a> {
     /// Sends a signal to a node.
     pub fn signal(&self, index: usize, signal: Signal) -> Result<()> {
         let process = self.all[index].process.as_ref().ok_or("the node does not run")?;
-        Ok(kill_process(process.0.pid(), signal)?)
+        Ok(process.0.signal(signal)?)
     }
 
     /// Kills a node with SIGKILL.
@@ -196,7 +197,7 @@ impl<'a> Nodes<'a> {
 
 /// How far the header `Date` is ahead, in whole minutes of less than half an hour.
 fn minutes_ahead(head: &str) -> Option<i64> {
-    let mut time = http::header(head, "date")?.split(' ').nth(4)?.split(':').skip(1);
+    let mut time = header(head, "date")?.split(' ').nth(4)?.split(':').skip(1);
     let theirs = time.next()?.parse::<i64>().ok()? * 60 + time.next()?.parse::<i64>().ok()?;
     let ours = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs() as i64;
     Some((theirs - ours + 1_830).rem_euclid(3_600) / 60 - 30)

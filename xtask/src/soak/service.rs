@@ -12,10 +12,11 @@ use std::{
     time::Duration,
 };
 
+use handfast_testkit::http::header;
 use parking_lot::Mutex;
 use xtask::Result;
 
-use super::{PATIENCE, history::Effect, http::header};
+use super::{PATIENCE, history::Effect};
 
 /// The running service.
 pub struct Service {

@@ -17,10 +17,11 @@ use xtask::servers::Servers;
 use super::{WITHIN, connect, look_again, store::servers};
 use crate::{
     Result,
+    bank::{ACCOUNTS, open_accounts},
+    link::Link,
     saga::{Connection, Gid},
 };
 
-const ACCOUNTS: u64 = 10_000;
 const CALLERS: usize = 16;
 const NAMES: [&str; 2] = ["checking", "savings"];
 
@@ -35,14 +36,9 @@ impl Banks {
     pub async fn start() -> Result<Self> {
         let (servers, mut clients) = (servers(2)?, Vec::new());
         for server in &servers.0 {
-            let sql = format!(
-                "CREATE TABLE account (id bigint PRIMARY KEY, balance bigint NOT NULL);
-                 CREATE TABLE transfer (gid text PRIMARY KEY);
-                 INSERT INTO account SELECT n - 1, 0 FROM generate_series(1, {ACCOUNTS}) n;
-                 ANALYZE account"
-            );
+            open_accounts(&mut Link::connect(&server.url).await?).await?;
             let client = connect(&server.url).await?;
-            client.batch_execute(&sql).await?;
+            client.batch_execute("CREATE TABLE transfer (gid text PRIMARY KEY)").await?;
             clients.push(client);
         }
         Ok(Self { clients, servers })
@@ -162,7 +158,7 @@ async fn call(port: u16, caller: usize, stop: Arc<AtomicBool>) -> Result<Vec<Req
 }
 
 fn transfer(gid: Gid) -> String {
-    let (name, account) = (gid.to_string(), gid.number % ACCOUNTS);
+    let (name, account) = (gid.to_string(), gid.number % ACCOUNTS + 1);
     let branch = |resource: &str, by: i64| {
         let update = "UPDATE account SET balance = balance + $1 WHERE id = $2";
         let sql = json!([[update, [by, account]], ["INSERT INTO transfer VALUES ($1)", [name]]]);

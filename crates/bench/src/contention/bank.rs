@@ -6,23 +6,19 @@ use std::{
     hash::{BuildHasher as _, RandomState},
     ops::RangeInclusive,
     process::Command,
-    time::{Duration, Instant},
 };
 
 use handfast_client::{Shard, ShardValue};
-use mysql_async::prelude::Queryable as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use crate::{
     Args, Result,
+    bank::{ACCOUNTS, check_total, eventually, open_accounts, total},
+    link::Link,
     node::{self, Process},
     saga::{Connection, Service},
 };
-
-/// The number of accounts at each resource.
-pub const ACCOUNTS: u64 = 10_000;
 
 /// What keeps the accounts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -169,24 +165,16 @@ impl Bank {
 
     /// Checks that the transfers that were reported as committed are in the books, and no others.
     pub async fn verify(&self) -> Result<()> {
-        let (moved, start) = (i64::try_from(self.moved.get())?, Instant::now());
+        let moved = i64::try_from(self.moved.get())?;
         for (url, expected) in self.urls.iter().zip([-moved, moved]) {
-            // The last commits may still be on their way.
-            while let found = self.sum(url).await?
-                && found != expected
-            {
-                if start.elapsed() > Duration::from_secs(10) {
-                    return Err(format!("the books say {found}, the callers {expected}").into());
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            eventually(async || check_total(self.sum(url).await?, expected)).await?;
         }
         Ok(())
     }
 
     async fn sum(&self, url: &str) -> Result<i64> {
         if self.kind != Kind::Shards {
-            return Ok(query(url, "SELECT sum(balance) FROM account").await?.parse()?);
+            return total(&mut Link::connect(url).await?).await;
         }
         let keys = Shard::builder(url).build_shard()?.keys("account:").await?;
         let amount = |value: &ShardValue| if let ShardValue::Int(n) = value { *n } else { 0 };
@@ -197,36 +185,17 @@ impl Bank {
 /// Creates a database with accounts at a server, and returns its address.
 async fn create(server: &str, name: &str) -> Result<String> {
     let database = format!("handfast_contention_{name}");
-    let is_postgres = server.starts_with("postgres");
-    let force = if is_postgres { "WITH (FORCE)" } else { "" };
-    query(server, &format!("DROP DATABASE IF EXISTS {database} {force}")).await?;
-    query(server, &format!("CREATE DATABASE {database}")).await?;
+    let mut link = Link::connect(server).await?;
+    let force = if link.is_postgres() { "WITH (FORCE)" } else { "" };
+    link.send(&format!("DROP DATABASE IF EXISTS {database} {force}")).await?;
+    link.send(&format!("CREATE DATABASE {database}")).await?;
     let url = format!("{}/{database}", server.rsplit_once('/').ok_or("no database")?.0);
-    let rows: Vec<_> = (1..=ACCOUNTS).map(|id| format!("({id}, 0)")).collect();
-    query(&url, "CREATE TABLE account (id bigint PRIMARY KEY, balance bigint NOT NULL)").await?;
-    query(&url, &format!("INSERT INTO account VALUES {}", rows.join(","))).await?;
-    if is_postgres {
+    let mut link = Link::connect(&url).await?;
+    open_accounts(&mut link).await?;
+    if link.is_postgres() {
         let function = "CREATE FUNCTION book(bigint, bigint) RETURNS bigint LANGUAGE sql AS \
                         'UPDATE account SET balance = balance + $1 WHERE id = $2 RETURNING id'";
-        query(&url, &format!("{function}; ANALYZE account")).await?;
+        link.send(function).await?;
     }
     Ok(url)
-}
-
-/// Runs statements, and returns their first value, or the empty text.
-async fn query(url: &str, text: &str) -> Result<String> {
-    if !url.starts_with("postgres") {
-        let mut connection = mysql_async::Conn::from_url(url).await?;
-        let first: Option<String> = connection.query_first(text).await?;
-        connection.disconnect().await?;
-        return Ok(first.unwrap_or_default());
-    }
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
-    let answers = client.simple_query(text).await?;
-    let first = answers.iter().find_map(|answer| match answer {
-        SimpleQueryMessage::Row(row) => row.get(0),
-        _ => None,
-    });
-    Ok(first.unwrap_or_default().into())
 }

@@ -19,9 +19,9 @@ use tokio::{
     net::TcpListener,
     sync::{Semaphore, SemaphorePermit},
 };
-use tokio_postgres::{Client, NoTls, Statement};
+use tokio_postgres::{Client, Statement};
 
-use crate::{Result, node};
+use crate::{Result, link::connect, node};
 
 /// The running service.
 pub struct Orders {
@@ -131,8 +131,7 @@ impl Table {
     pub async fn create(url: &str, connections: usize) -> Result<Self> {
         let mut sessions = Vec::new();
         for _ in 0..connections {
-            let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-            tokio::spawn(connection);
+            let client = connect(url).await?;
             if sessions.is_empty() {
                 client.batch_execute(CREATE).await?;
             }

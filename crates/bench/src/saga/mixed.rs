@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::Client;
 
 use super::{
     CLIENTS, WARM_UP_SECONDS,
@@ -15,7 +15,7 @@ use super::{
     service::Service,
     systems::{HANDFAST, start_handfast},
 };
-use crate::{Args, Line, Result, node};
+use crate::{Args, Line, Result, link::connect, node};
 
 const ROW: &str = concat!(
     r#"{"name":"row","resource":"bank","#,
@@ -42,8 +42,7 @@ fn body(gid: Gid, branches: &str) -> String {
 /// Measures each kind with one client and with many.
 pub async fn run(args: &Args) -> Result<Vec<Line>> {
     let url = args.postgres.first().ok_or("a PostgreSQL server is needed")?;
-    let (database, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
+    let database = connect(url).await?;
     database.batch_execute("DROP TABLE IF EXISTS handfast_bench_row").await?;
     database.batch_execute("CREATE TABLE handfast_bench_row (id bigserial)").await?;
     let service = Service::start(CLIENTS)?;

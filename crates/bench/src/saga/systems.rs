@@ -6,14 +6,13 @@
 use std::{path::Path, process::Command};
 
 use tempfile::TempDir;
-use tokio_postgres::NoTls;
 
 use super::{
     WARM_UP_SECONDS,
     load::{Answers, Ask, Gid},
     peers,
 };
-use crate::{Args, Result, node};
+use crate::{Args, Result, link::connect, node};
 
 /// Node.js optimizes code only after it has run often, so it warms up for this many rounds' time.
 const NODE_JS_WARM_UP_ROUNDS: f64 = 5.0;
@@ -248,8 +247,7 @@ fn postgres(args: &Args) -> Result<&str> {
 
 /// Makes an empty database on the server at `url`, and returns its address.
 pub async fn empty_database(url: &str, name: &str) -> Result<String> {
-    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-    tokio::spawn(connection);
+    let client = connect(url).await?;
     client.batch_execute(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await?;
     client.batch_execute(&format!("CREATE DATABASE {name}")).await?;
     let (server, _) = url.rsplit_once('/').ok_or("the server's address has no database")?;

@@ -1,25 +1,18 @@
 //! Two databases with accounts, and a node over them. The node and the application are ordinary
 //! users, with the rights that the manual lists.
 
-use std::{
-    cell::Cell,
-    fs::File,
-    os::unix::fs::FileExt as _,
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{cell::Cell, fs::File, os::unix::fs::FileExt as _, path::Path, sync::Arc};
 
 use handfast_client::Handfast;
 use tempfile::TempDir;
 
-use super::link::Link;
 use crate::{
     Result,
+    bank::{check_total, eventually, open_accounts, total},
+    link::Link,
     node::{self, PREALLOCATED, Process},
 };
 
-pub const ACCOUNTS: u64 = 10_000;
 /// The names of the resources, which the branches have too.
 pub const RESOURCES: [&str; 2] = ["checking", "savings"];
 
@@ -93,12 +86,8 @@ impl Bank {
                 // `XA RECOVER` does not show the database, but each branch has locked an account.
                 false => "SELECT concat(sum(balance)) FROM account FOR UPDATE NOWAIT",
             };
-            eventually(&mut link, nothing_prepared).await?;
-            let sum = link.send("SELECT concat(sum(balance)) FROM account").await?;
-            let found: i64 = sum.unwrap_or_default().parse()?;
-            if found != expected {
-                return Err(format!("the books say {found}, the callers {expected}").into());
-            }
+            eventually(async || link.send(nothing_prepared).await.map(drop)).await?;
+            check_total(total(&mut link).await?, expected)?;
         }
         Ok(())
     }
@@ -134,11 +123,12 @@ impl Database {
     async fn create(&self, product: &str) -> Result<()> {
         let name = &self.name;
         Link::connect(&self.server).await?.send(&format!("CREATE DATABASE {name}")).await?;
-        let rows: Vec<_> = (1..=ACCOUNTS).map(|id| format!("({id}, 0)")).collect();
+        let mut link = self.administer().await?;
+        open_accounts(&mut link).await?;
         let rights = match product {
             "PostgreSQL" => format!(
                 "GRANT USAGE, CREATE ON SCHEMA public TO {name}_node;
-                 GRANT {name}_shop TO {name}_node; ANALYZE account"
+                 GRANT {name}_shop TO {name}_node"
             ),
             "MariaDB" => format!(
                 "GRANT SELECT, INSERT, UPDATE, DELETE ON {name}.* TO {name}_node;
@@ -153,30 +143,16 @@ impl Database {
             ),
         };
         let setup = format!(
-            "CREATE TABLE account (id bigint PRIMARY KEY, balance bigint NOT NULL);
-             INSERT INTO account VALUES {};
-             CREATE USER {name}_node; CREATE USER {name}_shop;
-             GRANT SELECT, UPDATE ON account TO {name}_shop; {rights}",
-            rows.join(",")
+            "CREATE USER {name}_node; CREATE USER {name}_shop;
+             GRANT SELECT, UPDATE ON account TO {name}_shop; {rights}"
         );
-        self.administer().await?.send(&setup).await.map(drop)
+        link.send(&setup).await.map(drop)
     }
 
     /// The node creates the marker table when it has connected.
     async fn allow_marks(&self) -> Result<()> {
         let grant = format!("GRANT INSERT ON handfast_marker TO {}_shop", self.name);
-        eventually(&mut self.administer().await?, &grant).await
+        let mut link = self.administer().await?;
+        eventually(async || link.send(&grant).await.map(drop)).await
     }
-}
-
-/// Repeats a statement until it succeeds, for up to 10 seconds.
-async fn eventually(link: &mut Link, sql: &str) -> Result<()> {
-    let start = Instant::now();
-    while let Err(error) = link.send(sql).await {
-        if start.elapsed() > Duration::from_secs(10) {
-            return Err(format!("{sql}: {error}").into());
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    Ok(())
 }

@@ -9,11 +9,8 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Executor as _};
 use uuid::Uuid;
 
-use super::{
-    bank::{ACCOUNTS, Bank, RESOURCES},
-    link::Link,
-};
-use crate::{Result, saga::Connection};
+use super::bank::{Bank, RESOURCES};
+use crate::{Result, bank::ACCOUNTS, link::Link, saga::Connection};
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Way {

@@ -19,7 +19,8 @@ fn a_command_that_is_cut_off_by_a_kill_is_listed_as_unknown() {
     for (stop, is_kept) in [("before_command", true), ("after_command", false)] {
         let world = World::new();
         let mut serve = world.serve_command("a");
-        let node = Server::start(serve.env("HANDFAST_KILL_AT", stop), "listening");
+        serve.env("HANDFAST_KILL_AT", stop);
+        let node = Server::start(serve);
         node.append("order", "ada");
         let forget = format!("subject forget ada --reason asked --yes {}", node.flag());
         assert!(!world.command(&forget).output().unwrap().status.success());

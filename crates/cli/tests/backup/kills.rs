@@ -13,7 +13,8 @@ fn killed(world: &World, line: &str, stop: &str) {
 fn a_backup_that_breaks_off_leaves_no_file() {
     let world = World::new();
     let mut serve = world.serve_command("a");
-    let node = Server::start(serve.env("HANDFAST_KILL_AT", "in_backup:30"), "listening");
+    serve.env("HANDFAST_KILL_AT", "in_backup:30");
+    let node = Server::start(serve);
     node.append_much();
     // By then the node has sent more than the buffers of the connection hold.
     world.fails(&format!("backup file {}", node.flag()), 1, "in the part `events`");

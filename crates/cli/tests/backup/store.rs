@@ -19,10 +19,7 @@ fn a_node_moves_into_a_store_and_back() {
     fs::write(world.path("cluster.toml"), config).unwrap();
     let store = format!("--store {} --config cluster.toml", servers.0[0].url);
     let serve = |store: &str| {
-        let node = Server::start(
-            &mut world.command(&format!("serve {store} --listen 127.0.0.1:0")),
-            "listening",
-        );
+        let node = Server::start(world.command(&format!("serve {store} --listen 127.0.0.1:0")));
         // It is answered when the node has taken over.
         node.get("streams/order");
         node

@@ -1,12 +1,8 @@
 //! A directory in which commands run, and servers with something in every part.
 
-use std::{
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::TcpStream,
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{io::Read as _, net::TcpStream, path::PathBuf, process::Command};
 
+use handfast_testkit::{Node, http};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -15,10 +11,7 @@ use crate::{ended, handfast};
 pub struct World(TempDir);
 
 /// A node, or the admin port of a proxy. Dropped, it is killed.
-pub struct Server {
-    child: Child,
-    pub address: String,
-}
+pub struct Server(Node);
 
 impl World {
     pub fn new() -> Self {
@@ -54,54 +47,38 @@ impl World {
     }
 
     pub fn serve(&self, dir: &str) -> Server {
-        Server::start(&mut self.serve_command(dir), "listening")
+        Server::start(self.serve_command(dir))
     }
 
     /// A node must not start on the directory. One that does is killed.
     pub fn refuses_to_start(&self, dir: &str, words: &str) {
-        let mut child = self.serve_command(dir).stderr(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let said = Vec::from_iter(lines.take_while(|line| !line.contains("listening"))).concat();
-        drop(Server { child, address: String::new() });
-        assert!(said.contains(words), "{said}");
+        let log = Node::try_start(self.serve_command(dir)).expect_err("it must not start");
+        assert!(log.contains(words), "{log}");
     }
 }
 
 impl Server {
-    /// Starts it, and takes the last address in its first line with these words.
-    pub fn start(command: &mut Command, words: &str) -> Self {
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let line = lines.find(|line| line.contains(words)).expect("it starts");
-        std::thread::spawn(move || lines.for_each(drop));
-        let port = line.rsplit_once("127.0.0.1:").unwrap().1.chars();
-        let port = String::from_iter(port.take_while(char::is_ascii_digit));
-        Self { child, address: format!("127.0.0.1:{port}") }
+    pub fn start(command: Command) -> Self {
+        Self(Node::start(command))
     }
 
     /// The flag that names it.
     pub fn flag(&self) -> String {
-        format!("--server http://{}", self.address)
+        format!("--server {}", self.0.url)
     }
 
     /// Sends a request such as `GET /v1/locks`, and returns when the status has come.
     pub fn begin(&self, request: &str, body: &Value) -> (u16, TcpStream) {
-        let mut socket = TcpStream::connect(&self.address).unwrap();
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (host, length) = (&self.address, body.len());
-        let head = format!("host: {host}\r\ncontent-type: application/json\r\nconnection: close");
-        let text =
-            format!("{request} HTTP/1.1\r\n{head}\r\ncontent-length: {length}\r\n\r\n{body}");
-        socket.write_all(text.as_bytes()).unwrap();
+        let mut socket =
+            http::begin(&self.0.address, request, &[], &http::json_body(body)).unwrap();
         let mut status = [0; 12];
         socket.read_exact(&mut status).unwrap();
         (str::from_utf8(&status[9..]).unwrap().parse().unwrap(), socket)
     }
 
     pub fn ask(&self, request: &str, body: &Value) -> (u16, Value) {
-        let (status, socket) = self.begin(request, body);
-        let text = std::io::read_to_string(socket).unwrap();
-        (status, serde_json::from_str(text.split_once("\r\n\r\n").unwrap().1).unwrap_or_default())
+        let response = self.0.send(request, &http::json_body(body)).unwrap();
+        (response.status, response.body)
     }
 
     pub fn ok(&self, request: &str, body: &Value) -> Value {
@@ -182,12 +159,5 @@ impl Server {
         self.check_lasting();
         assert_eq!(self.get("locks/held")["holders"].as_array().unwrap().len(), 1);
         assert_eq!(self.ok("POST /v1/keys/pay/k:begin", &json!({}))["response"]["body"], "paid");
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

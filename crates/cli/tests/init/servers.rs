@@ -2,13 +2,12 @@
 
 use std::{
     fs::{self, File},
-    io::{BufRead as _, BufReader, Read as _, Write as _},
-    net::TcpStream,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
+use handfast_testkit::http;
 use mysql_async::{Conn, prelude::Queryable as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -86,10 +85,10 @@ fn runs(server: &Server, database: &str, file: &Path) -> Result<(), String> {
 
 /// Dropping it ends it.
 struct Node {
-    process: Child,
-    address: String,
-    token: String,
-    /// Up to the line that says that it listens.
+    server: handfast_testkit::Node,
+    /// The header with the operator's token.
+    authorization: String,
+    /// At least up to the line that says that it listens.
     log: Vec<Value>,
 }
 
@@ -97,29 +96,17 @@ impl Node {
     fn start(directory: &Path) -> Self {
         let mut serve = handfast(&["serve", "--config=handfast.toml", "--listen=127.0.0.1:0"]);
         serve.args(["--set=store.durability=single", "--set=store.takeover_after_ms=30000"]);
-        let mut process = serve.current_dir(directory).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let token = fs::read_to_string(directory.join("operator.token")).unwrap().trim().into();
-        let mut node = Self { process, address: String::new(), token, log: Vec::new() };
-        while node.address.is_empty() {
-            let line = lines.next().unwrap();
-            if let Some((_, rest)) = line.split_once("\"url\":\"http://") {
-                node.address = rest.split('"').next().unwrap().into();
-            }
-            node.log.push(serde_json::from_str(&line).expect(&line));
-        }
-        std::thread::spawn(move || lines.for_each(drop));
-        node
+        serve.current_dir(directory);
+        let server = handfast_testkit::Node::start(serve);
+        let token = fs::read_to_string(directory.join("operator.token")).unwrap();
+        let log = server.log();
+        let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let log = lines.map(|line| serde_json::from_str(line).expect(line)).collect();
+        Self { server, authorization: format!("authorization: Bearer {}", token.trim()), log }
     }
 
     fn send(&self, request: &str, body: &str) -> String {
-        let (mut socket, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
-        let head =
-            format!("Authorization: Bearer {}\r\nContent-Length: {}", self.token, body.len());
-        let kind = "Content-Type: application/json";
-        write!(socket, "{request} HTTP/1.0\r\n{kind}\r\n{head}\r\n\r\n{body}").unwrap();
-        socket.read_to_string(&mut answer).unwrap();
-        answer.split_once("\r\n\r\n").unwrap().1.into()
+        http::send(&self.server.address, request, &[&self.authorization], body).unwrap().text
     }
 
     fn post(&self, path: &str, body: &Value) -> Value {
@@ -129,13 +116,6 @@ impl Node {
 
     fn has_metric(&self, line: &str) -> bool {
         self.send("GET /metrics", "").contains(&format!("\nhandfast_{line}"))
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -184,7 +164,7 @@ async fn a_cluster_works_with_the_printed_rights_and_no_others() {
     init(directory.path(), first, second);
     let owner = Node::start(directory.path());
     until("it is ready", async || owner.has_metric("cluster_owner 1\n")).await;
-    let server = format!("--server=http://{}", owner.address);
+    let server = format!("--server={}", owner.server.url);
     let check = ["resource", "check", "--token-file=operator.token", &server];
     let (code, out, err) = run_in(directory.path(), &check);
     assert_eq!((code, out.matches("[branch_works]").count()), (0, 2), "{out}{err}");

@@ -5,7 +5,6 @@ mod disk;
 mod faults;
 mod load;
 mod refusals;
-mod relay;
 mod spread;
 mod strict;
 

@@ -34,7 +34,7 @@ async fn copied(world: &mut World) -> Result<()> {
     case.hold("held", 1).await?;
 
     let mut copy = case.node.copy("copy")?;
-    copy.launch(&[])?;
+    copy.launch(&[]).map_err(said)?;
     let of_copy = Handfast::builder(&copy.url).build().map_err(said)?;
     let until = Instant::now() + FENCED_WITHIN;
     let pauses = Pauses::start();

@@ -1,16 +1,11 @@
 //! The node dies while events are appended: what was acknowledged is there, and what is sent again
 //! under its ids is there once.
 
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
-
 use super::{
-    Result,
+    Result, exchange,
     node::{Node, Way},
     outlives::outlives,
-    said, until,
+    until,
 };
 
 /// The second append, after one that is acknowledged.
@@ -61,27 +56,12 @@ async fn append(node: &Node, name: &str) -> Result<String> {
 /// The body of an answer with status 200.
 async fn send(node: &Node, call: &str, body: &str) -> Result<String> {
     // On a busy machine, an owner's heartbeat can be late. It then refuses requests.
-    let answer = until(async || match exchange(node, call, body).await {
-        Ok(answer) if answer.contains("store_unavailable") => Err(answer),
-        answer => Ok(answer),
+    let response = until(async || match exchange(node.owner_url(), call, &[], body).await {
+        Ok(response) if response.text.contains("store_unavailable") => Err(response.text),
+        response => Ok(response),
     });
-    let answer = answer.await??;
-    match answer.split_once("\r\n\r\n") {
-        Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
-        _ => Err(format!("{call}: {answer}")),
+    match response.await?? {
+        response if response.status == 200 => Ok(response.text),
+        response => Err(format!("{call}: {} {}", response.status, response.text)),
     }
-}
-
-async fn exchange(node: &Node, call: &str, body: &str) -> Result<String> {
-    let address = node.address().trim_start_matches("http://");
-    let mut stream = TcpStream::connect(address).await.map_err(said)?;
-    let length = body.len();
-    let request = format!(
-        "{call} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
-         content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
-    );
-    stream.write_all(request.as_bytes()).await.map_err(said)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.map_err(said)?;
-    Ok(answer)
 }

@@ -65,7 +65,7 @@ async fn lost(world: &mut World) -> Result<()> {
 async fn touches_nothing(case: &mut Case<'_>, gid: &str) -> Result<()> {
     let times = |said: &str| said.matches("LOST OR AN OLD COPY").count();
     let before = times(&case.node.said());
-    case.node.launch(&[])?;
+    case.node.launch(&[]).map_err(said)?;
     let until = Instant::now() + FENCED_WITHIN;
     let pauses = Pauses::start();
     while times(&case.node.said()) == before {

@@ -126,7 +126,7 @@ async fn story(case: &mut Case<'_>, stop: &Stop, victim: Victim) -> Result<Strin
         Kind::Aborts => BALANCE + 1,
     };
     // It knows no standby, so that nobody repeats the request before the story does.
-    let first = Handfast::builder(case.node.address()).build().map_err(said)?;
+    let first = Handfast::builder(case.node.owner_url()).build().map_err(said)?;
     let first = case.moving(first.transaction("the-one"), 0, amount);
     let mut caller = tokio::spawn(first.clone().run());
     let told = dies_and_returns(case, victim, &mut caller).await?;

@@ -56,8 +56,8 @@ impl Node {
         };
         let schema = format!("s{}", SCHEMAS.fetch_add(1, Ordering::Relaxed));
         // On a busy machine, an owner with a short lease could be deposed before its stop.
-        let [process, other] = [("first", LONG_LEASE), ("second", "500")].map(|(name, lease)| {
-            let mut process = Process::without_data(directory, name, words);
+        let [process, other] = [LONG_LEASE, "500"].map(|lease| {
+            let mut process = Process::without_data(words);
             process.set("HANDFAST_STORE_URL", store);
             process.set("HANDFAST_STORE_SCHEMA", &schema);
             process.set("HANDFAST_STORE_DURABILITY", "single");
@@ -83,7 +83,7 @@ impl Node {
     }
 
     /// The address of the process that does the work.
-    pub fn address(&self) -> &str {
+    pub fn owner_url(&self) -> &str {
         &self.process.url
     }
 

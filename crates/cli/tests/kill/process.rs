@@ -1,31 +1,24 @@
-//! A node, a shard or a service as a process, killed and started again over the same data.
+//! The kit's [`Node`] with a data directory, and with waits that let other tasks run.
 
 use std::{
-    fs::OpenOptions,
+    ops::{Deref, DerefMut},
     os::unix::process::ExitStatusExt as _,
     path::Path,
-    path::PathBuf,
-    process::{ExitStatus, Stdio},
+    process::ExitStatus,
     time::Instant,
 };
 
 use handfast_client::Handfast;
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use handfast_testkit::{Node, free_address};
+use rustix::process::{Pid, Signal};
 
-use super::{PATIENCE, Pauses, REACHED_WITHIN, Result, said, until};
+use super::{BETWEEN_LOOKS, PATIENCE, Pauses, REACHED_WITHIN, Result, said, until};
 use crate::{HANDFAST, program};
 
-/// Dropped, it is killed.
+/// A node, a shard or a service. Dropped, it is killed.
 pub struct Process {
-    program: &'static str,
-    args: Vec<String>,
-    /// Those of all its lives.
-    variables: Vec<(&'static str, String)>,
-    pub url: String,
+    node: Node,
     data: String,
-    log: PathBuf,
-    child: Option<Child>,
 }
 
 impl Process {
@@ -35,32 +28,27 @@ impl Process {
     }
 
     /// Of any program that takes `--listen` and `--data-dir`.
-    pub fn of(program: &'static str, directory: &Path, name: &str, words: &[&str]) -> Self {
-        let port = free_port();
-        let listen = format!("127.0.0.1:{port}");
-        let data = directory.join(name).to_str().unwrap().to_owned();
-        let own = ["--listen", &listen, "--data-dir", &data];
-        let args = [words, &own].concat().into_iter().map(str::to_owned).collect();
-        let log = directory.join(format!("{name}.log"));
-        let url = format!("http://{listen}");
-        Self { program, args, variables: Vec::new(), url, data, log, child: None }
+    pub fn of(path: &str, directory: &Path, name: &str, words: &[&str]) -> Self {
+        let (address, data) = (free_address(), directory.join(name).display().to_string());
+        let words = [words, &["--listen", &address, "--data-dir", &data]].concat();
+        Self { node: Node::new(program(path, &words), &address), data }
     }
 
     /// A node that has no data directory.
-    pub fn without_data(directory: &Path, name: &str, words: &[&str]) -> Self {
-        let mut process = Self::new(directory, name, words);
-        process.args.truncate(process.args.len() - 2);
-        process
+    pub fn without_data(words: &[&str]) -> Self {
+        let address = free_address();
+        let command = program(HANDFAST, &[words, &["--listen", &address]].concat());
+        Self { node: Node::new(command, &address), data: String::new() }
     }
 
     /// Sets a variable for all its later starts.
-    pub fn set(&mut self, name: &'static str, value: &str) {
-        self.variables.push((name, value.into()));
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.command.env(name, value);
     }
 
     /// Adds to its command line.
     pub fn arg(&mut self, words: [&str; 2]) {
-        self.args.extend(words.map(str::to_owned));
+        self.command.args(words);
     }
 
     /// The same over a copy of its data directory as it is now, at another address.
@@ -74,41 +62,25 @@ impl Process {
                 std::fs::copy(file.path(), data.join(file.file_name())).map_err(said)?;
             }
         }
-        let listen = format!("127.0.0.1:{}", free_port());
-        let data = data.to_str().unwrap().to_owned();
-        let old = self.url.trim_start_matches("http://");
-        let moved = |word: &String| match &**word {
-            word if word == old => listen.clone(),
-            word if word == self.data => data.clone(),
-            word => word.into(),
-        };
-        let args = self.args.iter().map(moved).collect();
-        let log = self.log.with_file_name(format!("{name}.log"));
-        let url = format!("http://{listen}");
-        let variables = self.variables.clone();
-        Ok(Self { program: self.program, args, variables, url, data, log, child: None })
+        let (address, data) = (free_address(), data.display().to_string());
+        let mut command = program(self.command.get_program().to_str().unwrap(), &[]);
+        command.args(self.command.get_args().map(|word| match word.to_str().unwrap() {
+            word if word == self.address => &*address,
+            word if word == self.data => &*data,
+            word => word,
+        }));
+        command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        Ok(Self { node: Node::new(command, &address), data })
     }
 
-    /// Starts it with these variables.
-    pub fn launch(&mut self, variables: &[(&str, String)]) -> Result<()> {
-        let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(said)?;
-        let args: Vec<&str> = self.args.iter().map(String::as_str).collect();
-        let mut command = Command::from(program(self.program, &args));
-        command.envs(self.variables.iter().cloned());
-        command.envs(variables.iter().cloned()).kill_on_drop(true).stdin(Stdio::null());
-        command.stdout(log.try_clone().map_err(said)?).stderr(log);
-        self.child = Some(command.spawn().map_err(said)?);
-        Ok(())
-    }
-
-    /// As [`Process::launch`], and waits until it is ready.
+    /// Starts it with these variables, and waits until it is ready.
     pub async fn start(&mut self, variables: &[(&str, String)]) -> Result<()> {
-        self.launch(variables)?;
+        self.launch(variables).map_err(said)?;
         let probe = Handfast::builder(&self.url).build().map_err(said)?;
         let until = Instant::now() + PATIENCE;
         let pauses = Pauses::start();
         while let Err(why) = probe.ready().await {
-            let ended = self.child().try_wait().map_err(said)?;
+            let ended = self.process().ended().map_err(said)?;
             if ended.is_some() || Instant::now() > until {
                 return Err(format!("{} is not ready: {why}, {ended:?}", self.url));
             }
@@ -118,8 +90,7 @@ impl Process {
     }
 
     pub fn pid(&mut self) -> Pid {
-        let pid = self.child().id().expect("it runs");
-        Pid::from_raw(pid.cast_signed()).expect("not zero")
+        self.process().pid()
     }
 
     /// Waits until SIGKILL ends it.
@@ -144,8 +115,14 @@ impl Process {
 
     /// Waits until it ends.
     pub async fn ended(&mut self) -> Result<ExitStatus> {
-        let ended = tokio::time::timeout(REACHED_WITHIN, self.child().wait()).await;
-        ended.map_err(|_| format!("{} did not end", self.url))?.map_err(said)
+        let until = Instant::now() + REACHED_WITHIN;
+        loop {
+            match self.process().ended().map_err(said)? {
+                Some(status) => return Ok(status),
+                None if Instant::now() > until => return Err(format!("{} did not end", self.url)),
+                None => tokio::time::sleep(BETWEEN_LOOKS).await,
+            }
+        }
     }
 
     /// Its data directory.
@@ -154,23 +131,25 @@ impl Process {
     }
 
     pub fn signal(&mut self, signal: Signal) {
-        kill_process(self.pid(), signal).unwrap();
+        self.process().signal(signal).unwrap();
     }
 
-    /// What it wrote, over all its lives.
+    /// The end of what it wrote, over all its lives.
     pub fn said(&self) -> String {
-        let text = std::fs::read_to_string(&self.log).unwrap_or_default();
-        let lines: Vec<&str> =
-            text.lines().rev().filter(|line| !line.contains("/readyz")).take(40).collect();
-        lines.into_iter().rev().map(|line| format!("    {line}\n")).collect()
-    }
-
-    fn child(&mut self) -> &mut Child {
-        self.child.as_mut().expect("it was started")
+        self.log_tail()
     }
 }
 
-/// A port that nobody listens on, and that no other test gets.
-pub fn free_port() -> u16 {
-    xtask::servers::free_port().unwrap()
+impl Deref for Process {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
+
+impl DerefMut for Process {
+    fn deref_mut(&mut self) -> &mut Node {
+        &mut self.node
+    }
 }

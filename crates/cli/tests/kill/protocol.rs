@@ -13,12 +13,8 @@ use handfast_client::{
 };
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
 
-use super::{Pauses, REACHED_WITHIN, Result, process::Process, said};
+use super::{Pauses, REACHED_WITHIN, Result, exchange, process::Process, said};
 
 /// Most time from the node's death to the one when nothing is in doubt: its shards notice that it
 /// is silent, and decide among themselves.
@@ -240,17 +236,8 @@ impl World {
 
     /// How many messages of the first shard to the third were lost.
     async fn lost_to_the_third(&self) -> Result<u64> {
-        let at = self.shards[0].url.strip_prefix("http://").expect("it speaks HTTP");
-        let mut socket = TcpStream::connect(at).await.map_err(said)?;
-        let request = format!(
-            "GET /v1/peers HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {TOKEN}\r\n\
-             connection: close\r\n\r\n"
-        );
-        socket.write_all(request.as_bytes()).await.map_err(said)?;
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).await.map_err(said)?;
-        let (_, body) = answer.split_once("\r\n\r\n").ok_or("no answer")?;
-        let page: serde_json::Value = serde_json::from_str(body).map_err(said)?;
+        let token = format!("authorization: Bearer {TOKEN}");
+        let page = exchange(&self.shards[0].url, "GET /v1/peers", &[&token], "").await?.body;
         page["peers"]["third"]["dropped"].as_u64().ok_or_else(|| format!("odd page {page}"))
     }
 

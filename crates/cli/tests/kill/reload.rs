@@ -5,7 +5,7 @@ mod databases;
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
+    io::Read as _,
     net::TcpStream,
     path::{Path, PathBuf},
 };
@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
-use super::{PATIENCE, process::Process, said, until};
+use super::{process::Process, said, until};
 
 /// A file of settings, which always has the token `operator`.
 struct Settings(PathBuf);
@@ -63,11 +63,7 @@ async fn started(text: &str) -> (TempDir, Settings, Process, Handfast) {
 
 /// Sends a request whose answer ends with its connection.
 fn send(node: &Process, line: &str, headers: &str, body: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(node.url.trim_start_matches("http://")).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let head = format!("content-type: application/json\r\ncontent-length: {}", body.len());
-    write!(stream, "{line} HTTP/1.0\r\n{headers}\r\n{head}\r\n\r\n{body}").unwrap();
-    stream
+    handfast_testkit::http::begin(&node.address, line, &[headers], body).unwrap()
 }
 
 fn all_of(mut stream: TcpStream) -> String {

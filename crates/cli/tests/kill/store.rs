@@ -30,8 +30,3 @@ pub async fn sql(url: &str, statements: &str) -> Result<Vec<String>> {
     };
     Ok(messages.iter().filter_map(first).collect())
 }
-
-/// The host and the port in a server's address.
-pub fn host(url: &str) -> &str {
-    url.split(['@', '/']).nth(3).expect("it has a user and a database")
-}

@@ -46,13 +46,13 @@ pub async fn dies_at(node: &mut Node, stop: &str) -> Result<()> {
 /// Nobody sends the request again.
 pub async fn dies_unasked(node: &mut Node, stop: &str) -> Result<()> {
     node.start(&[("HANDFAST_KILL_AT", stop.to_owned())]).await?;
-    let hf = Handfast::connect(node.address()).await.map_err(said)?;
+    let hf = Handfast::connect(node.owner_url()).await.map_err(said)?;
     let forget = ForgetSubject { reason: "asked".into(), anyway: true };
     let lost = hf.with_timeout(std::time::Duration::ZERO).forget("gone", &forget).await;
     assert!(matches!(lost, Err(handfast_client::Error::NoAnswer { .. })), "{lost:?}");
     node.died().await?;
     node.start(&[]).await?;
-    let hf = Handfast::connect(node.address()).await.map_err(said)?;
+    let hf = Handfast::connect(node.owner_url()).await.map_err(said)?;
     let filter = EventFilter { wait_ms: Some(30_000), ..EventFilter::default() };
     let events = hf.read_events(&filter).await.map_err(said)?.events;
     assert!(events[0].metadata.text().contains("asked"));

@@ -55,13 +55,9 @@ fn an_operator_ends_the_prepared_branches_of_a_lost_run() {
 
 #[test]
 fn a_committed_branch_is_evidence_for_the_others_of_its_run() {
-    let Ok(url) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].map(std::env::var_os);
-        assert_eq!(required, [None, None], "no database is given; use `cargo xtask test`");
-        return eprintln!("NOT RUN: evidence from marks: use `cargo xtask test`");
-    };
+    let Some(url) = handfast_testkit::server_url("HANDFAST_TEST_POSTGRES") else { return };
     let mut site = Site::new();
-    site.move_bank(url.split(',').next().unwrap());
+    site.move_bank(&url);
     site.start("data");
     let mut paid = transfer("paid");
     paid["branches"][0] =

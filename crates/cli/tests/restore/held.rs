@@ -16,13 +16,8 @@ struct Bank {
 
 impl Bank {
     fn new() -> Option<Self> {
-        let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-            let required = ["CI", "HANDFAST_TEST_REQUIRED"].map(std::env::var_os);
-            assert_eq!(required, [None, None], "no database is given; use `cargo xtask test`");
-            eprintln!("NOT RUN: held transactions: use `cargo xtask test`");
-            return None;
-        };
-        let (mut site, url) = (Site::new(), urls.split(',').next().unwrap().to_owned());
+        let url = handfast_testkit::server_url("HANDFAST_TEST_POSTGRES")?;
+        let mut site = Site::new();
         site.move_bank(&url);
         site.start("data");
         let name = site.path("").file_name().unwrap().to_str().unwrap().replace('.', "");

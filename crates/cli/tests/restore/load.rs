@@ -9,9 +9,10 @@ use std::{
     thread,
 };
 
+use handfast_testkit::Process;
 use serde_json::json;
 
-use super::site::{Api, Process, Site, order, transfer, until};
+use super::site::{Api, Site, order, transfer, until};
 
 /// One round of a client; `None` if the node is dead. The highest token goes into the counter.
 type Work = fn(&Api, u64, &AtomicU64) -> Option<()>;
@@ -71,21 +72,21 @@ fn a_backup_under_load_restores_to_parts_that_agree() {
 
 fn kill_during_a_backup(site: &mut Site) {
     let mut command = site.command(&["backup", "-"]);
-    let mut backup = Process(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
-    let (mut out, mut bytes) = (backup.0.stdout.take().unwrap(), vec![0; 64]);
+    let mut backup = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null())).unwrap();
+    let (mut out, mut bytes) = (backup.child.stdout.take().unwrap(), vec![0; 64]);
     out.read_exact(&mut bytes).unwrap();
     site.kill();
     out.read_to_end(&mut bytes).unwrap();
     fs::write(site.path("cut"), bytes).unwrap();
-    assert!(!backup.0.wait().unwrap().success());
+    assert!(!backup.child.wait().unwrap().success());
     assert_ne!(site.run(&["backup", "verify", "cut"]).0, 0);
 }
 
 fn kill_during_a_restore(site: &Site, file: &str, data: &str) {
     let mut command = site.command(&["restore", "-", "--data-dir", data]);
-    let mut restore = Process(command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let mut restore = Process::spawn(command.stdin(Stdio::piped()).stderr(Stdio::null())).unwrap();
     let bytes = fs::read(site.path(file)).unwrap();
-    restore.0.stdin.as_mut().unwrap().write_all(&bytes[..bytes.len() / 2]).unwrap();
+    restore.child.stdin.as_mut().unwrap().write_all(&bytes[..bytes.len() / 2]).unwrap();
     until(|| site.path(data).join("events").exists());
     drop(restore);
     assert!(site.refusal(data).contains("a restore into it is not finished"));

@@ -101,7 +101,7 @@ fn an_operator_declares_a_commit_that_has_left_no_mark() {
     assert!(!status.contains("`empty`: a later try"), "{status}");
     // A second run of a called service's handler fails late.
     let ticket = format!("handfast-join: {}/call1", ticket.as_str().unwrap());
-    let headers = format!("{ticket}\r\nhandfast-owner: second\r\n");
+    let headers = [&*ticket, "handfast-owner: second"];
     let aborted = site.api.send_with("POST", "/v1/transactions/empty:abort", &headers, "{}");
     assert_eq!(aborted.unwrap().1["outcome"], "unknown");
     for gid in ["known", "empty"] {

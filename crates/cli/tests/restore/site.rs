@@ -2,56 +2,41 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{Read as _, Write as _},
-    net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
 };
 
 use axum::{Router, extract::Request};
-use rustix::process::{Pid, Signal, kill_process};
+use handfast_testkit::{Node, Signal, http};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 use crate::{ended, handfast};
+
+const LISTEN: &str = "--listen=127.0.0.1:0";
 
 /// How often each call was made, by gid and path.
 pub type Calls = BTreeMap<String, u32>;
 
 pub struct Site {
     pub api: Api,
-    node: Option<Process>,
-    shard: Process,
+    node: Option<Node>,
+    shard: Node,
     resources: [String; 2],
     calls: Arc<Mutex<Calls>>,
     _service: tokio::runtime::Runtime,
     dir: TempDir,
 }
 
-/// Dropped, it is killed.
-pub struct Process(pub Child);
-
 /// The address of a node.
 #[derive(Clone)]
 pub struct Api(String);
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Waits until something is true.
-pub fn until(mut is_true: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !is_true() {
-        assert!(Instant::now() < end, "it did not happen");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+#[track_caller]
+pub fn until(is_true: impl FnMut() -> bool) {
+    handfast_testkit::until("a condition", is_true);
 }
 
 pub fn copy(from: &Path, to: &Path) {
@@ -75,23 +60,6 @@ pub fn transfer(gid: &str) -> Json {
     ] })
 }
 
-/// Starts a server that writes to `log`. Returns its address, unless it ends first.
-fn launch(args: &[&str], log: &Path) -> (Process, Option<String>) {
-    let mut command = handfast(&[args, &["--listen", "127.0.0.1:0"]].concat());
-    let mut process = Process(command.stderr(File::create(log).unwrap()).spawn().unwrap());
-    let mut address = None;
-    until(|| {
-        let said = fs::read_to_string(log).unwrap();
-        let mut lines = said.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-        let listens = lines.find(|line| line.contains("listen"));
-        address = listens.and_then(|line| line.split_once("127.0.0.1:")).map(|(_, rest)| {
-            format!("127.0.0.1:{}", rest.split(|c: char| !c.is_ascii_digit()).next().unwrap())
-        });
-        address.is_some() || process.0.try_wait().unwrap().is_some()
-    });
-    (process, address)
-}
-
 impl Site {
     /// With a node on the directory `data`.
     pub fn new() -> Self {
@@ -110,9 +78,8 @@ impl Site {
         let shop = format!("shop=service+http://{}", listener.local_addr().unwrap());
         service.spawn(async { axum::serve(listener, Router::new().fallback(hear)).await });
         let data = dir.path().join("shard");
-        let args = ["shard", "--data-dir", data.to_str().unwrap()];
-        let (shard, address) = launch(&args, &dir.path().join("shard.log"));
-        let resources = [shop, format!("bank=http://{}", address.unwrap())];
+        let shard = Node::start(handfast(&["shard", "--data-dir", data.to_str().unwrap(), LISTEN]));
+        let resources = [shop, format!("bank={}", shard.url)];
         let api = Api(String::new());
         let mut site = Self { api, node: None, shard, resources, calls, _service: service, dir };
         site.start("data");
@@ -124,43 +91,40 @@ impl Site {
         self.resources[1] = format!("bank={url}");
     }
 
-    pub fn signal_bank(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.shard.0), signal).unwrap();
+    pub fn signal_bank(&mut self, signal: Signal) {
+        self.shard.process().signal(signal).unwrap();
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    fn serve(&self, data: &str) -> (Process, Option<String>) {
+    fn serve(&self, data: &str) -> Command {
         let (data, [shop, bank]) = (self.path(data), &self.resources);
         let data = data.to_str().unwrap();
-        let args = ["serve", "--data-dir", data, "--resource", shop, "--resource", bank];
-        launch(&args, &self.path("node.log"))
+        handfast(&["serve", "--data-dir", data, "--resource", shop, "--resource", bank, LISTEN])
     }
 
     /// Kills the node, starts one on this directory, and waits until it is ready.
     pub fn start(&mut self, data: &str) {
         self.kill();
-        let (node, address) = self.serve(data);
-        self.api = Api(address.unwrap_or_else(|| panic!("{}", self.said())));
-        self.node = Some(node);
-        until(|| self.api.send("GET", "/readyz", "").is_some_and(|(status, _)| status == 200));
+        let node = self.node.insert(Node::start(self.serve(data)));
+        self.api = Api(node.address.clone());
+        until(|| node.is_ready());
     }
 
     /// Why a node does not start on this directory.
     pub fn refusal(&self, data: &str) -> String {
-        assert_eq!(self.serve(data).1, None, "it has started");
-        self.said()
+        Node::try_start(self.serve(data)).expect_err("it must not start")
     }
 
     pub fn kill(&mut self) {
-        self.node = None;
+        self.node.iter_mut().for_each(Node::kill);
     }
 
     /// The log of the last node.
     pub fn said(&self) -> String {
-        fs::read_to_string(self.path("node.log")).unwrap()
+        self.node.as_ref().unwrap().log()
     }
 
     pub fn calls(&self) -> Calls {
@@ -192,32 +156,19 @@ impl Site {
 impl Api {
     /// The status and the body; `None` if the node is dead.
     pub fn send(&self, method: &str, path: &str, body: &str) -> Option<(u16, Json)> {
-        self.send_with(method, path, "", body)
+        self.send_with(method, path, &[], body)
     }
 
-    /// The same with further lines of headers.
+    /// The same with further headers.
     pub fn send_with(
         &self,
         method: &str,
         path: &str,
-        headers: &str,
+        headers: &[&str],
         body: &str,
     ) -> Option<(u16, Json)> {
-        let (mut socket, mut answer) = (TcpStream::connect(&self.0).ok()?, String::new());
-        let (host, length) = (&self.0, body.len());
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nhost: {host}\r\ncontent-type: application/json\r\n\
-             {headers}content-length: {length}\r\n\r\n{body}"
-        );
-        socket
-            .write_all(request.as_bytes())
-            .and_then(|()| socket.read_to_string(&mut answer))
-            .ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
-        Some((
-            head.split(' ').nth(1)?.parse().ok()?,
-            serde_json::from_str(body).unwrap_or_default(),
-        ))
+        let response = http::send(&self.0, &format!("{method} {path}"), headers, body).ok()?;
+        Some((response.status, response.body))
     }
 
     pub fn get(&self, path: &str) -> Json {

@@ -12,8 +12,7 @@ use handfast_client::{
     lock::system::{LockSystem, Wanted},
     wire::LockMode,
 };
-
-use super::cable::Cable;
+use handfast_testkit::{Relay, host_and_port, server_url};
 
 pub type System = Arc<dyn LockSystem>;
 
@@ -30,15 +29,8 @@ pub struct Bed {
 
 impl Bed {
     /// Without servers the case does not run, which is no success where it must.
-    pub fn is_there(&self, case: &str) -> bool {
-        let variable = self.variable;
-        let is_there = std::env::var(variable).is_ok();
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(is_there || !required, "{variable} is not set; use `cargo xtask test`");
-        if !is_there {
-            eprintln!("NOT RUN: locks, {case}: {variable} is not set");
-        }
-        is_there
+    pub fn is_there(&self) -> bool {
+        server_url(self.variable).is_some()
     }
 
     pub fn client(&self) -> System {
@@ -48,31 +40,20 @@ impl Bed {
     /// A client for servers that are all at this address.
     pub fn client_at(&self, there: &str) -> System {
         let addresses = self.addresses();
-        let there = |address: &String| address.replace(host(address), there);
+        let there = |address: &String| address.replace(host_and_port(address), there);
         (self.connect)(&addresses.iter().map(there).collect::<Vec<_>>())
     }
 
-    /// A client with a cable to each server.
-    pub async fn client_by_cable(&self) -> (System, Vec<Cable>) {
-        let (mut cables, mut addresses) = (Vec::new(), Vec::new());
-        for address in self.addresses() {
-            let cable = Cable::to(host(&address)).await;
-            addresses.push(address.replace(host(&address), &cable.address));
-            cables.push(cable);
-        }
-        ((self.connect)(&addresses), cables)
+    /// A client with a relay to each server.
+    pub fn client_through_relays(&self) -> (System, Vec<Relay>) {
+        let relays: Vec<_> = self.addresses().iter().map(|address| Relay::to(address)).collect();
+        let urls: Vec<_> = relays.iter().map(|relay| relay.url.clone()).collect();
+        ((self.connect)(&urls), relays)
     }
 
     fn addresses(&self) -> Vec<String> {
         std::env::var(self.variable).unwrap().split(',').map(Into::into).collect()
     }
-}
-
-/// The host and port in an address.
-fn host(address: &str) -> &str {
-    let start = address.find("127.0.0.1:").expect("the servers of tests are on this machine");
-    let end = address[start..].find('/').map_or(address.len(), |length| start + length);
-    &address[start..end]
 }
 
 /// A request for a lock that no other test uses. The TTL is so long that it is never over.

@@ -12,6 +12,7 @@ use handfast_client::{
     lock::system::{Guarantee, NotGranted, NotHeld, Wanted},
     wire::{LockMode, Permits},
 };
+use handfast_testkit::Flow;
 use tokio::time::timeout;
 
 use super::bed::{Bed, System, another, lock};
@@ -119,14 +120,14 @@ pub async fn given_up_wait(bed: &Bed) {
 /// A holder is cut off. Its lock becomes free, but not as long as the holder may believe in it, nor
 /// before its delay is over. When it is back, it is told, and touches nothing.
 pub async fn lost_holder(bed: &Bed) {
-    let (lost, cables) = bed.client_by_cable().await;
+    let (lost, relays) = bed.client_through_relays();
     let delay = if bed.delays { SHORT_TTL / 2 } else { Duration::ZERO };
     let wanted = Wanted { ttl: SHORT_TTL, delay, ..lock("lost_holder") };
     let granted = lost.acquire(&wanted, SOON).await.unwrap();
     let sent = Instant::now();
     let lasts = lost.renew(&wanted, &granted.lease).await.unwrap();
     assert!(!lasts.is_zero());
-    cables.iter().for_each(|cable| cable.cut());
+    relays.iter().for_each(|relay| relay.set(Flow::Paused));
 
     let (system, next) = (bed.client(), Wanted { ttl: SOON * 2, ..another(&wanted) });
     let new = async {
@@ -140,7 +141,7 @@ pub async fn lost_holder(bed: &Bed) {
         assert!(old < new, "{old} {new}");
     }
 
-    cables.iter().for_each(|cable| cable.mend());
+    relays.iter().for_each(|relay| relay.set(Flow::Open));
     let renewal = loop {
         // It may first have to notice that its connections are broken.
         match lost.renew(&wanted, &granted.lease).await {
@@ -185,8 +186,8 @@ pub async fn shared(bed: &Bed) {
 
 /// What a system cannot do is refused at once, even if the servers are away.
 pub async fn unsupported(bed: &Bed) {
-    let (system, cables) = bed.client_by_cable().await;
-    cables.iter().for_each(|cable| cable.cut());
+    let (system, relays) = bed.client_through_relays();
+    relays.iter().for_each(|relay| relay.set(Flow::Paused));
     let wanted = lock("unsupported");
     let permits = LockMode::Permits(Permits { permits: 1, of: 2 });
     for (can, wanted) in [
@@ -218,12 +219,12 @@ pub async fn absent(bed: &Bed) {
 }
 
 pub async fn silent(bed: &Bed) {
-    let (system, cables) = bed.client_by_cable().await;
+    let (system, relays) = bed.client_through_relays();
     let wanted = Wanted { ttl: SHORT_TTL, ..lock("silent") };
     let granted = system.acquire(&wanted, SOON).await.unwrap();
-    cables.iter().for_each(|cable| cable.cut());
+    relays.iter().for_each(|relay| relay.set(Flow::Paused));
     let renewal = timeout(SOON, system.renew(&wanted, &granted.lease));
-    let failure = fails(&system, &cables[0].address, another(&wanted));
+    let failure = fails(&system, &relays[0].address, another(&wanted));
     let (renewal, ()) = tokio::join!(renewal, failure);
     assert!(renewal.unwrap().is_err());
 }

@@ -68,11 +68,5 @@ fn one<D: sqlx::Database>(url: &str) -> sqlx::Pool<D> {
 }
 
 fn server(variable: &str) -> Option<String> {
-    let Ok(urls) = std::env::var(variable) else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "{variable} is not set; use `cargo xtask test`");
-        eprintln!("NOT RUN: session branches: {variable} is not set");
-        return None;
-    };
-    Some(urls.split(',').next().unwrap().replacen("mariadb://", "mysql://", 1))
+    Some(handfast_testkit::server_url(variable)?.replacen("mariadb://", "mysql://", 1))
 }

@@ -15,10 +15,7 @@ pub struct Databases {
 
 /// The first address in a variable; `None` if the test must be left out.
 pub fn address(variable: &str) -> Option<String> {
-    let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-    let all = std::env::var(variable).ok();
-    assert!(all.is_some() || !is_required, "{variable} is not set");
-    Some(all?.split(',').next()?.replacen("mariadb://", "mysql://", 1))
+    Some(handfast_testkit::server_url(variable)?.replacen("mariadb://", "mysql://", 1))
 }
 
 impl Databases {

@@ -82,10 +82,8 @@ struct Bed {
 impl Bed {
     /// `None` if the test must be left out.
     async fn new(variable: &str) -> Option<Self> {
-        let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        let url = std::env::var(variable).ok();
-        assert!(url.is_some() || !is_required, "{variable} is not set");
-        let (url, to) = (url?, format!("publish-{}", uuid::Uuid::now_v7().simple()));
+        let url = handfast_testkit::server_urls(variable)?.join(",");
+        let to = format!("publish-{}", uuid::Uuid::now_v7().simple());
         let settings = Settings { timeout: LONG / 2, ..Settings::new(&url) };
         let broker = handfast_brokers::open(settings).unwrap();
         broker.create(&to).await.unwrap();

@@ -4,12 +4,8 @@ use std::sync::Arc;
 
 use handfast_node::{Config, Node};
 use handfast_storage::{Memory, Storage as _};
+use handfast_testkit::{Relay, server_urls};
 use mysql_async::prelude::Queryable as _;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
 use tokio_postgres::SimpleQueryMessage;
 
 use super::until;
@@ -135,42 +131,21 @@ impl Bank {
 }
 
 fn servers(variable: &str) -> Option<Vec<String>> {
-    let is_required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-    let all = std::env::var(variable).ok();
-    assert!(all.is_some() || !is_required, "{variable} is not set");
-    Some(all?.split(',').map(|url| url.replacen("mariadb://", "mysql://", 1)).collect())
+    Some(
+        server_urls(variable)?
+            .iter()
+            .map(|url| url.replacen("mariadb://", "mysql://", 1))
+            .collect(),
+    )
 }
 
-/// Another address of a PostgreSQL. Commits of prepared branches pass only while the value is true.
-pub async fn with_held_commits(url: &str) -> (String, watch::Sender<bool>) {
-    let server = url.split_once('@').unwrap().1.split('/').next().unwrap().to_owned();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = url.replace(&server, &listener.local_addr().unwrap().to_string());
-    let (sender, may_pass) = watch::channel(false);
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            let server = TcpStream::connect(&server).await.unwrap();
-            tokio::spawn(relay(client, server, may_pass.clone()));
-        }
-    });
-    (url, sender)
+/// A relay to a PostgreSQL that holds the commits of prepared branches.
+pub fn with_held_commits(url: &str) -> Relay {
+    let relay = Relay::to(url);
+    hold_commits(&relay);
+    relay
 }
 
-async fn relay(mut client: TcpStream, mut server: TcpStream, mut may_pass: watch::Receiver<bool>) {
-    let ((mut asked, mut to_client), (mut answered, mut to_server)) =
-        (client.split(), server.split());
-    let requests = async {
-        let mut bytes = vec![0; 1 << 16];
-        while let Ok(length @ 1..) = asked.read(&mut bytes).await {
-            if String::from_utf8_lossy(&bytes[..length]).contains("COMMIT PREPARED") {
-                may_pass.wait_for(|may_pass| *may_pass).await.ok()?;
-            }
-            to_server.write_all(&bytes[..length]).await.ok()?;
-        }
-        Some(())
-    };
-    tokio::select! {
-        _ = requests => {}
-        _ = tokio::io::copy(&mut answered, &mut to_client) => {}
-    }
+pub fn hold_commits(relay: &Relay) {
+    relay.hold(|request| request.contains("COMMIT PREPARED"));
 }

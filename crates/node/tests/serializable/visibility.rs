@@ -36,8 +36,8 @@ async fn until_refused(node: &Node, gid: &str, cause: &str) {
 #[tokio::test]
 async fn a_refusal_counts_only_when_acknowledged_commits_have_arrived() {
     let Some(bank) = bank().await else { return };
-    let (url, may_pass) = bank::with_held_commits(&bank.urls[0]).await;
-    let node = bank.open(&[("resources.a.url", &url)]).await;
+    let relay = bank::with_held_commits(&bank.urls[0]);
+    let node = bank.open(&[("resources.a.url", &relay.url)]).await;
     let open = |id| format!("INSERT INTO account VALUES ({id}, 0)");
     let cases = [
         (PAY.into(), TAKE, "row count 0"),
@@ -49,7 +49,7 @@ async fn a_refusal_counts_only_when_acknowledged_commits_have_arrived() {
         (open(7), "INSERT INTO late VALUES (7)", "foreign key"),
     ];
     for (number, (first, second, cause)) in cases.into_iter().enumerate() {
-        may_pass.send_replace(false);
+        bank::hold_commits(&relay);
         let first = keyed(&format!("first-{number}"), "a", &[&first]);
         assert_eq!(end(&begin(&node, first).await), "committed");
         let gid = format!("second-{number}");
@@ -62,7 +62,7 @@ async fn a_refusal_counts_only_when_acknowledged_commits_have_arrived() {
         }
         let (known, _) = tokio::join!(begin(&node, request), async {
             until_refused(&node, &gid, cause).await;
-            may_pass.send_replace(true)
+            relay.release()
         });
         assert_eq!(end(&known), "committed", "{second}: {known:?}");
         all_ended(&node).await;
@@ -73,8 +73,8 @@ async fn a_refusal_counts_only_when_acknowledged_commits_have_arrived() {
 #[tokio::test]
 async fn a_refusal_waits_for_no_undecided_holder_and_is_not_final_beside_a_commit_in_doubt() {
     let Some(bank) = bank().await else { return };
-    let (url, may_pass) = bank::with_held_commits(&bank.urls[0]).await;
-    let node = bank.open(&[("resources.a.url", &url)]).await;
+    let relay = bank::with_held_commits(&bank.urls[0]);
+    let node = bank.open(&[("resources.a.url", &relay.url)]).await;
     begin(&node, with(keyed("pay", "a", &[PAY]), json!({"hold": true}))).await;
     assert_eq!(end(&begin(&node, keyed("before", "a", &[TAKE])).await), "rows_mismatch");
 
@@ -83,7 +83,7 @@ async fn a_refusal_waits_for_no_undecided_holder_and_is_not_final_beside_a_commi
     let reason = after.reason.unwrap();
     // On a busy machine its votes time out first.
     assert!(reason.retryable && reason.code != "rows_mismatch", "{reason:?}");
-    may_pass.send_replace(true);
+    relay.release();
     bank.remove(node).await;
 }
 

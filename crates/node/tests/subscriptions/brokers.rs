@@ -161,12 +161,7 @@ struct Bus {
 
 impl Bus {
     fn new(variable: &str) -> Option<Self> {
-        let Ok(url) = std::env::var(variable) else {
-            let required = ["CI", "HANDFAST_TEST_REQUIRED"];
-            assert!(required.iter().all(|it| std::env::var_os(it).is_none()), "no {variable}");
-            eprintln!("NOT RUN: {variable} is not set; use `cargo xtask test`");
-            return None;
-        };
+        let url = handfast_testkit::server_urls(variable)?.join(",");
         let broker = handfast_brokers::open(Settings::new(&url)).unwrap();
         Some(Self { url, broker, name: format!("s{}", uuid::Uuid::now_v7().simple()) })
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use handfast_core::vote::{Ack, Vote};
 use handfast_participants::{Claim, Participant};
+use handfast_testkit::{Flow, Relay};
 use tokio::time::timeout;
 
 use super::{AMPLE, Bed, START, ask, branch, commit_work, until_known, work, yes};
-use crate::relay::Relay;
 
 /// The next node gets the claim at its first try, and finishes what the closed one has prepared.
 pub async fn closing_gives_up_the_claim_and_keeps_what_is_prepared(bed: &dyn Bed) {
@@ -46,13 +46,11 @@ pub async fn closing_ends_though_the_server_is_silent(
     url: &str,
     open: impl FnOnce(String) -> Arc<dyn Participant>,
 ) {
-    let (start, rest) = url.rsplit_once(':').unwrap();
-    let (port, database) = rest.split_once('/').unwrap();
-    let relay = Relay::to(port.parse().unwrap()).await;
-    let db = open(format!("{start}:{}/{database}", relay.port));
+    let relay = Relay::to(url);
+    let db = open(relay.url.clone());
     assert_eq!(db.claim().await.unwrap(), Claim::Ours);
     commit_work(&*db, bed, work([bed.add(1, 1)])).await.unwrap();
-    relay.fall_silent();
+    relay.set(Flow::Paused);
     // A renewal that gets no answer does not hold it up either.
     let both = timeout(AMPLE, async { tokio::join!(db.claim(), db.close()) });
     assert_eq!(both.await.unwrap().0.unwrap_err().0, "the resource is closed");

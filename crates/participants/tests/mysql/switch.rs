@@ -2,16 +2,10 @@
 
 use handfast_core::vote::{Ack, Cause::Passing, Vote};
 use handfast_participants::{Claim, Level, Settings};
+use handfast_testkit::{Relay, host_and_port};
 
 use super::{bed::Mysql, marks::servers};
-use crate::{
-    conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes},
-    relay::Relay,
-};
-
-fn port(url: &str) -> u16 {
-    url.rsplit(['/', ':']).nth(1).unwrap().parse().unwrap()
-}
+use crate::conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes};
 
 /// The server itself would let an administrator write.
 #[tokio::test]
@@ -50,10 +44,9 @@ async fn work_and_claim_follow_the_address_to_the_new_primary() {
     let twin = bed.twin(both[1].url.clone()).await;
     // A replica has the marker table, too.
     twin.participant(2).check().await;
-    let (old, new) = (port(&bed.url), port(&twin.url));
-    let relay = Relay::to(old).await;
+    let relay = Relay::to(&bed.url);
     let through_relay = |settings: &mut Settings| {
-        settings.url = settings.url.replace(&format!(":{old}/"), &format!(":{}/", relay.port));
+        settings.url = settings.url.replace(host_and_port(&bed.url), &relay.address);
     };
     let (busy, idle) = (bed.open(through_relay), bed.open(through_relay));
     assert_eq!(busy.claim().await.unwrap(), Claim::Ours);
@@ -64,7 +57,7 @@ async fn work_and_claim_follow_the_address_to_the_new_primary() {
     let proof = yes(busy.hold(ask(&id), work([bed.add(2, 1)]), AMPLE).await);
     commit_work(&*busy, &bed, work([bed.add(1, 1)])).await.unwrap();
     bed.sql("SET GLOBAL read_only = 1").await;
-    relay.move_to(new);
+    relay.lead_to(&twin.url);
 
     commit_work(&*busy, &bed, work([bed.add(1, 1)])).await.unwrap();
     assert_eq!((bed.value(1).await, twin.value(1).await), (Some(START + 3), Some(START + 1)));

@@ -1,10 +1,11 @@
 //! How the server is reached: by what address, through what, and when there is little room.
 
-use std::{fs, path::Path, process::Child, sync::Arc, time::Duration};
+use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use handfast_core::vote::{Ack, Vote};
 use handfast_participants::{Level, Participant, Settings, TlsMode};
+use handfast_testkit::{Process, free_port};
 
 use super::{
     bed::{Postgres, bed},
@@ -39,22 +40,12 @@ async fn fewer_connections_than_allowed_are_enough() {
     assert_eq!(bed.value(1).await, Some(START + 40));
 }
 
-struct Pooler(Child);
-
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// PgBouncer before the server; answers its address.
-async fn pooler(server: &Server, mode: &str) -> (Pooler, String) {
+async fn pooler(server: &Server, mode: &str) -> (Process, String) {
     let places = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer", "/usr/local/bin/pgbouncer"];
     let program = places.iter().map(Path::new).find(|place| place.exists());
     let program = program.expect("pgbouncer is installed; `cargo xtask test` does that");
-    let (port, file) =
-        (xtask::servers::free_port().unwrap(), server.directory().join(format!("{mode}.ini")));
+    let (port, file) = (free_port().unwrap(), server.directory().join(format!("{mode}.ini")));
     let config = format!(
         "[databases]\npostgres = host=127.0.0.1 port={} dbname=postgres user=postgres\n\
          [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
@@ -62,8 +53,7 @@ async fn pooler(server: &Server, mode: &str) -> (Pooler, String) {
         server.port()
     );
     fs::write(&file, config).unwrap();
-    let child = server.program(program).arg("-q").arg(&file).spawn().unwrap();
-    let pooler = Pooler(child);
+    let pooler = Process::spawn(server.program(program).arg("-q").arg(&file)).unwrap();
     let url = format!("postgres://postgres@127.0.0.1:{port}/postgres");
     while tokio_postgres::connect(&url, tokio_postgres::NoTls).await.is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;

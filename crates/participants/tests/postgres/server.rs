@@ -4,13 +4,13 @@ use std::{
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
+use handfast_testkit::{Process, Signal, free_port};
 use tempfile::TempDir;
 use tokio_postgres::Client;
-use xtask::servers::free_port;
 
 use super::bed;
 
@@ -19,7 +19,7 @@ pub struct Server {
     programs: PathBuf,
     directory: TempDir,
     port: u16,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Server {
@@ -108,7 +108,7 @@ impl Server {
         command.arg("-k").arg(self.directory.path()).args(["-p", &self.port.to_string()]);
         command.args(["-c", "listen_addresses=127.0.0.1"]);
         command.stdout(log.try_clone().unwrap()).stderr(log);
-        self.process = Some(command.spawn().unwrap());
+        self.process = Some(Process::spawn(&mut command).unwrap());
         let url = self.url();
         let answers = async {
             while tokio_postgres::connect(&url, tokio_postgres::NoTls).await.is_err() {
@@ -122,9 +122,8 @@ impl Server {
     /// Ends it as a crash would: nothing more is written.
     pub fn crash(&mut self) {
         let Some(mut process) = self.process.take() else { return };
-        let quit = Command::new("kill").args(["-QUIT", &process.id().to_string()]).status();
-        assert!(quit.unwrap().success());
-        process.wait().unwrap();
+        process.signal(Signal::QUIT).unwrap();
+        process.child.wait().unwrap();
     }
 
     /// A base backup, as a server that is not started yet. A standby follows this server.

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use handfast_core::vote::{Ack, Cause::Passing, Vote};
 use handfast_participants::{Claim, Level, try_branch};
+use handfast_testkit::{Relay, host_and_port};
 
 use super::{
     bed::{Postgres, connect},
     server::Server,
 };
-use crate::{
-    conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes},
-    relay::Relay,
-};
+use crate::conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes};
 
 async fn bed_on(server: &Server) -> Postgres {
     Postgres::new(server.url()).await.with_user().await
@@ -79,24 +77,24 @@ async fn a_read_only_database_takes_no_writes_however_it_was_set() {
 async fn work_and_claim_follow_the_address_to_the_new_primary() {
     let Some(old) = Server::new("switch-over", &[]).await else { return };
     let bed = bed_on(&old).await;
-    let relay = Relay::to(old.port()).await;
-    let at = |port: u16| {
-        let moved = |url: &str| url.replace(&format!(":{}/", old.port()), &format!(":{port}/"));
+    let relay = Relay::to(&old.url());
+    let at = |url: &str| {
+        let moved = |own: &str| own.replace(host_and_port(own), host_and_port(url));
         bed.open(|settings| settings.url = moved(&settings.url))
     };
-    let db = at(relay.port);
+    let db = at(&relay.url);
     assert_eq!(db.claim().await.unwrap(), Claim::Ours);
     commit_work(&*db, &bed, work([bed.add(1, 1)])).await.unwrap();
     let mut new = old.backup(false);
     new.start().await;
     set_read_only(&bed, "DATABASE postgres", true).await;
-    relay.move_to(new.port());
+    relay.lead_to(&new.url());
     commit_work(&*db, &bed, work([bed.add(1, 1)])).await.unwrap();
     let read = format!("SELECT v FROM {} WHERE id = 1", bed.table());
     let there: i64 = new.client().await.query_one_scalar(&read, &[]).await.unwrap();
     assert_eq!((bed.value(1).await, there), (Some(START + 1), START + 2));
     assert_eq!(db.claim().await.unwrap(), Claim::Ours);
-    assert!(matches!(at(new.port()).claim().await.unwrap(), Claim::Others(_)));
+    assert!(matches!(at(&new.url()).claim().await.unwrap(), Claim::Others(_)));
 }
 
 /// A standby that takes over could not prove that a commit in one phase did not happen.

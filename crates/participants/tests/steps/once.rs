@@ -1,12 +1,6 @@
 //! Each step happens exactly once.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use handfast_core::{
@@ -16,11 +10,8 @@ use handfast_core::{
     work::{Isolation, Statement},
 };
 use handfast_participants::{Epoch, EpochClaim, Participant, SqlStep};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    task::JoinHandle,
-};
+use handfast_testkit::{Fault, Relay};
+use tokio::task::JoinHandle;
 
 use super::{StepBed, act, code, done, open, settled, step, undo};
 use crate::conformance::{AMPLE, START, ask, branch, no, plain, work, yes};
@@ -160,51 +151,12 @@ pub async fn a_lock_timeout_is_tried_again(bed: &dyn StepBed) {
     assert_eq!(bed.value(1).await, Some(70));
 }
 
-/// The address of a relay that cuts the first connection on which a step is committed: before the
-/// server gets the commit, or after it has answered.
-async fn cutting(bed: &dyn StepBed, arrives: bool) -> String {
-    let (url, commit) = (bed.settings().url, bed.commit_text().as_bytes());
-    let server = url.rsplit_once('@').unwrap().1.split_once('/').unwrap().0.to_owned();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = url.replace(&server, &listener.local_addr().unwrap().to_string());
-    let has_cut = Arc::new(AtomicBool::new(false));
-    let relay = move |mut client: TcpStream| {
-        let (server, has_cut) = (server.clone(), has_cut.clone());
-        async move {
-            let mut server = TcpStream::connect(server).await.ok()?;
-            client.set_nodelay(true).and(server.set_nodelay(true)).ok()?;
-            let (mut up, mut down) = (vec![0; 65_536], vec![0; 65_536]);
-            loop {
-                tokio::select! {
-                    read = client.read(&mut up) => {
-                        let sent = &up[..read.ok().filter(|read| *read > 0)?];
-                        let commits = sent.windows(commit.len()).any(|part| part == commit);
-                        let cuts = commits && !has_cut.swap(true, SeqCst);
-                        if !cuts || arrives {
-                            server.write_all(sent).await.ok()?;
-                        }
-                        if cuts {
-                            return if arrives { server.read(&mut down).await.ok() } else { None };
-                        }
-                    }
-                    read = server.read(&mut down) => {
-                        client.write_all(&down[..read.ok().filter(|read| *read > 0)?]).await.ok()?;
-                    }
-                }
-            }
-        }
-    };
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(relay(client));
-        }
-    });
-    url
-}
-
 pub async fn a_commit_without_an_answer_is_unknown(bed: &dyn StepBed) {
     for (key, arrives) in [(1, true), (2, false)] {
-        let url = cutting(bed, arrives).await;
+        let relay = Relay::to(&bed.settings().url);
+        let fault = if arrives { Fault::LoseResponse } else { Fault::LoseRequest };
+        relay.plan(bed.commit_text(), fault);
+        let url = relay.url.clone();
         let (db, id) = (open(bed, |settings| settings.url = url), branch(bed));
         let reply = db.run_step(act(&id, [bed.add(key, -30), bed.read(key)])).await;
         assert!(matches!(reply, Reply::Unknown(_)), "{reply:?}");

@@ -5,8 +5,9 @@ use std::time::Duration;
 use handfast_log::LogError;
 use handfast_postgres::Store;
 use handfast_storage::Storage as _;
+use handfast_testkit::{Flow, Relay};
 
-use super::{Bed, assert_refused, get, meanwhile, put, relay::Relay, take_in_turn, until};
+use super::{Bed, assert_refused, get, meanwhile, put, take_in_turn, until};
 
 #[test]
 fn an_owner_that_comes_back_later_than_its_standby_goes_on() {
@@ -15,14 +16,14 @@ fn an_owner_that_comes_back_later_than_its_standby_goes_on() {
     let relay = Relay::to(&bed.settings.url);
     let (owned, standby) = (bed.node_at("a", &relay.url).take_now().unwrap(), bed.node("b"));
     standby.watch().unwrap();
-    relay.stop(true);
+    relay.set(Flow::Broken);
     bed.server().crash().unwrap();
     bed.server().restart().unwrap();
 
     let lease = bed.settings.takeover_after;
     let seen = until(|| standby.watch().ok().filter(|seen| seen.silent_for > lease));
     assert!(!seen.may_take_over);
-    relay.stop(false);
+    relay.set(Flow::Open);
     put(&owned, "later").unwrap();
 }
 

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use handfast_postgres::Store;
+use handfast_testkit::{Relay, host_and_port};
 use xtask::{
     process::Interrupt,
     servers::{Options, POSTGRES, Server, Servers},
 };
 
-use super::{Bed, get, put, relay::Relay, take_in_turn, until};
+use super::{Bed, get, put, take_in_turn, until};
 
 /// A primary with a synchronous standby, and an address with both hosts.
 fn replicated() -> (Bed, String) {
@@ -23,7 +24,7 @@ fn replicated() -> (Bed, String) {
 }
 
 fn host(server: &Server) -> &str {
-    server.url.split(['@', '/']).nth(3).unwrap()
+    host_and_port(&server.url)
 }
 
 /// From now on, the commits of the former primary wait for ever.

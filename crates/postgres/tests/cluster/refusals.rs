@@ -6,6 +6,7 @@ use handfast_core::id::Cluster;
 use handfast_log::LogError;
 use handfast_postgres::{Store, StoreTarget, schema_sql};
 use handfast_storage::{Storage as _, StoreName, Target as _};
+use handfast_testkit::{Fault, Relay};
 
 use super::{Bed, assert_refused, get, put, take_in_turn, turn, until};
 
@@ -103,12 +104,12 @@ fn the_documented_rights_are_enough() {
     );
     Box::new(StoreTarget::begin(&settings).unwrap()).finish("id").unwrap();
 
-    let relay = super::relay::Relay::to(&role.1);
+    let relay = Relay::to(&role.1);
     let (a, b) = (bed.node_at("a", &relay.url), bed.node_at("b", &role.1));
     let owned = a.take_now().unwrap();
     put(&owned, "kept").unwrap();
     owned.make_store(StoreName::Subjects).unwrap();
-    relay.plan(".add_batch(", super::relay::Fault::Pause);
+    relay.plan(".add_batch(", Fault::StallStatement);
     let next = take_in_turn(&b);
     assert!(relay.has_happened());
     assert_eq!(get(&next).unwrap(), "kept");

@@ -14,10 +14,10 @@ use handfast_log::{
 };
 use handfast_postgres::{OwnedShare, Store};
 use handfast_storage::{LogName, Storage};
+use handfast_testkit::{Fault, Relay};
 
 use super::{
     Bed, meanwhile,
-    relay::{Fault, Relay},
     shares::{self, holding, join, write},
     until,
 };
@@ -126,7 +126,7 @@ fn positions_go_on_from_format_1_in_one_order_and_survive_a_lost_answer() {
     let mut one = Holder::of(&bed.node_at("one", &relay.url), &["a", "b"]);
     let mut two = Holder::of(&bed.node("two"), &["c"]);
     assert_eq!(write(&mut *two.log, "c").unwrap(), 6);
-    relay.plan("add_shared_records", Fault::LoseAnswer);
+    relay.plan("add_shared_records", Fault::LoseResponse);
     assert_eq!(one.log.append(&closed(&[("a", 2), ("b", 3)]), 1).unwrap(), 7..12);
     assert!(relay.has_happened());
     one.give("a", &two);

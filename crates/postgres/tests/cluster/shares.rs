@@ -10,12 +10,9 @@ use handfast_core::{machine::Summary, share::Blocks};
 use handfast_log::{Batch, Change, LogError, NodeLog};
 use handfast_postgres::{OwnedShare, Store};
 use handfast_storage::{LogName, Spread, Storage};
+use handfast_testkit::{Fault, Flow, Relay};
 
-use super::{
-    Bed, assert_refused, get, meanwhile, put,
-    relay::{Fault, Relay},
-    until,
-};
+use super::{Bed, assert_refused, get, meanwhile, put, until};
 
 pub fn spread(mut bed: Bed) -> Bed {
     bed.settings.takeover_after = Duration::from_millis(1_000);
@@ -128,7 +125,7 @@ fn a_paused_share_is_ended_although_it_holds_locks_and_writes_nothing_more() {
         let mut log = share.take_log(LogName::Transactions).unwrap();
         own.take(Blocks::ALL).unwrap();
         write(&mut *log, "kept").unwrap();
-        relay.plan(paused, Fault::Pause);
+        relay.plan(paused, Fault::StallStatement);
         let leaving = meanwhile(move || own.leave());
 
         end_in_turn(&b, share.epoch());
@@ -136,7 +133,7 @@ fn a_paused_share_is_ended_although_it_holds_locks_and_writes_nothing_more() {
         assert_eq!(holding(&other).take(Blocks::ALL).unwrap(), Blocks::ALL);
         // Its number is in use again when it wakes up.
         assert_eq!(join(&b).number(), share.number());
-        relay.stop(false);
+        relay.set(Flow::Open);
         assert_ended(write(&mut *log, "late"));
         assert_ended(share.availability());
         assert_eq!(open_streams(&other), ["kept"]);
@@ -149,9 +146,9 @@ fn a_share_that_has_written_again_is_not_ended() {
     let bed = spread(Bed::new());
     let relay = Relay::to(&bed.settings.url);
     let (share, b) = (join(&bed.node_at("a", &relay.url)), bed.node("b"));
-    relay.stop(true);
+    relay.set(Flow::Broken);
     let silent = until(|| b.watch().unwrap().silent.pop());
-    relay.stop(false);
+    relay.set(Flow::Open);
     await_beats(&bed, &share, 1);
     assert!(!b.end_share(&silent).unwrap());
     until(|| share.check().ok());
@@ -162,7 +159,7 @@ fn lost_answers_make_nothing_happen_twice() {
     let bed = spread(Bed::new());
     let relay = Relay::to(&bed.settings.url);
     let a = bed.node_at("a", &relay.url);
-    relay.plan(".join_share(", Fault::LoseAnswer);
+    relay.plan(".join_share(", Fault::LoseResponse);
     let share = join(&a);
     let own = holding(&share);
     assert_eq!((relay.has_happened(), own.map().shares.len(), share.epoch()), (true, 1, 1));
@@ -170,18 +167,18 @@ fn lost_answers_make_nothing_happen_twice() {
     // Between the two attempts of its take, more becomes free.
     let (other, half) = (join(&bed.node("b")), (0..128).collect::<Blocks>());
     holding(&other).take(half).unwrap();
-    relay.plan(".move_blocks(", Fault::LoseAnswerAndStop);
+    relay.plan(".move_blocks(", Fault::LoseResponseAndBreak);
     let taker = Arc::clone(&own);
     let taken = meanwhile(move || taker.take(Blocks::ALL));
     until(|| holding(&other).confirmed_map().ok().filter(|map| map.free().is_empty()));
     holding(&other).give(half).unwrap();
-    relay.stop(false);
+    relay.set(Flow::Open);
     assert_eq!(taken().unwrap(), Blocks::ALL.without(half));
 
-    relay.plan(".move_blocks(", Fault::LoseAnswer);
+    relay.plan(".move_blocks(", Fault::LoseResponse);
     own.give(own.blocks()).unwrap();
     assert_eq!((own.blocks(), own.map().free()), (Blocks::NONE, Blocks::ALL));
-    relay.plan(".end_share(", Fault::LoseAnswer);
+    relay.plan(".end_share(", Fault::LoseResponse);
     share.close().unwrap();
     assert_eq!(until(|| holding(&other).confirmed_map().ok()).shares.len(), 1);
 }

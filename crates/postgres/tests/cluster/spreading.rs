@@ -10,11 +10,11 @@ use handfast_core::share::Blocks;
 use handfast_log::LogError;
 use handfast_postgres::{Store, StoreTarget, schema_sql, spread_sql};
 use handfast_storage::{LogName, Moved, Storage, Target as _};
+use handfast_testkit::{Fault, Flow, Relay};
 
 use super::{
     Bed, assert_refused, get, member, put,
     refusals::Role,
-    relay::{Fault, Relay},
     shares::{end_in_turn, holding, join, open_streams, spread, write},
     turn, until,
 };
@@ -30,12 +30,12 @@ fn spreading_deposes_the_owner_and_keeps_what_it_wrote() {
     put(&owned, "kept").unwrap();
     write(&mut *owned.take_log(LogName::Transactions).unwrap(), "order-1").unwrap();
     let seen = b.watch().unwrap();
-    relay.plan(".add_batch(", Fault::Pause);
+    relay.plan(".add_batch(", Fault::StallStatement);
     until(|| relay.has_happened().then_some(()));
 
     b.spread().unwrap();
     b.spread().unwrap();
-    relay.stop(false);
+    relay.set(Flow::Open);
     assert!(matches!(put(&owned, "late"), Err(LogError::Deposed { .. })));
     // As a node that reads only format 1 would, after a pause.
     assert!([before, seen].iter().all(|seen| b.take_over(seen).unwrap().is_none()));

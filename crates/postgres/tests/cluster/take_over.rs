@@ -2,8 +2,8 @@
 
 use std::{
     fs,
-    net::{TcpListener, TcpStream},
-    process::{Child, Command},
+    net::{SocketAddr, TcpStream},
+    process::Command,
     sync::{Arc, Barrier},
     thread,
 };
@@ -11,12 +11,9 @@ use std::{
 use handfast_log::LogError;
 use handfast_postgres::WATCH_EVERY;
 use handfast_storage::Storage as _;
+use handfast_testkit::{Fault, Flow, Process, Relay, free_port};
 
-use super::{
-    Bed, get, meanwhile, member, put,
-    relay::{Fault, Relay},
-    take_in_turn, turn, until,
-};
+use super::{Bed, get, meanwhile, member, put, take_in_turn, turn, until};
 
 /// Makes so many calls at the same moment.
 fn at_once<T: Send>(count: usize, call: impl Fn(usize) -> T + Sync) -> Vec<T> {
@@ -64,10 +61,10 @@ fn an_owner_that_has_written_since_is_not_deposed() {
     let bed = Bed::new();
     let relay = Relay::to(&bed.settings.url);
     let (owned, standby) = (bed.node_at("a", &relay.url).take_now().unwrap(), bed.node("b"));
-    relay.stop(true);
+    relay.set(Flow::Broken);
     let seen = turn(&standby);
     assert!(matches!(owned.availability(), Err(LogError::Unavailable { .. })));
-    relay.stop(false);
+    relay.set(Flow::Open);
     bed.await_beats(1);
     assert!(standby.take_over(&seen).unwrap().is_none());
     until(|| owned.check().ok());
@@ -110,7 +107,7 @@ fn a_paused_append_is_ended(bed: &Bed, url: &str) {
     let (old, standby) = (bed.node_at("a", &relay.url), bed.node_at("b", url));
     let owned = Arc::new(old.take_now().unwrap());
     put(&*owned, "acknowledged").unwrap();
-    relay.plan("too late", Fault::Pause);
+    relay.plan("too late", Fault::StallStatement);
     let paused = Arc::clone(&owned);
     let late = meanwhile(move || put(&*paused, "too late"));
     let locks = "SELECT count(*) FROM pg_locks \
@@ -119,7 +116,7 @@ fn a_paused_append_is_ended(bed: &Bed, url: &str) {
 
     let new = take_in_turn(&standby);
     assert_eq!(get(&new).unwrap(), "acknowledged");
-    relay.stop(false);
+    relay.set(Flow::Open);
     assert!(matches!(late(), Err(LogError::Deposed { .. })));
     assert!(matches!(owned.availability(), Err(LogError::Deposed { .. })));
     assert_eq!(get(&new).unwrap(), "acknowledged");
@@ -133,19 +130,11 @@ fn an_owner_that_is_paused_in_its_append_is_deposed() {
     a_paused_append_is_ended(&bed, &bed.settings.url);
 }
 
-struct Pooler(Child);
-
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 #[test]
 fn an_owner_that_is_paused_behind_pgbouncer_is_deposed() {
     let (bed, directory) = (Bed::new(), tempfile::tempdir().unwrap());
     let server = bed.settings.url.rsplit(':').next().unwrap().split('/').next().unwrap();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
     let is_root = std::os::unix::fs::MetadataExt::uid(&directory.path().metadata().unwrap()) == 0;
     let config = format!(
         "[databases]\npostgres = host=127.0.0.1 port={server} dbname=postgres user=postgres\n\
@@ -156,8 +145,8 @@ fn an_owner_that_is_paused_behind_pgbouncer_is_deposed() {
     );
     let file = directory.path().join("pgbouncer.ini");
     fs::write(&file, config).unwrap();
-    let start = |program| Command::new(program).arg("-q").arg(&file).spawn();
-    let _pooler = Pooler(start("pgbouncer").or_else(|_| start("/usr/sbin/pgbouncer")).unwrap());
+    let start = |program| Process::spawn(Command::new(program).arg("-q").arg(&file));
+    let _pooler = start("pgbouncer").or_else(|_| start("/usr/sbin/pgbouncer")).unwrap();
     until(|| TcpStream::connect(address).ok());
     a_paused_append_is_ended(&bed, &format!("postgres://postgres@{address}/postgres"));
 }
@@ -167,7 +156,7 @@ fn a_take_over_without_an_answer_is_repeated_with_the_same_epoch() {
     let bed = Bed::new();
     let relay = Relay::to(&bed.settings.url);
     let node = bed.node_at("a", &relay.url);
-    relay.plan(".take_over(", Fault::LoseAnswer);
+    relay.plan(".take_over(", Fault::LoseResponse);
     let owned = node.take_over(&turn(&node)).unwrap().unwrap();
     assert!(relay.has_happened());
     assert_eq!((owned.epoch(), &*bed.sql("SELECT count(*) FROM {s}.epoch")), (1, "1"));
@@ -178,9 +167,9 @@ fn a_take_over_without_an_answer_is_recognized_after_an_outage() {
     let bed = Bed::new();
     let relay = Relay::to(&bed.settings.url);
     let node = bed.node_at("a", &relay.url);
-    relay.plan(".take_over(", Fault::LoseAnswerAndStop);
+    relay.plan(".take_over(", Fault::LoseResponseAndBreak);
     assert!(matches!(node.take_over(&turn(&node)), Err(LogError::Unavailable { .. })));
-    relay.stop(false);
+    relay.set(Flow::Open);
     let seen = until(|| node.watch().ok());
     assert_eq!((seen.epoch, seen.is_mine, seen.may_take_over), (1, true, true));
     assert_eq!(node.take_over(&seen).unwrap().unwrap().epoch(), 1);
@@ -193,10 +182,10 @@ fn no_id_begins_an_epoch_twice() {
     let relay = Relay::to(&bed.settings.url);
     let node = bed.node_at("a", &relay.url);
     let seen = turn(&node);
-    relay.plan(".take_over(", Fault::LoseAnswerAndStop);
+    relay.plan(".take_over(", Fault::LoseResponseAndBreak);
     assert!(node.take_over(&seen).is_err());
     let first = bed.sql("DELETE FROM {s}.epoch RETURNING id");
-    relay.stop(false);
+    relay.set(Flow::Open);
     let _owned = node.take_over(&seen).unwrap().unwrap();
     assert_ne!(bed.sql("SELECT id FROM {s}.epoch"), first);
 }

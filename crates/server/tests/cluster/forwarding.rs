@@ -2,6 +2,7 @@
 
 use axum::http::Method;
 use handfast_client::Handfast;
+use handfast_testkit::{Flow, Relay};
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 use tokio::{
@@ -10,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::nodes::{AMPLE, Flow, Line, Store};
+use super::nodes::{AMPLE, Store};
 use crate::{
     service::Service,
     steps::{step, well},
@@ -120,9 +121,9 @@ async fn the_callers_token_is_forwarded_over_tls_and_checked_by_both() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_answer_is_unknown_and_a_read_is_repeated() {
     let Some(store) = Store::new() else { return };
-    let line = Line::new().await;
-    let a = store.node("a", &[("advertise", &format!("http://{}", line.address))]).await;
-    line.to.send_replace(Some(a.address()));
+    let line = Relay::without_server();
+    let a = store.node("a", &[("advertise", &line.url)]).await;
+    line.lead_to(&a.url);
     let b = store.node("b", &[]).await;
     assert_eq!(b.post("/v1/locks/l:acquire", json!({ "ttl_ms": 600_000 })).await.status, 200);
     let cut = async {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use axum::http::Method;
 use handfast_core::share::block;
+use handfast_testkit::{Flow, Relay};
 use serde_json::{Value as Json, json};
 
 use super::{
-    nodes::{Flow, Line, Member, Store},
+    nodes::{Member, Store},
     pair::is_even,
 };
 use crate::{
@@ -18,13 +19,13 @@ use crate::{
 const PATH: &str = "/v1/transactions";
 
 /// The owner, and another node, which it reaches through the line.
-async fn pair(store: &Store, flags: &[(&str, &str)]) -> (Member, Member, Line) {
+async fn pair(store: &Store, flags: &[(&str, &str)]) -> (Member, Member, Relay) {
     store.spread(flags).await;
-    let (owner, line) = (store.node("a", flags).await, Line::new().await);
+    let (owner, line) = (store.node("a", flags).await, Relay::without_server());
     owner.shows("/v1/cluster", |status| is_even(&status.body, 1)).await;
-    let advertise = format!("http://{}", line.address);
+    let advertise = line.url.clone();
     let other = store.node("b", &[flags, &[("advertise", &*advertise)]].concat()).await;
-    line.to.send_replace(Some(other.address()));
+    line.lead_to(&other.url);
     owner.shows("/v1/cluster", |status| is_even(&status.body, 2)).await;
     (owner, other, line)
 }

@@ -1,4 +1,4 @@
-//! Nodes in this process over a schema of their own, and lines that can be paused or cut.
+//! Nodes in this process over a schema of their own.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -14,13 +14,7 @@ use handfast_server::{
     http::listen::Listener,
 };
 use serde_json::Value as Json;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
-    sync::{oneshot, watch},
-    task::JoinHandle,
-    time::timeout,
-};
+use tokio::{sync::oneshot, task::JoinHandle, time::timeout};
 
 use crate::pauses::Pauses;
 
@@ -55,15 +49,9 @@ impl Answer {
 
 impl Store {
     pub fn new() -> Option<Self> {
-        let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-            let is_required =
-                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|name| std::env::var(name).is_ok());
-            assert!(!is_required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-            eprintln!("NOT RUN: a cluster: HANDFAST_TEST_POSTGRES is not set");
-            return None;
-        };
+        let url = handfast_testkit::server_url("HANDFAST_TEST_POSTGRES")?;
         let schema = format!("nodes_{}", uuid::Uuid::now_v7().simple());
-        Some(Self { url: urls.split(',').next().unwrap().into(), schema })
+        Some(Self { url, schema })
     }
 
     /// The same behind the shared pooler, if there is one, which makes the nodes start sooner.
@@ -73,15 +61,6 @@ impl Store {
             store.url = pooler;
         }
         Some(store)
-    }
-
-    /// A line to the store, and the address of the store through it.
-    pub async fn line(&self) -> (Line, String) {
-        let place = self.url.rsplit('@').next().unwrap().split('/').next().unwrap();
-        let line = Line::new().await;
-        line.to.send_replace(Some(place.parse().unwrap()));
-        let url = self.url.replace(place, &line.address.to_string());
-        (line, url)
     }
 
     fn config(&self, name: &str, flags: &[(&str, &str)]) -> (Config, ClusterConfig) {
@@ -212,59 +191,5 @@ impl Member {
     pub async fn stop(mut self) {
         self.stop = None;
         self.ended().await.unwrap();
-    }
-}
-
-/// What a line does with its connections.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Flow {
-    Open,
-    /// They stay, and carry nothing: as with a paused process.
-    Paused,
-    /// They are closed.
-    Cut,
-}
-
-/// Passes connections on to another port.
-pub struct Line {
-    pub address: SocketAddr,
-    pub to: watch::Sender<Option<SocketAddr>>,
-    flow: watch::Sender<Flow>,
-}
-
-impl Line {
-    pub async fn new() -> Self {
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (to, flow) = (watch::Sender::new(None), watch::Sender::new(Flow::Open));
-        let line =
-            Self { address: socket.local_addr().unwrap(), to: to.clone(), flow: flow.clone() };
-        tokio::spawn(async move {
-            while let Ok((near, _)) = socket.accept().await {
-                tokio::spawn(carry(near, *to.borrow(), flow.subscribe()));
-            }
-        });
-        line
-    }
-
-    pub fn set(&self, flow: Flow) {
-        self.flow.send_replace(flow);
-    }
-}
-
-async fn carry(mut near: TcpStream, to: Option<SocketAddr>, mut flow: watch::Receiver<Flow>) {
-    let Some(to) = to else { return };
-    let Ok(mut far) = TcpStream::connect(to).await else { return };
-    let _ = (near.set_nodelay(true), far.set_nodelay(true));
-    let mut copy = std::pin::pin!(copy_bidirectional(&mut near, &mut far));
-    loop {
-        let now = *flow.borrow_and_update();
-        if now == Flow::Cut {
-            return;
-        }
-        tokio::select! {
-            biased;
-            _ = flow.changed() => {}
-            _ = &mut copy, if now == Flow::Open => return,
-        }
     }
 }

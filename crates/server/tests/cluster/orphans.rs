@@ -4,11 +4,12 @@ use std::{cell::Cell, time::Duration};
 
 use futures_util::future::join_all;
 use handfast_core::share::block;
+use handfast_testkit::{Flow, Relay};
 use serde_json::{Value as Json, json};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    nodes::{AMPLE, Answer, Flow, Line, Member, Store},
+    nodes::{AMPLE, Answer, Member, Store},
     pair::is_even,
 };
 use crate::{
@@ -18,14 +19,6 @@ use crate::{
 
 async fn database((variable, number): Server) -> Option<Database> {
     Database::new(variable, number).await
-}
-
-async fn line_to(database: &Database) -> (Line, String) {
-    let place = database.url.rsplit('@').next().unwrap().split('/').next().unwrap();
-    let line = Line::new().await;
-    line.to.send_replace(Some(place.parse().unwrap()));
-    let url = database.url.replace(place, &line.address.to_string());
-    (line, url)
 }
 
 /// Begins a transaction without a record, in a block of the second of two nodes. Its branch at `d0`
@@ -76,11 +69,11 @@ async fn orphans_of_a_share(servers: [Server; 2]) {
         let urls = [("store.url", store), ("resources.d0.url", d0), ("resources.d1.url", d1)];
         [&common[..], &urls].concat()
     };
-    let lines = [store.line().await, line_to(&d0).await, line_to(&d1).await];
+    let relays = [&store.url, &d0.url, &d1.url].map(|url| Relay::to(url));
     store.spread(&[]).await;
     let a = store.node("a", &with(&*store.url, &*d0.url, &*d1.url)).await;
     a.shows("/v1/cluster", |answer| is_even(&answer.body, 1)).await;
-    let b = store.node("b", &with(&lines[0].1, &lines[1].1, &lines[2].1)).await;
+    let b = store.node("b", &with(&relays[0].url, &relays[1].url, &relays[2].url)).await;
     a.shows("/v1/cluster", |answer| is_even(&answer.body, 2)).await;
     let databases = [d0, d1];
 
@@ -100,14 +93,14 @@ async fn orphans_of_a_share(servers: [Server; 2]) {
 
     // Once it has been silent for a lease, its rows are free, though it keeps its connections.
     let (other, _, inquiry) = half_prepared(&a, &databases).await;
-    lines.iter().for_each(|(line, _)| line.set(Flow::Paused));
+    relays.iter().for_each(|relay| relay.set(Flow::Paused));
     for (database, row) in databases.iter().zip([1, 2]) {
         let add = format!("UPDATE {} SET n = n + 10 WHERE id = {row}", database.table);
         timeout(AMPLE / 2, database.run(&add)).await.expect("the row becomes free");
     }
     assert_eq!(a.get(&inquiry).await.body["decision"], "abort");
     other.close().await;
-    lines.iter().for_each(|(line, _)| line.set(Flow::Open));
+    relays.iter().for_each(|relay| relay.set(Flow::Open));
     a.shows("/v1/cluster", |answer| is_even(&answer.body, 2)).await;
     assert_eq!([databases[0].holds().await, databases[1].holds().await], [11, 1]);
     tokio::join!(a.stop(), b.stop());

@@ -3,12 +3,13 @@
 
 use axum::http::Method;
 use handfast_core::share::block;
+use handfast_testkit::{Flow, Relay};
 use mysql_async::prelude::Queryable as _;
 use serde_json::{Value as Json, json};
 use tokio_postgres::NoTls;
 
 use super::{
-    nodes::{Answer, Flow, Line, Member, Store},
+    nodes::{Answer, Member, Store},
     pair::is_even,
 };
 use crate::{
@@ -51,10 +52,10 @@ async fn hand_over(node: &Member) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_sees_every_answered_change_and_needs_no_owner() {
     let Some(store) = Store::new() else { return };
-    let (service, to_owner) = (Service::start(well).await, Line::new().await);
-    let (url, advertise) = (("resources.svc.url", &*service.url), to_owner.address);
-    let owner = join(&store, 1, &[url, ("advertise", &format!("http://{advertise}"))]).await;
-    to_owner.to.send_replace(Some(owner.address()));
+    let (service, to_owner) = (Service::start(well).await, Relay::without_server());
+    let (url, advertise) = (("resources.svc.url", &*service.url), &to_owner.url);
+    let owner = join(&store, 1, &[url, ("advertise", advertise)]).await;
+    to_owner.lead_to(&owner.url);
     let other = join(&store, 2, &[url]).await;
     let run = async |name: &str| {
         other.post("/v1/sagas/order:run", json!({ "gid": at_second(name) })).await
@@ -133,11 +134,10 @@ async fn locks_follow_their_transaction_and_a_waiter_follows_the_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_locks_of_a_dead_share_are_freed_unless_their_run_is_recorded() {
     let Some(store) = Store::new() else { return };
-    let (service, (to_store, url)) =
-        (Service::start(|_| (503, Json::Null)).await, store.line().await);
+    let (service, to_store) = (Service::start(|_| (503, Json::Null)).await, Relay::to(&store.url));
     let flags = [("resources.svc.url", &*service.url), ("store.takeover_after_ms", "2000")];
     let a = join(&store, 1, &flags).await;
-    let b = join(&store, 2, &[flags[0], flags[1], ("store.url", &url)]).await;
+    let b = join(&store, 2, &[flags[0], flags[1], ("store.url", &to_store.url)]).await;
     let saga = json!({ "gid": at_second("saga"), "locks": ["kept"], "wait": "none",
         "branches": [step("book")] });
     assert_eq!(b.post(PATH, saga).await.status, 202);

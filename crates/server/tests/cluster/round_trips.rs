@@ -6,52 +6,24 @@ use std::sync::{
 };
 
 use futures_util::future::join_all;
+use handfast_testkit::Relay;
 use serde_json::{Value as Json, json};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, copy},
-    net::{TcpListener, TcpStream},
-};
 
 use super::{nodes::Store, pair::is_even};
 use crate::{deadlocks::Database, sessions::application::POSTGRES};
 
 const CALLERS: usize = 40;
 
-/// Another address of the store, and the number of statements there that only read records.
-async fn counting_reads(url: &str) -> (String, Arc<AtomicUsize>) {
-    let server = url.rsplit('@').next().unwrap().split('/').next().unwrap().to_owned();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = url.replace(&server, &listener.local_addr().unwrap().to_string());
-    let reads = Arc::<AtomicUsize>::default();
+/// A relay to the store, and the number of statements there that only read records.
+fn counting_reads(url: &str) -> (Relay, Arc<AtomicUsize>) {
+    let (relay, reads) = (Relay::to(url), Arc::<AtomicUsize>::default());
     let counted = Arc::clone(&reads);
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            let server = TcpStream::connect(&server).await.unwrap();
-            tokio::spawn(relay(client, server, Arc::clone(&counted)));
+    relay.observe(move |request| {
+        if request.contains(".pages(") && !request.contains(".add_batch(") {
+            counted.fetch_add(1, SeqCst);
         }
     });
-    (url, reads)
-}
-
-async fn relay(mut client: TcpStream, mut server: TcpStream, reads: Arc<AtomicUsize>) {
-    client.set_nodelay(true).and_then(|()| server.set_nodelay(true)).unwrap();
-    let ((mut asked, mut to_client), (mut answered, mut to_server)) =
-        (client.split(), server.split());
-    let requests = async {
-        let mut bytes = vec![0; 1 << 16];
-        while let Ok(length @ 1..) = asked.read(&mut bytes).await {
-            let text = String::from_utf8_lossy(&bytes[..length]);
-            if text.contains(".pages(") && !text.contains(".add_batch(") {
-                reads.fetch_add(1, SeqCst);
-            }
-            to_server.write_all(&bytes[..length]).await.ok()?;
-        }
-        Some(())
-    };
-    tokio::select! {
-        _ = requests => {}
-        _ = copy(&mut answered, &mut to_client) => {}
-    }
+    (relay, reads)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,8 +31,8 @@ async fn new_gids_that_wait_for_their_turn_cost_no_read_each() {
     for is_spread in [false, true] {
         let Some(store) = Store::new() else { return };
         let Some(database) = Database::new(POSTGRES.0, POSTGRES.1).await else { return };
-        let (url, reads) = counting_reads(&store.url).await;
-        let flags = [("resources.d.url", &*database.url), ("store.url", &url)];
+        let (relay, reads) = counting_reads(&store.url);
+        let flags = [("resources.d.url", &*database.url), ("store.url", &relay.url)];
         if is_spread {
             store.spread(&flags).await;
         }

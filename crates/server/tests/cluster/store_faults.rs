@@ -2,12 +2,13 @@
 //! clock.
 
 use futures_util::future::join_all;
+use handfast_testkit::{Flow, Relay};
 use serde_json::{Value as Json, json};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, NoTls};
 
 use super::{
-    nodes::{AMPLE, Answer, Flow, Member, Store},
+    nodes::{AMPLE, Answer, Member, Store},
     pair::is_even,
 };
 use crate::{deadlocks::Database, service::Service, sessions::application::POSTGRES, steps::step};
@@ -45,7 +46,8 @@ fn beginnings() -> Vec<Json> {
 
 async fn loses_its_store_while_it_begins(is_spread: bool) {
     let Some(store) = Store::new() else { return };
-    let (service, (line, url)) = (Service::start(|_| (503, Json::Null)).await, store.line().await);
+    let (service, line) = (Service::start(|_| (503, Json::Null)).await, Relay::to(&store.url));
+    let url = line.url.clone();
     let flags = [("store.takeover_after_ms", "2000"), ("resources.svc.url", &*service.url)];
     if is_spread {
         store.spread(&flags).await;

@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering, thread, time::Duration};
 
+use handfast_testkit::http::Response;
 use serde_json::{Value, json};
 
 use super::{
@@ -10,7 +11,7 @@ use super::{
 };
 use crate::soak::{
     history::{Grant, Kind, Request, Said, Seen, Work},
-    http::{self, Reply},
+    http,
     random::Random,
 };
 
@@ -20,7 +21,7 @@ const BETWEEN_TRIES: Duration = Duration::from_millis(500);
 const LEASE_MS: u64 = 4_000;
 
 /// Whether a healthy cluster may give an answer.
-type IsFine<'a> = &'a dyn Fn(&Reply) -> bool;
+type IsFine<'a> = &'a dyn Fn(&Response) -> bool;
 
 pub struct Caller<'a> {
     load: &'a Load,
@@ -67,7 +68,7 @@ impl<'a> Caller<'a> {
         let kind = self.work.kind;
         let has_steps = matches!(kind, Kind::Saga | Kind::Undone | Kind::Locked);
         let may_be_left = has_steps && !self.load.is_spread.load(Ordering::SeqCst);
-        let is_fine = |reply: &Reply| match reply.status {
+        let is_fine = |reply: &Response| match reply.status {
             202 => may_be_left || kind == Kind::Signalled,
             200 => true,
             _ => kind == Kind::Undone && reply.body["code"] == "service_refused",
@@ -103,7 +104,8 @@ impl<'a> Caller<'a> {
         if is_released {
             let (call, load) =
                 (format!("DELETE /v1/leases/{}", lease["lease"].as_str()?), self.load);
-            let is_fine = |it: &Reply| it.status == 204 || (it.status == 410 && load.now() > over);
+            let is_fine =
+                |it: &Response| it.status == 204 || (it.status == 410 && load.now() > over);
             self.send(false, &call, &Value::Null, &is_fine);
         }
         Some(())
@@ -126,7 +128,7 @@ impl<'a> Caller<'a> {
         thread::sleep(Duration::from_millis(self.random.below(300)));
         let call = format!("POST /v1/keys/{}/{key}:complete", run["scope"].as_str()?);
         let done = json!({ "owner": run["owner"], "response": { "status": 200, "body": request } });
-        let is_fine = |it: &Reply| it.status < 300 || (it.status == 410 && load.now() > over);
+        let is_fine = |it: &Response| it.status < 300 || (it.status == 410 && load.now() > over);
         if self.send(false, &call, &done, &is_fine)?.status < 300 {
             self.work.seen.push(Seen::Response(request));
         }
@@ -134,7 +136,13 @@ impl<'a> Caller<'a> {
     }
 
     /// Sends a request, and again while it gets no answer or one of 5xx.
-    fn send(&mut self, is_main: bool, call: &str, body: &Value, is_fine: IsFine) -> Option<Reply> {
+    fn send(
+        &mut self,
+        is_main: bool,
+        call: &str,
+        body: &Value,
+        is_fine: IsFine,
+    ) -> Option<Response> {
         for _ in 0..TRIES {
             let sent = self.load.now();
             let nodes = self.random.shuffled(self.load.nodes.lock().clone());
@@ -164,7 +172,7 @@ impl<'a> Caller<'a> {
 }
 
 /// What the reference says that an answer means.
-fn said(Reply { status, body, .. }: &Reply) -> Said {
+fn said(Response { status, body, .. }: &Response) -> Said {
     match status {
         200 | 204 => Said::Committed,
         _ if body["transaction"]["outcome"] == "aborted" => Said::Aborted,
@@ -174,7 +182,7 @@ fn said(Reply { status, body, .. }: &Reply) -> Said {
     }
 }
 
-fn describe(Reply { status, body, .. }: &Reply) -> String {
+fn describe(Response { status, body, .. }: &Response) -> String {
     let text = |field: &str| body[field].as_str().unwrap_or("");
     format!("{status} {}{}: {:.200}", text("code"), text("state"), text("detail"))
 }

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use handfast_client::{Error, Handfast, wire::NodeRole};
+use handfast_testkit::{Flow, Relay};
 use rustix::process::Signal;
 use xtask::servers::Patroni;
 
 use super::{
     load::{Load, audit},
-    relay::Relay,
     strict,
 };
 use crate::kill::{
     Result,
     case::Case,
     node::{LEASE, LONG_LEASE, Node, Way, becomes},
-    process::{Process, free_port},
+    process::Process,
     said, store, until,
     world::{self, World},
 };
@@ -25,7 +25,7 @@ fn nodes_go_on_when_patroni_replaces_a_killed_primary() {
     if !world::has_databases() {
         return;
     }
-    let mut patroni = Patroni::start(free_port).unwrap();
+    let mut patroni = Patroni::start().unwrap();
     let told = tell(&patroni.url(), async |node| {
         node.processes().for_each(|it| it.set("HANDFAST_STORE_DURABILITY", "replicated"));
         let mut load = loaded(node).await?;
@@ -46,14 +46,14 @@ fn an_owner_that_is_cut_off_from_the_store_is_replaced_and_comes_back_as_a_stand
     let told = tell(&store.url, async |node| {
         let mut relays = Vec::new();
         for process in node.processes() {
-            let relay = Relay::to(&store.url).await;
+            let relay = Relay::to(&store.url);
             process.set("HANDFAST_STORE_URL", &relay.url);
             relays.push((process.url.clone(), relay));
         }
         let mut load = loaded(node).await?;
         let (old, new) = node.roles().await?;
         let (_, relay) = relays.iter().find(|(url, _)| *url == old.url).expect("each has one");
-        relay.cut(true);
+        relay.set(Flow::Paused);
         becomes(new, NodeRole::Owner).await?;
         // It still has all in memory, and must not answer from there.
         let once = client(old)?.with_timeout(Duration::ZERO);
@@ -66,7 +66,7 @@ fn an_owner_that_is_cut_off_from_the_store_is_replaced_and_comes_back_as_a_stand
             stale => return Err(format!("the old owner says {stale:?}")),
         }
         load.goes_on().await?;
-        relay.cut(false);
+        relay.set(Flow::Open);
         node.roles().await?;
         load.goes_on().await.map(|()| load)
     });

@@ -198,7 +198,7 @@ impl Site {
 /// A node that is started with these variables exits with an error that has the words. Returns
 /// what it has said.
 async fn exits(node: &mut Process, variables: &[(&str, String)], words: &[&str]) -> Result<String> {
-    node.launch(variables)?;
+    node.launch(variables).map_err(said)?;
     let (status, said) = (node.ended().await?, node.said());
     let error = said.rfind("    error").map(|at| &said[at..]);
     match (status.code(), error) {

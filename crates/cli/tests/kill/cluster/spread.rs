@@ -1,7 +1,5 @@
 //! Nodes join and leave a spread cluster, and one dies.
 
-use std::path::Path;
-
 use handfast_client::{
     Handfast,
     wire::{BeginKey, BegunKey, KeyRun, RenewKey},
@@ -23,8 +21,8 @@ use crate::{
 };
 
 /// With a long lease, the test decides when the node's share ends after its death.
-async fn node(directory: &Path, name: &str, store: &str, lease: &str) -> Result<Process> {
-    let mut process = Process::without_data(directory, name, &["serve"]);
+async fn node(store: &str, lease: &str) -> Result<Process> {
+    let mut process = Process::without_data(&["serve"]);
     process.set("HANDFAST_STORE_URL", store);
     process.set("HANDFAST_STORE_DURABILITY", "single");
     process.set(LEASE, lease);
@@ -77,17 +75,17 @@ async fn renewing<T>(hf: &Handfast, runs: &[KeyRun], work: impl Future<Output = 
     renew(hf, runs).await.map(|()| done)
 }
 
-async fn story(directory: &Path, store: &str) -> Result<()> {
-    let first = node(directory, "first", store, "1500").await?;
+async fn story(store: &str) -> Result<()> {
+    let first = node(store, "1500").await?;
     let (hf, failures) = strict::client(&first.url)?;
-    let mut second = node(directory, "second", store, LONG_LEASE).await?;
+    let mut second = node(store, LONG_LEASE).await?;
     let (code, page, errors) = run(&["cluster", "spread", "--server", &second.url]);
     assert!(code == 0 && page.contains("BLOCKS"), "{code}\n{page}{errors}");
     has_shares(&hf, &[128, 128]).await?;
     let runs = begin_keys(&hf).await?;
 
     let third = renewing(&hf, &runs, async {
-        let third = node(directory, "third", store, LONG_LEASE).await?;
+        let third = node(store, LONG_LEASE).await?;
         has_shares(&hf, &[85, 85, 86]).await?;
         second.signal(Signal::TERM);
         assert!(second.ended().await?.success(), "{}", second.said());
@@ -118,7 +116,7 @@ async fn story(directory: &Path, store: &str) -> Result<()> {
 #[test]
 fn shares_follow_the_nodes_and_a_dead_one_pauses_only_its_own() {
     let Some(store) = store::start() else { return };
-    let (directory, runtime) = (tempfile::tempdir().unwrap(), tokio::runtime::Runtime::new());
-    let told = runtime.unwrap().block_on(story(directory.path(), &store.url));
+    let runtime = tokio::runtime::Runtime::new();
+    let told = runtime.unwrap().block_on(story(&store.url));
     told.unwrap_or_else(|why| panic!("{why}"));
 }

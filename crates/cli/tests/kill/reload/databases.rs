@@ -160,7 +160,7 @@ async fn each_node_of_a_cluster_reloads_itself_and_a_standby_takes_over_with_tha
     let [(of_owner, mut owner), (of_standby, mut standby)] = ["owner", "standby"].map(|name| {
         let text = databases.settings(&["m"]) + &token("old", "write");
         let settings = Settings::new(directory.path(), name, &text);
-        let mut node = Process::without_data(directory.path(), name, &settings.words());
+        let mut node = Process::without_data(&settings.words());
         node.set("HANDFAST_STORE_URL", &server.url);
         node.set("HANDFAST_STORE_DURABILITY", "single");
         node.set(LEASE, "600000");

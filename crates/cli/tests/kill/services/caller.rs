@@ -9,13 +9,9 @@ use std::{
 };
 
 use handfast_client::{NotDone, Open, Transaction, wire};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
 
 use super::{
-    super::{Result, case::known, said},
+    super::{Result, case::known, exchange, said},
     branch::Branch,
     shapes::{Sender, Then},
 };
@@ -142,14 +138,5 @@ fn ended(why: NotDone) -> Result<bool> {
 
 /// A call of the service that is not the node's: its status and body.
 pub async fn http(url: &str, call: &str) -> Result<(u16, String)> {
-    let address = url.trim_start_matches("http://");
-    let mut stream = TcpStream::connect(address).await.map_err(said)?;
-    let head = "content-length: 0\r\nconnection: close\r\n\r\n";
-    let request = format!("{call} HTTP/1.1\r\nhost: {address}\r\n{head}");
-    stream.write_all(request.as_bytes()).await.map_err(said)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.map_err(said)?;
-    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-    Ok((status.ok_or("it was cut off")?, body.to_owned()))
+    exchange(url, call, &[], "").await.map(|response| (response.status, response.text))
 }

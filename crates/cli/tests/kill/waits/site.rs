@@ -2,19 +2,18 @@
 //! is sent again.
 
 use std::{
-    io::{Read as _, Write as _},
-    net::TcpStream,
     sync::atomic::{AtomicU32, Ordering},
     time::Instant,
 };
 
+use handfast_testkit::http::json_body;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{same, service::Service};
 use crate::kill::{
-    BETWEEN_TRIES, PATIENCE, REACHED_WITHIN, Result,
+    BETWEEN_TRIES, PATIENCE, REACHED_WITHIN, Result, exchange,
     node::{Node, Way},
     said,
 };
@@ -81,23 +80,11 @@ impl Site {
     }
 
     async fn ask_once(&self, method: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
-        let host = self.node.address().trim_start_matches("http://").to_owned();
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let request = format!(
-            "{method} /v1/{path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let answer = tokio::task::spawn_blocking(move || {
-            let (mut stream, mut answer) = (TcpStream::connect(host)?, String::new());
-            stream.set_read_timeout(Some(PATIENCE))?;
-            stream.write_all(request.as_bytes())?;
-            stream.read_to_string(&mut answer).map(|_| answer)
-        });
-        let answer = answer.await.map_err(said)?.map_err(said)?;
-        let (head, body) = answer.split_once("\r\n\r\n").ok_or("no answer")?;
-        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Ok((status.ok_or("no status")?, serde_json::from_str(body).map_err(said)?))
+        let (call, body) = (format!("{method} /v1/{path}"), json_body(body));
+        let response =
+            tokio::time::timeout(PATIENCE, exchange(self.node.owner_url(), &call, &[], &body));
+        let response = response.await.map_err(said)??;
+        Ok((response.status, serde_json::from_str(&response.text).map_err(said)?))
     }
 
     /// The body of an answer that must have this status.

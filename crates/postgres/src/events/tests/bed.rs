@@ -49,14 +49,7 @@ impl Bed {
 
     /// With options, it makes a database of its own, which takes longer.
     pub fn in_database(options: Option<&str>) -> Option<Arc<Self>> {
-        let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-            let required =
-                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-            assert!(!required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-            eprintln!("NOT RUN: HANDFAST_TEST_POSTGRES is not set");
-            return None;
-        };
-        let url = urls.split(',').next().unwrap();
+        let url = &handfast_testkit::server_url("HANDFAST_TEST_POSTGRES")?;
         let admin = Database::new(&StoreSettings::new(url)).unwrap();
         let name = format!("events_{:x}", random());
         let url = options.map_or(url.into(), |options| {

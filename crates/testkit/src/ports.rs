@@ -1,13 +1,12 @@
 //! Ports for the servers of tests, which run in many processes at once.
 
 use std::{
+    io,
     net::{TcpListener, UdpSocket},
     ops::Range,
 };
 
 use parking_lot::Mutex;
-
-use crate::Result;
 
 /// Below the ports of outgoing connections: a client that calls a dead server could be given the
 /// server's own port there, and keep it from starting again. The demos use the ports above these.
@@ -25,17 +24,23 @@ struct ClaimedPorts {
 static CLAIMED: Mutex<ClaimedPorts> = Mutex::new(ClaimedPorts { claims: Vec::new(), unused: 0..0 });
 
 /// A port on which nobody listens. No other test gets it, even while its server is down.
-pub fn free_port() -> Result<u16> {
+pub fn free_port() -> io::Result<u16> {
     let mut claimed = CLAIMED.lock();
     loop {
         let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
         if let Some(port) = claimed.unused.find(is_free) {
             return Ok(port);
         }
-        let (claim, block) = claim_block().ok_or("the tests have claimed all their ports")?;
+        let (claim, block) =
+            claim_block().ok_or_else(|| io::Error::other("all ports are claimed"))?;
         claimed.claims.push(claim);
         claimed.unused = block;
     }
+}
+
+/// A [`free_port`] on the loopback interface, as `host:port`.
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port().expect("a port is free"))
 }
 
 fn claim_block() -> Option<(UdpSocket, Range<u16>)> {

@@ -1,4 +1,4 @@
-//! One connection of the application, with a driver that the Rust client can join.
+//! Connections to databases, with drivers that the Rust client can join.
 
 use sqlx::{
     AssertSqlSafe, Executor as _, MySql, MySqlPool, Row as _, mysql::MySqlPoolOptions,
@@ -8,6 +8,14 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
 use crate::Result;
 
+/// Connects to PostgreSQL.
+pub async fn connect(url: &str) -> Result<Client> {
+    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+/// One connection to PostgreSQL, MySQL or MariaDB.
 pub enum Link {
     Postgres(Client),
     /// The pool replaces a connection that was closed after a prepare.
@@ -17,9 +25,7 @@ pub enum Link {
 impl Link {
     pub async fn connect(url: &str) -> Result<Self> {
         if url.starts_with("postgres") {
-            let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-            tokio::spawn(connection);
-            return Ok(Self::Postgres(client));
+            return Ok(Self::Postgres(connect(url).await?));
         }
         let options = MySqlPoolOptions::new().max_connections(1).test_before_acquire(false);
         Ok(Self::Mysql(options.connect(url).await?, None))

@@ -1,0 +1,72 @@
+//! A child process that does not outlive its handle.
+
+use std::{
+    io,
+    os::unix::process::CommandExt as _,
+    process::{Child, Command, ExitStatus},
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+use crate::within;
+
+/// How long the leader of a group may take to stop.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// A running program. Dropping it kills the program, and waits for its end.
+#[derive(Debug)]
+pub struct Process {
+    /// For its pipes, and to wait for it.
+    pub child: Child,
+    /// If it leads a group: the signal that it gets before the group is killed.
+    stop_signal: Option<Signal>,
+}
+
+impl Process {
+    /// Starts it in the caller's process group, so that it also ends when that group is killed.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
+        let child = command.spawn().map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", command.get_program().display()))
+        })?;
+        Ok(Self { child, stop_signal: None })
+    }
+
+    /// Starts it in a group of its own, so that its descendants end with it. `stop_signal` ends it
+    /// at once and cleanly.
+    pub fn spawn_group(command: &mut Command, stop_signal: Signal) -> io::Result<Self> {
+        let mut process = Self::spawn(command.process_group(0))?;
+        process.stop_signal = Some(stop_signal);
+        Ok(process)
+    }
+
+    /// Its process id.
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
+    /// Sends it a signal.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(self.pid(), signal)?)
+    }
+
+    /// Its exit status, if it has ended.
+    pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.child.try_wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // An error below means that the process has ended already.
+        if let Some(stop_signal) = self.stop_signal {
+            if matches!(self.ended(), Ok(None)) {
+                let _ = self.signal(stop_signal);
+                within(GRACE, || !matches!(self.ended(), Ok(None)));
+            }
+            let _ = kill_process_group(self.pid(), Signal::KILL);
+        }
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
