@@ -1,6 +1,7 @@
 package conn
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -34,6 +35,18 @@ var implicitCommits = []string{
 	"optimize", "rename", "repair", "reset", "revoke", "truncate", "uninstall",
 }
 
+// The first words of MariaDB's compound statements, except BEGIN NOT ATOMIC.
+var compounds = []string{"case", "for", "if", "loop", "repeat", "while"}
+
+// These patterns are for the result of phrase.
+var (
+	commitsNothing = regexp.MustCompile(`^((create|drop) (or replace )?temporary|drop prepare|` +
+		`truncate \(|analyze (select|insert|update|delete|replace|with|format)) `)
+	controlInCompound = regexp.MustCompile(
+		`^(commit|rollback|savepoint|xa|start transaction|begin (;|work)|set password) |^begin $`)
+	setsAutocommit = regexp.MustCompile(`^autocommit (?:: )?= (?:(0|off|false|'off') )?`)
+)
+
 // classify reads a text, which may have several statements.
 func classify(sql string, dialect Dialect) statement {
 	found, count := statement{}, 0
@@ -54,13 +67,18 @@ func classify(sql string, dialect Dialect) statement {
 	return found
 }
 
-// nextHead skips a statement, and returns its first tokens.
+// nextHead skips a statement, and returns its first tokens; for MySQL's SET, all of them.
+// A compound statement takes all tokens of the text, because only a parser could find its end.
 func nextHead(tokens *lexer) []string {
 	head := make([]string, 0, headMax)
-	previous, isInBody := "", false
+	previous, isInBody, keepsAll := "", false, false
 	for token := tokens.next(); token != "" && (token != ";" || isInBody); token = tokens.next() {
-		if len(head) < headMax {
+		if len(head) < headMax || keepsAll {
 			head = append(head, token)
+		}
+		if tokens.dialect == MySQL && len(head) <= 2 {
+			isInBody = isCompound(head)
+			keepsAll = isInBody || strings.EqualFold(head[0], "set")
 		}
 		// The body of a PostgreSQL function has semicolons of its own.
 		if tokens.dialect == Postgres && strings.EqualFold(head[0], "create") {
@@ -76,7 +94,46 @@ func nextHead(tokens *lexer) []string {
 	return head
 }
 
+func isCompound(head []string) bool {
+	if len(head) > 1 && strings.EqualFold(head[0], "begin") {
+		return strings.EqualFold(head[1], "not")
+	}
+	isFirst := func(word string) bool { return strings.EqualFold(word, head[0]) }
+	return slices.ContainsFunc(compounds, isFirst)
+}
+
+// phrase returns the first tokens in lower case, each with a space after it.
+func phrase(tokens []string) string {
+	return strings.ToLower(strings.Join(tokens[:min(len(tokens), 4)], " ")) + " "
+}
+
+func commitsImplicitly(verb string, tokens []string) bool {
+	return slices.Contains(implicitCommits, verb) && !commitsNothing.MatchString(phrase(tokens))
+}
+
+// classifyAll reads all tokens of a SET or a compound statement.
+func classifyAll(tokens []string) statement {
+	hasStatements := isCompound(tokens)
+	for at := 1; at < len(tokens); at++ {
+		word, rest, previous := strings.ToLower(tokens[at]), tokens[at:], tokens[at-1]
+		if word == "autocommit" && (previous != "@" || tokens[at-2] == "@") {
+			found := setsAutocommit.FindStringSubmatch(phrase(rest))
+			if found != nil && found[1] == "" {
+				return statement{forbidden, "turning `autocommit` on"}
+			}
+		}
+		if hasStatements && previous != "@" && previous != "." &&
+			(commitsImplicitly(word, rest) || controlInCompound.MatchString(phrase(rest))) {
+			return statement{forbidden, "`" + strings.ToUpper(word) + "` in a compound statement"}
+		}
+	}
+	return statement{kind: opaque}
+}
+
 func classifyHead(head []string, dialect Dialect) statement {
+	if dialect == MySQL && isCompound(head) {
+		return classifyAll(head)
+	}
 	verb, rest := strings.ToLower(head[0]), head[1:]
 	// take removes the next token if it is one of these keywords, and not the last one.
 	take := func(words ...string) bool {
@@ -118,10 +175,14 @@ func classifyHead(head []string, dialect Dialect) statement {
 	}
 	switch {
 	case dialect == Postgres:
-	case verb == "call" || verb == "execute" || verb == "set":
-		return statement{kind: opaque}
-	case slices.Contains(implicitCommits, verb) && !take("temporary"):
+	case commitsImplicitly(verb, head), verb == "load" && take("index"):
 		return refused()
+	case verb == "set" && take("password"):
+		return statement{forbidden, "`SET PASSWORD`"}
+	case verb == "set":
+		return classifyAll(head)
+	case verb == "call" || verb == "execute":
+		return statement{kind: opaque}
 	}
 	return statement{}
 }

@@ -2,47 +2,45 @@ package conn
 
 import (
 	"math/rand/v2"
+	"os"
 	"strings"
 	"testing"
 )
 
-func TestStatementsAreClassified(t *testing.T) {
-	for dialect, cases := range map[Dialect]map[string]statement{
-		Postgres: {
-			"SAVEPOINT A;":                     {setSavepoint, "a"},
-			`release "A"`:                      {release, "A"},
-			"RELEASE savepoint":                {release, "savepoint"},
-			"rollback work to savepoint a":     {rollbackTo, "a"},
-			"ROLLBACK AND CHAIN":               {kind: forbidden},
-			"PREPARE TRANSACTION 'a'":          {kind: forbidden},
-			"SELECT 1; SAVEPOINT a":            {kind: forbidden},
-			`SELECT '\'; END`:                  {kind: forbidden},
-			"SELECT a$b$; END; SELECT $b$":     {kind: forbidden},
-			"PREPARE a AS SELECT 1":            {},
-			"CREATE TABLE a (); CALL commit()": {},
-			"CREATE PROCEDURE a() BEGIN ATOMIC SELECT CASE WHEN a THEN 1 END; END": {},
+// effectOf returns what a text with these verdicts of the shared table must be taken for.
+func effectOf(verdicts []string) (effect statement) {
+	kinds := map[string]statementKind{
+		"hidden": opaque, "set": opaque, "savepoint": setSavepoint, "release": release,
+		"rollback_to": rollbackTo, "begin": forbidden, "commit": forbidden, "rollback": forbidden,
+		"end": forbidden,
+	}
+	for _, verdict := range verdicts {
+		kind, name, _ := strings.Cut(verdict, ":")
+		if name != "" && len(verdicts) > 1 {
+			return statement{kind: forbidden}
+		}
+		effect = statement{max(effect.kind, kinds[kind]), name}
+	}
+	return effect
+}
 
-			"CREATE PROCEDURE a() BEGIN ATOMIC SELECT 1; END; COMMIT": {kind: forbidden},
-		},
-		MySQL: {
-			"ROLLBACK TO `A`":                  {rollbackTo, "a"},
-			"XA END 'a'":                       {kind: forbidden},
-			"/*!50000 COMMIT */":               {kind: forbidden},
-			"SELECT 1--1; COMMIT":              {kind: forbidden},
-			"TRUNCATE a":                       {kind: forbidden},
-			"IF 1 THEN COMMIT; END IF":         {kind: forbidden},
-			"CALL a()":                         {kind: opaque},
-			"CREATE TEMPORARY TABLE a (b int)": {},
-		},
-	} {
-		for sql, expected := range cases {
-			found := classify(sql, dialect)
-			if found.kind == forbidden {
-				found.name = ""
-			}
-			if found != expected {
-				t.Errorf("%s in %s: %v", sql, dialect, found)
-			}
+func TestStatementsAreClassified(t *testing.T) {
+	table, err := os.ReadFile("../../../conformance/statements.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.SplitSeq(string(table), "\n") {
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		fields := strings.SplitN(line, " | ", 3)
+		sql := strings.NewReplacer("<LF>", "\n", "<CR>", "\r").Replace(fields[2])
+		found := classify(sql, Dialect(fields[0]))
+		if found.kind == forbidden {
+			found.name = ""
+		}
+		if found != effectOf(strings.Fields(fields[1])) {
+			t.Errorf("%s: %v", line, found)
 		}
 	}
 }

@@ -28,12 +28,13 @@ const DDL =
   String.raw`alter|rename|grant|revoke|truncate(?!\s*\()`;
 const COMMITS_IMPLICITLY = new RegExp(
   String.raw`^(?:${DDL}|lock|optimize|repair|check|flush|reset|(?:un)?install|` +
-    String.raw`analyze\s+(?:\w+\s+)?tables?|set\s+password|` +
-    String.raw`set(?=\b[^]*(?<![^@]@)\bautocommit\s*:?=(?!\s*(?:0|off)\b)))\b`,
+    String.raw`analyze\s+(?:\w+\s+)?tables?|(?:cache|load)\s+index|set\s+password|` +
+    String.raw`set(?=\b[^]*(?<![^@]@)\bautocommit\s*:?=(?!\s*(?:0|off|false)\b)))\b`,
   "i",
 );
 const ENDS_IN_COMPOUND = new RegExp(
-  String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|${DDL})(?![\w$])`,
+  String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|` +
+    String.raw`begin(?=\s*(?:;|$|work\b))|${DDL})(?![\w$])`,
   "i",
 );
 

@@ -31,7 +31,8 @@ _ENDS_IN_MYSQL = re.compile(
     r"(?!(CREATE|DROP)\s+(OR\s+REPLACE\s+)?TEMPORARY\b|DROP\s+PREPARE\b)"
     r"(BEGIN|START|CREATE|ALTER|DROP|RENAME|TRUNCATE|LOCK|GRANT|REVOKE|OPTIMIZE|REPAIR|CHECK|FLUSH|"
     r"RESET|(UN)?INSTALL|ANALYZE\s+(\w+\s+)?TABLES?|XA\s+(END|PREPARE|COMMIT|ROLLBACK)|"
-    r"SET\s+PASSWORD|SET\b.*(?<![^@]@)\bautocommit(?=\s*:?=(?!\s*(0|OFF)\b)))\b",
+    r"(CACHE|LOAD)\s+INDEX|SET\s+PASSWORD|"
+    r"SET\b.*(?<![^@]@)\bautocommit(?=\s*:?=(?!\s*(0|OFF|FALSE)\b)))\b",
     re.IGNORECASE | re.DOTALL,
 )
 # PostgreSQL only stores such a body. Its last part is `END`.
@@ -40,6 +41,7 @@ _FUNCTION_BODY = re.compile(r"CREATE\b.*\bBEGIN\s+ATOMIC\b(?!\s+END\b)", re.IGNO
 _COMPOUND = re.compile(r"(BEGIN\s+NOT\s+ATOMIC|IF|CASE|LOOP|WHILE|REPEAT|FOR)\b", re.IGNORECASE)
 _ENDS_IN_COMPOUND = re.compile(
     r"(?<![\w$@.`])(COMMIT|ROLLBACK|START\s+TRANSACTION|ALTER|RENAME|GRANT|REVOKE|"
+    r"BEGIN(?=\s*(;|\Z|WORK\b))|"
     r"TRUNCATE(?!\s*\()|(CREATE|DROP)(?!\s+(OR\s+REPLACE\s+)?TEMPORARY|\s+PREPARE))(?![\w$])",
     re.IGNORECASE,
 )
@@ -71,7 +73,9 @@ def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
 def _classify(code: str, is_mysql: bool) -> Statement:
     if found := _SAVEPOINT.match(code):
         kind = "savepoint" if found["begin"] else "release" if found["release"] else "rollback_to"
-        return Statement(kind, found["name"].strip('"`').lower())
+        name = found["name"]
+        keeps_case = not is_mysql and name.startswith('"')
+        return Statement(kind, (name if keeps_case else name.lower()).strip('"`'))
     ends = _ENDS.match(code) or (is_mysql and _ENDS_IN_MYSQL.match(code))
     return Statement("end" if ends else "work")
 

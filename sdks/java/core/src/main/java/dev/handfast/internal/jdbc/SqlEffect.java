@@ -2,8 +2,10 @@ package dev.handfast.internal.jdbc;
 
 import java.util.ArrayDeque;
 import java.util.Deque;
+import java.util.List;
 import java.util.Locale;
 import java.util.Set;
+import java.util.regex.Pattern;
 
 /**
  * What a text of SQL does to the transaction.
@@ -29,13 +31,24 @@ record SqlEffect(Kind kind, String name) {
   private static final int HEAD_MAX = 6;
   private static final Set<String> ENDS = Set.of("begin", "start", "commit", "end", "abort", "xa");
   // `{` begins JDBC's escape for a call.
-  private static final Set<String> MYSQL_OPAQUE = Set.of("call", "execute", "set", "{");
-  private static final Set<String> MYSQL_OFF = Set.of("0", "off", "false", "'off'");
+  private static final Set<String> MYSQL_OPAQUE = Set.of("call", "execute", "{");
+  // The first words of MariaDB's compound statements, except BEGIN NOT ATOMIC.
+  private static final Set<String> COMPOUNDS =
+      Set.of("case", "for", "if", "loop", "repeat", "while");
   private static final Set<String> MYSQL_IMPLICIT_COMMITS =
       Set.of(
           ("alter analyze cache check create drop flush grant install lock optimize rename "
                   + "repair reset revoke truncate uninstall")
               .split(" "));
+  private static final Pattern COMMITS_NOTHING =
+      Pattern.compile(
+          "((create|drop) (or replace )?temporary|drop prepare|truncate \\(|"
+              + "analyze (select|insert|update|delete|replace|with|format)) ");
+  private static final Pattern CONTROL_IN_COMPOUND =
+      Pattern.compile(
+          "(commit|rollback|savepoint|xa|start transaction|begin (;|work)|set password) |begin $");
+  private static final Pattern ENABLES_AUTOCOMMIT =
+      Pattern.compile("autocommit (: )?= (?!(0|off|false|'off') )");
 
   static SqlEffect of(String sql, Dialect dialect) {
     SqlEffect found = NONE;
@@ -47,22 +60,7 @@ record SqlEffect(Kind kind, String name) {
         found = found.max(ofHead(head, dialect));
       }
     }
-    if (found.kind == Kind.OPAQUE && enablesAutocommit(sql)) {
-      return forbidden("turning `autocommit` on");
-    }
     return count > 1 ? found.amongOthers() : found;
-  }
-
-  /** In MySQL, that commits. */
-  private static boolean enablesAutocommit(String sql) {
-    for (Lexer tokens = new Lexer(sql, Dialect.MYSQL); tokens.hasMore(); ) {
-      if (tokens.next().equalsIgnoreCase("autocommit")
-          && tokens.next().equals("=")
-          && !MYSQL_OFF.contains(tokens.next().toLowerCase(Locale.ROOT))) {
-        return true;
-      }
-    }
-    return false;
   }
 
   SqlEffect max(SqlEffect other) {
@@ -81,16 +79,24 @@ record SqlEffect(Kind kind, String name) {
     return new SqlEffect(Kind.FORBIDDEN, action);
   }
 
-  /** Skips a statement, and returns its first tokens. */
+  /**
+   * Skips a statement, and returns its first tokens; for MySQL's SET, all of them. A compound
+   * statement takes all tokens of the text, because only a parser could find its end.
+   */
   private static Deque<String> nextHead(Lexer tokens, Dialect dialect) {
     Deque<String> head = new ArrayDeque<>();
     String previous = "";
     boolean isInBody = false;
+    boolean keepsAll = false;
     for (String token = tokens.next();
         !token.isEmpty() && (isInBody || !token.equals(";"));
         token = tokens.next()) {
-      if (head.size() < HEAD_MAX) {
+      if (head.size() < HEAD_MAX || keepsAll) {
         head.add(token);
+      }
+      if (dialect == Dialect.MYSQL && head.size() <= 2) {
+        isInBody = isCompound(head);
+        keepsAll = isInBody || head.getFirst().equalsIgnoreCase("set");
       }
       // The body of a PostgreSQL function has semicolons of its own.
       if (dialect == Dialect.POSTGRES && head.getFirst().equalsIgnoreCase("create")) {
@@ -107,7 +113,15 @@ record SqlEffect(Kind kind, String name) {
   }
 
   private static SqlEffect ofHead(Deque<String> head, Dialect dialect) {
-    String verb = head.removeFirst().toLowerCase(Locale.ROOT);
+    String verb = head.getFirst().toLowerCase(Locale.ROOT);
+    if (dialect == Dialect.MYSQL) {
+      if (verb.equals("set") || isCompound(head)) {
+        return ofAll(List.copyOf(head), !verb.equals("set"));
+      } else if (MYSQL_IMPLICIT_COMMITS.contains(verb)) {
+        return begins(List.copyOf(head), COMMITS_NOTHING) ? NONE : refused(verb);
+      }
+    }
+    head.removeFirst();
     if (ENDS.contains(verb) || (verb.equals("prepare") && take(head, "transaction"))) {
       return refused(verb);
     } else if (verb.equals("savepoint")) {
@@ -128,7 +142,41 @@ record SqlEffect(Kind kind, String name) {
     } else if (MYSQL_OPAQUE.contains(verb)) {
       return new SqlEffect(Kind.OPAQUE, "");
     }
-    return MYSQL_IMPLICIT_COMMITS.contains(verb) && !take(head, "temporary") ? refused(verb) : NONE;
+    return verb.equals("load") && take(head, "index") ? refused(verb) : NONE;
+  }
+
+  private static boolean isCompound(Deque<String> head) {
+    String verb = head.getFirst().toLowerCase(Locale.ROOT);
+    return COMPOUNDS.contains(verb)
+        || (verb.equals("begin")
+            && head.stream().skip(1).limit(1).anyMatch("not"::equalsIgnoreCase));
+  }
+
+  /** Reads all tokens of a SET or a compound statement. */
+  private static SqlEffect ofAll(List<String> tokens, boolean isCompound) {
+    for (int at = 1; at < tokens.size(); at++) {
+      String word = tokens.get(at).toLowerCase(Locale.ROOT);
+      String previous = tokens.get(at - 1);
+      List<String> rest = tokens.subList(at, tokens.size());
+      boolean isUserVariable = previous.equals("@") && !tokens.get(at - 2).equals("@");
+      if (word.equals("autocommit") && !isUserVariable && begins(rest, ENABLES_AUTOCOMMIT)) {
+        return forbidden("turning `autocommit` on");
+      } else if (at == 1 && !isCompound && word.equals("password")) {
+        return refused("set password");
+      } else if (isCompound && !previous.equals("@") && !previous.equals(".")) {
+        boolean commits = MYSQL_IMPLICIT_COMMITS.contains(word) && !begins(rest, COMMITS_NOTHING);
+        if (commits || begins(rest, CONTROL_IN_COMPOUND)) {
+          return forbidden(refused(word).name + " in a compound statement");
+        }
+      }
+    }
+    return new SqlEffect(Kind.OPAQUE, "");
+  }
+
+  /** Matches the first tokens in lower case, each with a space after it. */
+  private static boolean begins(List<String> tokens, Pattern pattern) {
+    String phrase = String.join(" ", tokens.subList(0, Math.min(tokens.size(), 4))) + " ";
+    return pattern.matcher(phrase.toLowerCase(Locale.ROOT)).lookingAt();
   }
 
   /** Removes the next token if it is this keyword, and not the last one. */

@@ -5,6 +5,10 @@ import static dev.handfast.internal.jdbc.Dialect.POSTGRES;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import dev.handfast.internal.jdbc.SqlEffect.Kind;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Locale;
 import java.util.Random;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
@@ -13,46 +17,32 @@ class SqlEffectTest {
   private final Random random = new Random(7);
 
   @Test
-  void savepointsAreNamedAsTheDatabaseNamesThem() {
-    assertEquals(new SqlEffect(Kind.SAVEPOINT, "a"), SqlEffect.of("SAVEPOINT A;", POSTGRES));
-    assertEquals(new SqlEffect(Kind.RELEASE, "A"), SqlEffect.of("release \"A\"", POSTGRES));
-    assertEquals(
-        new SqlEffect(Kind.RELEASE, "savepoint"), SqlEffect.of("RELEASE savepoint", POSTGRES));
-    assertEquals(
-        new SqlEffect(Kind.ROLLBACK_TO, "a"),
-        SqlEffect.of("rollback work to savepoint a", POSTGRES));
-    assertEquals(new SqlEffect(Kind.ROLLBACK_TO, "a"), SqlEffect.of("ROLLBACK TO `A`", MYSQL));
+  void statementsAreClassified() throws IOException {
+    for (String line : Files.readAllLines(Path.of("../../conformance/statements.txt"))) {
+      if (!line.isEmpty() && !line.startsWith("#")) {
+        String[] fields = line.replace("<LF>", "\n").replace("<CR>", "\r").split(" \\| ", 3);
+        SqlEffect expected = SqlEffect.NONE;
+        for (String verdict : fields[1].split(" ")) {
+          expected = expected.max(effectOf(verdict.split(":")));
+        }
+        expected = fields[1].contains(" ") ? expected.amongOthers() : expected;
+        SqlEffect found = SqlEffect.of(fields[2], fields[0].equals("mysql") ? MYSQL : POSTGRES);
+        assertEquals(expected.kind(), found.kind(), line);
+        if (found.kind() != Kind.FORBIDDEN) {
+          assertEquals(expected, found, line);
+        }
+      }
+    }
+    assertEquals(Kind.OPAQUE, SqlEffect.of("{call a()}", MYSQL).kind());
   }
 
-  @Test
-  void statementsAreClassified() {
-    assertKind(
-        Kind.FORBIDDEN,
-        POSTGRES,
-        "ROLLBACK AND CHAIN",
-        "PREPARE TRANSACTION 'a'",
-        "SELECT 1; SAVEPOINT a",
-        "SELECT '\\'; END",
-        "SELECT a$b$; END; SELECT $b$",
-        "CREATE PROCEDURE a() BEGIN ATOMIC SELECT 1; END; COMMIT");
-    assertKind(
-        Kind.ORDINARY,
-        POSTGRES,
-        "",
-        "PREPARE a AS SELECT 1",
-        "CREATE TABLE a (); CALL commit()",
-        "CREATE PROCEDURE a() BEGIN ATOMIC SELECT CASE WHEN a THEN 1 END; END");
-    assertKind(
-        Kind.FORBIDDEN,
-        MYSQL,
-        "XA END 'a'",
-        "/*!50000 COMMIT */",
-        "SELECT 1--1; COMMIT",
-        "TRUNCATE a",
-        "IF 1 THEN COMMIT; END IF");
-    assertKind(Kind.OPAQUE, MYSQL, "CALL a()", "{call a()}", "SET autocommit = 0");
-    assertKind(Kind.FORBIDDEN, MYSQL, "SET autocommit = 1", "SET @a = 1, @@session.AUTOCOMMIT=ON");
-    assertKind(Kind.ORDINARY, MYSQL, "CREATE TEMPORARY TABLE a (b int)");
+  private static SqlEffect effectOf(String[] verdict) {
+    return switch (verdict[0]) {
+      case "", "work" -> SqlEffect.NONE;
+      case "hidden", "set" -> new SqlEffect(Kind.OPAQUE, "");
+      case "begin", "commit", "rollback", "end" -> SqlEffect.forbidden("");
+      default -> new SqlEffect(Kind.valueOf(verdict[0].toUpperCase(Locale.ROOT)), verdict[1]);
+    };
   }
 
   @Test
@@ -93,7 +83,8 @@ class SqlEffectTest {
                 : "SELECT " + value.get() + " " + value.get();
         sql += comment.get() + statement + comment.get() + ";";
       }
-      assertKind(hasCommit ? Kind.FORBIDDEN : Kind.ORDINARY, dialect, sql);
+      assertEquals(
+          hasCommit ? Kind.FORBIDDEN : Kind.ORDINARY, SqlEffect.of(sql, dialect).kind(), sql);
       // It must end, whatever is left open.
       SqlEffect.of(sql.substring(random.nextInt(sql.length())), dialect);
       SqlEffect.of(sql.substring(0, random.nextInt(sql.length())), dialect);
@@ -102,11 +93,5 @@ class SqlEffectTest {
 
   private String pick(String... choices) {
     return choices[random.nextInt(choices.length)];
-  }
-
-  private static void assertKind(Kind expected, Dialect dialect, String... texts) {
-    for (String sql : texts) {
-      assertEquals(expected, SqlEffect.of(sql, dialect).kind(), sql);
-    }
   }
 }
