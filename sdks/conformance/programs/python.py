@@ -12,6 +12,7 @@ import sys
 import threading
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import anyio
@@ -412,7 +413,8 @@ async def main() -> None:
     while line := await read_line():
         command = json.loads(line)
         try:
-            hf = client(command.get("timeout_ms", 10_000), command.get("literal", False))
+            file = Path(command["token_file"]) if "token_file" in command else None
+            hf = client(command.get("timeout_ms", 10_000), command.get("literal", False), file)
             say(await ops[command["op"]](hf, command))
         except (handfast.Aborted, handfast.Unknown) as end:
             say(outcome_of(end))

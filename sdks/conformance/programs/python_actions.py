@@ -33,6 +33,10 @@ class Actions:
             for field, (text, template) in action.get("templates", {}).items():
                 data = data | {field: handfast.Template("{{text}}" + template, text=text)}
             await done(self._block.deliver(action["resource"], action["type"], data))
+        elif action["do"] == "step":
+            fields = {"body": {"amount": 30}, "undo": "POST /refunds"}
+            step = self._block.step(action["id"], action["resource"], "POST /charges", **fields)
+            assert await done(step) == fields["body"]
         elif action["do"] == "call":
             await self._call(action)
         elif action["do"] == "savepoint":

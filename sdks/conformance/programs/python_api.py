@@ -9,6 +9,7 @@ import socket
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -79,7 +80,7 @@ def http() -> Any:
 
 
 @functools.cache
-def client(timeout_ms: int, literal: bool, token: str | None = None) -> Any:
+def client(timeout_ms: int, literal: bool, token: str | Path | None = None) -> Any:
     kind = handfast.AsyncHandfast if IS_ASYNC else handfast.Handfast
     url, token = os.environ["HANDFAST_URL"], token or os.environ["HANDFAST_TOKEN"]
     return kind(url, token=token, timeout=timeout_ms / 1000, literal_strings=literal)

@@ -97,6 +97,15 @@ def test_a_delivery_is_rolled_back_with_its_savepoint(run, left, name):
     assert left() == ("committed", [0, 1], {"kept": {}, "outer": {}, "after": {}})
 
 
+@pytest.mark.part("steps_at_once")
+def test_a_step_in_a_savepoint_that_is_rolled_back_aborts(program, block, left, name, service):
+    pay = {"id": "pay", "do": "step", "resource": "service"}
+    ended = program.run("session", **block(savepoint("a", pay, fail=True)))
+    assert ended.get("outcome") == "aborted" and "pay" not in ended["raised"], ended
+    assert left() == ("aborted", [], {})
+    assert [request.path for request in service.of(name)] == ["/charges", "/refunds"]
+
+
 def test_a_customers_text_stays_text(program, block, left):
     texts = ["{{pay}}", "smile :-{{", "{{{", "{{'{{'}}", "}}{{input.x}}{{"]
     data = {"notes": texts, "{{pay}}": {"output": "pay"}}

@@ -1,7 +1,9 @@
 import threading
+import time
+from dataclasses import replace
 
 import pytest
-from harness import PATIENCE
+from harness import PATIENCE, TOKEN
 
 LONG_MS, SHORT_MS = 50_000, 4_000
 
@@ -72,6 +74,24 @@ def test_lost_answers_change_nothing(start, network, transfer, happened):
     network.lose_first_answers()
     assert told(start(network.url).run("session", **transfer)) == ("committed", True)
     assert happened()
+
+
+@pytest.mark.part("token_file")
+def test_a_token_that_is_replaced_in_its_file_is_sent(start, network, transfer, tmp_path):
+    valid = {"authorization": f"Bearer {TOKEN}"}
+    network.rule = lambda one: network.forward(replace(one, headers=one.headers | valid))
+    file, program = tmp_path / "token", start(network.url)
+    file.write_text("first\n")
+    ended = program.run("session", **transfer, token_file=str(file), stops=["opened", "worked"])
+    # The file is empty while it is being replaced.
+    for text in ["new\n", ""]:
+        file.write_text(text)
+        # An SDK may keep a token for a second.
+        time.sleep(1.1)
+        ended = program.go()
+    assert told(ended) == ("committed", True)
+    sent = [one.headers["authorization"] for one in network.requests if one.method == "POST"]
+    assert (sent[0], sent[-2:]) == ("Bearer first", ["Bearer new"] * 2)
 
 
 def test_a_commit_without_an_answer_is_unknown(start, network, transfer, happened):

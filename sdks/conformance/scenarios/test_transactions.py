@@ -1,10 +1,13 @@
 import json
 import socket
 import threading
+from contextlib import ExitStack, closing
 from decimal import Decimal
 
 import httpx
+import pytest
 from harness import PATIENCE
+from harness.relay import Relay
 
 
 def step(name="a", **more):
@@ -117,3 +120,70 @@ def test_a_saga_runs_once_under_its_gid(start, network, node, service, name):
     for _ in range(2):
         assert program.run("saga", name=name, gid=name, input={"room": 7})["outcome"] == "committed"
     assert [call.path for call in service.of(name)] == ["/7"]
+
+
+@pytest.fixture
+def other_network():
+    relay = Relay()
+    yield relay
+    relay.close()
+
+
+def problem(status, code):
+    body = {"status": status} | dict.fromkeys(["type", "code", "title", "detail"], code)
+    return httpx.Response(status, json=body)
+
+
+BUSY, BAD = problem(503, "standby"), problem(422, "bad_name")
+NO_TOKEN, PAGE = problem(401, "no_token"), httpx.Response(503, text="a proxy's page")
+LOST, PAUSED = None, "paused"
+# The responses to the attempts, of which the last one stays, and what the caller is told.
+FAILURES = [
+    ([BAD], "bad_name"),
+    ([NO_TOKEN], "no_token"),
+    ([BUSY, BAD], "bad_name"),
+    ([LOST, BAD], "unknown"),
+    ([LOST, NO_TOKEN], "unknown"),
+    ([PAGE, NO_TOKEN], "unknown"),
+    ([problem(500, "bug_here"), BAD], "unknown"),
+    ([PAUSED, BAD], "unknown"),
+    ([LOST, BUSY], "unknown"),
+    ([LOST], "unknown"),
+    ([PAGE], "unknown"),
+    ([httpx.Response(200, text="a page")], "unknown"),
+    ([httpx.Response(200, json=["a page"])], "unknown"),
+    ([httpx.Response(200, json={})], "unknown"),
+]
+
+
+def test_only_the_nodes_own_refusal_is_a_certain_failure(start, network, other_network, name):
+    def respond(request):
+        attempts.extend([request] * (request.method == "POST"))
+        response = responses[min(len(attempts), len(responses)) - 1]
+        if response is PAUSED:
+            return threading.Event().wait(PATIENCE)
+        return httpx.Response(200) if request.path == "/healthz" else response
+
+    network.rule = other_network.rule = respond
+    program = start(f"{network.url},{other_network.url}")
+    # A new program may be so slow that it gives up an attempt.
+    attempts, responses = [], [BAD]
+    program.run("submit", gid=name, branches=[DELIVERY], timeout_ms=50_000)
+    for responses, expected in FAILURES:
+        attempts, is_final = [], responses[-1] in (BAD, NO_TOKEN)
+        ended = program.run("submit", gid=name, branches=[DELIVERY], timeout_ms=50_000 * is_final)
+        assert ended.get("outcome", ended.get("error")) == expected, (responses, ended)
+        assert len(attempts) == len(responses) or not is_final
+
+
+def test_a_client_leaves_a_standby_a_proxy_and_a_paused_node_for_good(start, network, name):
+    rules = [lambda _: BUSY, lambda _: PAGE, lambda _: threading.Event().wait(PATIENCE)]
+    with ExitStack() as stack:
+        others = [stack.enter_context(closing(Relay())) for _ in rules]
+        for relay, rule in zip(others, rules, strict=True):
+            relay.rule = rule
+        program = start(",".join(relay.url for relay in [*others, network]))
+        ended = program.run("session", gid=name, deadline_ms=600_000, joins=[], timeout_ms=50_000)
+    assert ended.get("outcome") == "committed", ended
+    paths = {one.path for relay in others for one in relay.requests}
+    assert paths - {"/healthz"} == {"/v1/transactions"}

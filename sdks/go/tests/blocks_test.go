@@ -148,20 +148,6 @@ func TestAProcedureThatEndsALocalTransactionLetsNothingFollow(t *testing.T) {
 	mysql.expect(t, gid, "aborted")
 }
 
-func TestAStepInASavepointThatIsRolledBackAborts(t *testing.T) {
-	gid := rand.Text()
-	block := func(ctx context.Context, db *sql.Tx, tx *handfast.Tx) error {
-		must(db.Exec("SAVEPOINT a"))
-		step := handfast.Branch{Name: "a", Resource: "mailer", Do: handfast.Call{Route: "POST /"}}
-		must(0, tx.Step(ctx, step, nil))
-		must(db.Exec("ROLLBACK TO a"))
-		return nil
-	}
-	_, err := postgres.inSession(t.Context(), gid, block)
-	check(t, is[*handfast.AbortedError](err), err)
-	postgres.expect(t, gid, "aborted")
-}
-
 func TestASavepointDropsOnlyTheDeliveriesOfItsOwnGoroutine(t *testing.T) {
 	inEveryBlock(t, func(t *testing.T, s *server, run runner, gid string) {
 		for _, end := range []string{"ROLLBACK TO", "RELEASE"} {

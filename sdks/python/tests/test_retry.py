@@ -1,6 +1,5 @@
 """`retry`, with the databases' own deadlocks and serialization failures."""
 
-import asyncio
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +9,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy import orm
 
-from handfast import Aborted, AlreadyCommitted, AsyncHandfast, Handfast
+from handfast import Aborted, Handfast
 
 
 @pytest.fixture
@@ -44,32 +43,6 @@ def test_the_victim_of_a_deadlock_runs_again(world):
         assert sorted(pool.map(transfer, [0, 1])) == ["", "try2"]
     engine.dispose()
     assert database.run(f"SELECT n FROM {table}") == [(2,), (2,)]
-
-
-@pytest.mark.anyio
-@pytest.mark.parametrize("kind", ["postgres"])
-async def test_many_callers_commit_one_key_once(world):
-    database, node, _, table = world
-    runs = []
-
-    async def caller():
-        async def work(tx):
-            runs.append(tx.gid)
-            await tx.join("db", db)
-            await db.execute(f"TABLE {table}")
-            if len(runs) <= 3:
-                database.run(f"UPDATE {table} SET n = n WHERE id = 0")
-            await db.execute(f"UPDATE {table} SET n = n + 1 WHERE id = 0")
-
-        async with await psycopg.AsyncConnection.connect(database.url) as db:
-            await db.set_isolation_level(psycopg.IsolationLevel.REPEATABLE_READ)
-            return await hf.retry(table, work)
-
-    async with AsyncHandfast(node.url, timeout=60) as hf:
-        ends = await asyncio.gather(*(caller() for _ in range(16)), return_exceptions=True)
-    assert sum(isinstance(end, AlreadyCommitted) for end in ends) == 15 and None in ends
-    assert runs == [table, *(f"{table}:try{n}" for n in (2, 3, 4))]
-    assert database.run(f"SELECT n FROM {table} WHERE id = 0") == [(1,)]
 
 
 @pytest.mark.parametrize("kind", ["postgres"])

@@ -98,17 +98,6 @@ async def test_a_held_message_keeps_its_data_and_its_refusal_aborts(app):
     assert (app.ended(), app.has()) == ("aborted", False)
 
 
-@over([("postgres", "session")])
-async def test_a_step_in_a_savepoint_that_rolls_back_is_undone_by_an_abort(app):
-    with pytest.raises(Aborted) as caught:
-        async with app.joined() as tx:
-            with contextlib.suppress(KeyError), app.db.begin_nested():
-                tx.step("pay", "bus", "POST /pay", undo=f"POST /{app.gid}")
-                raise KeyError
-    assert "inside a savepoint" in str(caught.value.__cause__)
-    assert (app.ended(), app.bus.paths()[-1]) == ("aborted", f"/{app.gid}")
-
-
 @over([("postgres", "async_session")])
 async def test_the_savepoint_of_another_task_drops_no_message_silently(app):
     with pytest.raises(Aborted) as caught:

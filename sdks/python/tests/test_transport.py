@@ -19,7 +19,6 @@ from handfast import (
     Unreachable,
     json,
 )
-from handfast.testing import Node
 
 WORK = Branches().events("e", [{"stream": "s", "type": "T"}])
 DONE = (200, {"gid": "g", "outcome": "committed", "state": "committed"})
@@ -57,16 +56,10 @@ def dead():
         ([problem(422, "bad_name")], BadRequest),
         ([problem(401, "unauthorized")], Forbidden),
         ([(404, "a page")], NotHandfast),
-        ([problem(503, "busy"), problem(422, "bad_name")], BadRequest),
         ([None, problem(422, "bad_name")], Unknown),
-        ([(503, "a proxy"), problem(401, "unauthorized")], Unknown),
-        ([problem(500, "bug_here"), problem(422, "bad_name")], Unknown),
-        ([(200, ["a page"])], Unknown),
     ],
 )
-def test_a_failure_is_certain_only_if_no_attempt_can_have_arrived(
-    submit, recorder, answers, raised
-):
+def test_each_failure_has_its_class_and_can_be_pickled(submit, recorder, answers, raised):
     recorder.answer = lambda _: answers[len(recorder.requests) - 1]
     with pytest.raises(raised) as caught:
         submit(recorder.url)
@@ -92,14 +85,6 @@ def test_a_lost_request_is_repeated_as_it_was(submit, recorder, dead):
     assert recorder.requests[0].headers["authorization"] == "Bearer secret"
 
 
-def test_a_paused_node_is_left(submit, recorder):
-    recorder.answer = lambda _: DONE
-    with Node() as node:
-        node.pause()
-        # The attempt may take as long as the whole call, so only the probe can end it in time.
-        assert submit(f"{node.url},{recorder.url}").gid == "g"
-
-
 def test_an_asyncio_client_outlives_its_first_loop(handfast_node):
     hf = AsyncHandfast(handfast_node.url)
     assert [asyncio.run(hf.submit(WORK, gid)).gid for gid in "ab"] == ["a", "b"]
@@ -120,17 +105,6 @@ def test_the_token_of_the_environment_goes_only_to_its_address(recorder, tmp_pat
     Handfast(recorder.url).get("g")
     sent = [request.headers.get("authorization") for request in recorder.requests]
     assert sent == ["Bearer secret", None]
-
-
-def test_a_token_that_is_replaced_in_its_file_is_sent(recorder, tmp_path):
-    file = tmp_path / "token"
-    file.write_text("first")
-    hf = Handfast(recorder.url, token=file)
-    for text in ["first", "new\n", ""]:
-        file.write_text(text)
-        hf.get("g")
-    sent = [request.headers["authorization"] for request in recorder.requests]
-    assert sent == ["Bearer first", "Bearer new", "Bearer new"]
 
 
 def test_json_keeps_every_value():

@@ -1,6 +1,12 @@
 // The actions of a block or an outbox.
 
-import { type CalledTransaction, type Connection, type Outbox, template } from "handfast";
+import {
+  type CalledTransaction,
+  type Connection,
+  type Outbox,
+  type Transaction,
+  template,
+} from "handfast";
 
 import { type Action, type Command, endSession, poolOf, runAll } from "./command.js";
 
@@ -40,6 +46,7 @@ export class Actions {
 
   async #runOne(action: Action, tx: Outbox): Promise<unknown> {
     if (action.do === "deliver") return deliver(action, tx);
+    if (action.do === "step") return step(action, tx as Transaction);
     if (action.do === "call") return this.#call(action, tx as CalledTransaction);
     const db = this.connections.get(action.join);
     if (!db) throw new Error(`\`${action.join}\` has not joined`);
@@ -70,6 +77,12 @@ export class Actions {
     }
     if (!isOk) throw new Error("the call has failed");
   }
+}
+
+async function step({ id, resource }: Action, tx: Transaction): Promise<void> {
+  const calls = { do: { call: "POST /charges", body: { amount: 30 } }, undo: "POST /refunds" };
+  const { amount } = await tx.step<{ amount: number }>(id, resource, calls);
+  if (amount !== 30) throw new Error("the output is wrong");
 }
 
 async function deliver(action: Action, tx: Outbox): Promise<void> {

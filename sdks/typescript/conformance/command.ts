@@ -10,7 +10,7 @@ import type pg from "pg";
 /** Application code that catches every error. */
 export interface Action {
   id: string;
-  do: "sql" | "commit" | "rollback" | "deliver" | "savepoint" | "call";
+  do: "sql" | "commit" | "rollback" | "deliver" | "step" | "savepoint" | "call";
   join?: string;
   statement: string;
   resource: string;
@@ -84,6 +84,7 @@ export interface Command {
   state?: wire.FlowState;
   correlationid: string;
   token?: string;
+  token_file?: string;
   prefix: string;
   sagas: CodeSaga[];
   hook: string;
@@ -116,10 +117,10 @@ export async function stop(command: Command, at: string): Promise<void> {
   await readLine();
 }
 
-export function client({ timeout_ms, traceparent, literal, token }: Command): Handfast {
+export function client({ timeout_ms, traceparent, literal, token, token_file }: Command): Handfast {
   const { HANDFAST_URL = "", HANDFAST_TOKEN } = process.env;
   return new Handfast(HANDFAST_URL, {
-    token: token ?? HANDFAST_TOKEN,
+    ...(token_file ? { tokenFile: token_file } : { token: token ?? HANDFAST_TOKEN }),
     literalStrings: literal,
     timeoutMs: timeout_ms,
     trace: () => ({ traceparent }),

@@ -163,26 +163,6 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
     });
   }
 
-  test("a service that refuses before it joins leaves the transaction open", async () => {
-    const id = newId();
-    await order(id, async (tx) => {
-      tx.joined(
-        await post(
-          route(() => Promise.resolve(404)),
-          tx.headers(),
-        ),
-      );
-      const idle = tx.joined(
-        await post(
-          route(() => Promise.resolve()),
-          tx.headers(),
-        ),
-      );
-      assert.equal(idle.headers.get("handfast-joined"), "none");
-    });
-    assert.deepEqual(await stored(id), [1, 0]);
-  });
-
   test("a refusal counts neither for a lost call nor for its own lost repeat", async () => {
     const [busy, id] = [route(() => Promise.resolve(429)), newId()];
     const hidesCall = async (tx: Transaction) => {

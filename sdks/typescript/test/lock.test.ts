@@ -17,17 +17,12 @@ test("`await using` releases, and the next token is higher", async () => {
   {
     await using lease = await hf.lock("orders/42");
     first = lease.token;
+    assert.ok(lease.held);
     assert.equal(await hf.tryLock("orders/42"), undefined);
   }
   const next = (await hf.tryLock("orders/42"))!;
   assert.ok(next.token > first);
   assert.deepEqual([await next.release(), next.held, next.signal.aborted], [true, false, false]);
-});
-
-test("a lease outlasts its TTL", async () => {
-  await using lease = await hf.lock("renewed", { ttlMs: 2000 });
-  await assert.rejects(hf.lock("renewed", { waitMs: 2500 }), { code: "lock_held" });
-  assert.ok(lease.held);
 });
 
 test("a renewal notices that the lock was taken away", async () => {

@@ -188,13 +188,6 @@ for (const [dialect, needs, create] of [
         [/nowhere/, (_, tx) => tx.deliver("a", "nowhere", { do: "POST /a" }).catch(() => null)],
         [/still open/, (client) => client.query("BEGIN")],
         [
-          /only an abort undoes it/,
-          async (client, tx) => {
-            await tx.step("pay", "shop", { do: "POST /pay", undo: "POST /refund" });
-            await client.query("ROLLBACK TO SAVEPOINT s");
-          },
-        ],
-        [
           /would be lost/,
           async (client) => {
             await put(db.pool, 35);
@@ -269,16 +262,6 @@ for (const [dialect, needs, create] of [
       assert.notEqual(committed[0], committed[1]);
     });
 
-    test("an outbox sends what commits, and drops what does not", async () => {
-      const hf = node.client;
-      const work = (client: Connection) => put(client, 9);
-      assert.ok((await hf.outbox(`${dialect}-sent`, db.pool, outbox, work)).ran);
-      await assert.rejects(hf.outbox(`${dialect}-dropped`, db.pool, outbox, work), /duplicate/i);
-      assert.equal((await hf.wait(`${dialect}-dropped`)).outcome, "aborted");
-      assert.equal((await hf.outbox(`${dialect}-sent`, db.pool, outbox, work)).ran, false);
-      await until(() => service.paths(`${dialect}-sent`).includes("/tell"));
-    });
-
     test("an outbox has committed although the node is away", async () => {
       const impatient = new Handfast(node.url, { timeoutMs: 0 });
       const done = await impatient.outbox(undefined, db.pool, outbox, async (client) => {
@@ -347,23 +330,6 @@ test("PostgreSQL's traps abort", needsPostgres, async () => {
   assert.equal((await hf.wait("false-yes")).outcome, "aborted");
   assert.deepEqual(await db.rows("SELECT * FROM item"), []);
   assert.equal(db.pool.idleCount, db.pool.totalCount);
-});
-
-test("a serialization failure at the prepare is retryable", needsPostgres, async () => {
-  await using db = await newPostgres();
-  await db.rows(TABLE);
-  await using node = await startNode({ resources: { db: db.url } });
-  const options = "-c default_transaction_isolation=serializable";
-  const pool = new pg.Pool({ connectionString: db.url, options });
-  const skew = (id: number) => `INSERT INTO item (id, n) SELECT ${id}, count(*) FROM item`;
-  const failing = node.client.transaction(undefined, async (tx) => {
-    await (await tx.join("db", pool)).query(skew(1));
-    await outsideTransaction(() => pool.query(skew(2)));
-  });
-  await assert.rejects(
-    failing.finally(() => pool.end()),
-    { name: "AbortedError", retryable: true },
-  );
 });
 
 test(

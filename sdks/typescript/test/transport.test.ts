@@ -1,8 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { RequestListener } from "node:http";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 
 import { Handfast, HandfastError, UnknownError, UnreachableError } from "../src/index.js";
@@ -29,24 +26,11 @@ test("no connection is a certain failure", async () => {
   await assert.rejects(new Handfast(gone.url, { timeoutMs: 0 }).run(request), UnreachableError);
 });
 
-for (const [name, way] of Object.entries({
-  "a lost response": lost,
-  "a proxy's 503": answer(503, "away"),
-  "a success of somebody else": answer(200, {}),
-})) {
-  test(`${name} is unknown, which is no HandfastError`, async () => {
-    await using server = await inTurn(way);
-    const error = await new Handfast(server.url, { timeoutMs: 0 }).run(request).catch((e) => e);
-    assert.ok(error instanceof UnknownError && !(error instanceof HandfastError));
-    assert.equal(error.askAt, `${server.url}/v1/transactions/g`);
-  });
-}
-
-test("a refusal is certain only if no attempt was lost before", async () => {
-  await using server = await inTurn(problem(401, "no_token"), lost, problem(401, "no_token"));
-  const hf = new Handfast(server.url);
-  await assert.rejects(hf.run(request), { name: "ProblemError", code: "no_token" });
-  await assert.rejects(hf.run(request), UnknownError);
+test("an unknown outcome is no HandfastError, and says where to ask", async () => {
+  await using server = await serve(lost);
+  const error = await new Handfast(server.url, { timeoutMs: 0 }).run(request).catch((e) => e);
+  assert.ok(error instanceof UnknownError && !(error instanceof HandfastError));
+  assert.equal(error.askAt, `${server.url}/v1/transactions/g`);
 });
 
 test("the last attempt has time for a response", async () => {
@@ -59,22 +43,6 @@ test("a request that must not be repeated is repeated only after a refusal", asy
   await using server = await inTurn(problem(503, "busy"), lost, committed);
   const { transport } = new Handfast(server.url);
   await assert.rejects(transport.request("POST", "/x", { once: true }), UnknownError);
-});
-
-test("calls leave a standby and a silent node, and stay where they are answered", async () => {
-  const seen: string[] = [];
-  const named = (name: string, way: RequestListener) =>
-    serve((incoming, response) => {
-      if (incoming.url !== "/healthz") seen.push(name);
-      way(incoming, response);
-    });
-  await using standby = await named("standby", problem(503, "standby"));
-  await using silent = await named("silent", () => undefined);
-  await using owner = await named("owner", committed);
-  const hf = new Handfast(`${standby.url}, ${silent.url},${owner.url}/`);
-  await hf.run(request);
-  await hf.run(request);
-  assert.deepEqual(seen, ["standby", "silent", "owner", "owner"]);
 });
 
 test("token and trace are sent, and a call's own trace wins", async () => {
@@ -92,26 +60,6 @@ test("token and trace are sent, and a call's own trace wins", async () => {
     ["Bearer secret", "current", "a=b"],
     ["Bearer secret", "own", undefined],
   ]);
-});
-
-test("a token that is replaced in its file is sent", async (t) => {
-  const seen: unknown[] = [];
-  await using server = await serve((incoming, response) => {
-    seen.push(incoming.headers.authorization);
-    committed(incoming, response);
-  });
-  const directory = mkdtempSync(join(tmpdir(), "handfast-"));
-  t.after(() => {
-    rmSync(directory, { recursive: true });
-  });
-  const tokenFile = join(directory, "token");
-  writeFileSync(tokenFile, "first");
-  const hf = new Handfast(server.url, { tokenFile });
-  for (const text of ["first", "new\n", ""]) {
-    writeFileSync(tokenFile, text);
-    await hf.run(request);
-  }
-  assert.deepEqual(seen, ["Bearer first", "Bearer new", "Bearer new"]);
 });
 
 test("bad settings are refused without showing secrets", async () => {

@@ -69,36 +69,20 @@ for (const [dialect, needs, create] of [
       assert.deepEqual([await count(1), await count(2)], [2, 2]);
     });
 
-    test("one key commits once, whatever the number of callers", async () => {
-      let runs = 0;
-      const block = async (tx: Transaction) => {
-        await add(tx, 3);
-        if ((runs += 1) <= 3) await conflict();
-      };
-      const callers = Array.from({ length: 12 }, () => node.client.retry("many", block));
-      const done = await Promise.all(callers);
-      assert.deepEqual(new Set(done.map(({ gid }) => gid)), new Set(["many:try4"]));
-      assert.deepEqual([done.filter(({ ran }) => ran).length, await count(3)], [1, 1]);
-    });
-
-    test("retries end at `attempts`, at a final abort, and at an unconfirmed one", async () => {
-      const [key, gids] = ["k".repeat(64), [] as string[]];
-      const failing = (fail: () => unknown) => async (tx: Transaction) => {
-        gids.push(tx.gid);
-        await tx.join("db", db.pool);
-        await fail();
-      };
-      await assert.rejects(node.client.retry(key, failing(conflict), { attempts: 2 }));
-      const refusing = failing(() => assert.fail("no credit"));
-      await assert.rejects(node.client.retry(key, refusing), /no credit/);
+    test("retries end at an abort that is not confirmed", async () => {
+      const gids: string[] = [];
       const deaf = new Handfast(node.url, {
         timeoutMs: 0,
         fetch: (url, init) =>
           String(url).endsWith(":abort") ? Promise.reject(new Error("lost")) : fetch(url, init),
       });
-      await assert.rejects(deaf.retry("lost", failing(conflict)));
-      const short = `${"k".repeat(33)}-2519b49bcf69feac270ac3c8`;
-      assert.deepEqual(gids, [key, `${short}:try2`, `${short}:try3`, "lost"]);
+      const block = async (tx: Transaction) => {
+        gids.push(tx.gid);
+        await tx.join("db", db.pool);
+        await conflict();
+      };
+      await assert.rejects(deaf.retry("lost", block));
+      assert.deepEqual(gids, ["lost"]);
     });
   });
 }

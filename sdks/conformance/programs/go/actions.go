@@ -86,6 +86,15 @@ func (a *actions) runOne(ctx context.Context, one action) error {
 		return db.rollback(ctx)
 	case "call":
 		return a.call(ctx, one)
+	case "step":
+		step := handfast.Branch{Name: one.ID, Resource: one.Resource}
+		step.Do = handfast.Call{Route: "POST /charges", Body: object{"amount": 30}}
+		step.Undo = handfast.Call{Route: "POST /refunds"}
+		var output struct{ Amount int }
+		if err := a.tx.Step(ctx, step, &output); err != nil || output.Amount != 30 {
+			return cmp.Or(err, errOwn)
+		}
+		return nil
 	case "deliver":
 		for field, parts := range one.Templates {
 			one.Data[field] = handfast.Text(parts[0]) + handfast.Template(parts[1])

@@ -37,6 +37,8 @@ type command struct {
 	Literal, Declare, Swallow, Fail, Cancel bool
 	UntilLost                               bool `json:"until_lost"`
 
+	TokenFile string `json:"token_file"`
+
 	Timeout  *int64 `json:"timeout_ms"`
 	Deadline int64  `json:"deadline_ms"`
 	TTL      int64  `json:"ttl_ms"`
@@ -92,7 +94,9 @@ func (c *command) run() (any, error) {
 
 func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	config := handfast.Config{URL: os.Getenv("HANDFAST_URL"), Transport: transport}
-	config.Token = cmp.Or(c.Token, os.Getenv("HANDFAST_TOKEN"))
+	if config.TokenFile = c.TokenFile; c.TokenFile == "" {
+		config.Token = cmp.Or(c.Token, os.Getenv("HANDFAST_TOKEN"))
+	}
 	if c.Timeout != nil {
 		config.Timeout = cmp.Or(ms(*c.Timeout), -1)
 	}

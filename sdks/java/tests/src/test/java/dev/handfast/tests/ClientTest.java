@@ -14,16 +14,13 @@ import dev.handfast.ProblemException;
 import dev.handfast.Request;
 import dev.handfast.Result;
 import dev.handfast.UnknownOutcomeException;
-import dev.handfast.internal.Backoff;
 import dev.handfast.internal.Json;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import io.opentelemetry.api.trace.TraceFlags;
 import io.opentelemetry.api.trace.TraceState;
-import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.http.HttpClient;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -70,42 +67,14 @@ class ClientTest {
   }
 
   @Test
-  void onlyTheNodesOwnRefusalIsAFailure() {
+  void aRefusalFailsAndAResponseForAnotherGidOrOfTooManyBytesIsUnknown() {
     Handfast hf = builder.build();
     node.rule = (exchange, request) -> respond(exchange, 503, problem(503, "standby"));
     assertEquals("standby", assertThrows(ProblemException.class, () -> hf.run(REQUEST)).code());
-    for (FakeService.Rule rule :
-        List.<FakeService.Rule>of(
-            (exchange, request) -> respond(exchange, 503, "a proxy's page"),
-            (exchange, request) -> respond(exchange, 200, "a proxy's page"),
-            (exchange, request) -> respond(exchange, 200, COMMITTED.replace("\"a\"", "\"b\"")),
-            (exchange, request) -> respond(exchange, 200, COMMITTED + " ".repeat(8 << 20)),
-            (exchange, request) -> exchange.close())) {
-      node.rule = rule;
+    for (String body :
+        List.of(COMMITTED.replace("\"a\"", "\"b\""), COMMITTED + " ".repeat(8 << 20))) {
+      node.rule = (exchange, request) -> respond(exchange, 200, body);
       assertEquals("a", assertThrows(UnknownOutcomeException.class, () -> hf.run(REQUEST)).gid());
-    }
-  }
-
-  @Test
-  void aLostAttemptIsRememberedAtTheNextAddress() {
-    try (FakeService standby = new FakeService()) {
-      node.rule = (exchange, request) -> exchange.close();
-      standby.rule = (exchange, request) -> respond(exchange, 503, problem(503, "standby"));
-      Handfast hf =
-          Handfast.builder(node.url() + ", " + standby.url()).timeout(Duration.ZERO).build();
-      assertThrows(UnknownOutcomeException.class, () -> hf.run(REQUEST));
-      assertEquals(1, standby.requests.size());
-    }
-  }
-
-  @Test
-  void aNodeThatAnswersNothingIsLeft() {
-    try (FakeService paused = new FakeService()) {
-      paused.rule = (exchange, request) -> new CountDownLatch(1).await();
-      Handfast hf = Handfast.builder(paused.url() + "," + node.url()).build();
-      hf.run(REQUEST.timeout(Duration.ofDays(1)));
-      hf.run(REQUEST);
-      assertEquals(1, paused.bodiesWith("gid").size());
     }
   }
 
@@ -182,18 +151,8 @@ class ClientTest {
   }
 
   @Test
-  void aTokenIsReadAgain(@TempDir Path directory) throws IOException {
-    Path file = directory.resolve("token");
-    assertThrows(UncheckedIOException.class, () -> builder.tokenFile(file));
-    Handfast hf = builder.tokenFile(Files.writeString(file, "first\n")).build();
-    hf.run(REQUEST);
-    assertEquals("Bearer first", last("Authorization"));
-    Files.writeString(file, "second\n");
-    for (Backoff backoff = new Backoff(Duration.ofMillis(200), Duration.ofMinutes(1));
-        last("Authorization").endsWith("first") && backoff.pause(); ) {
-      hf.run(REQUEST);
-    }
-    assertEquals("Bearer second", last("Authorization"));
+  void aMissingTokenFileIsRefused(@TempDir Path directory) {
+    assertThrows(UncheckedIOException.class, () -> builder.tokenFile(directory.resolve("token")));
   }
 
   @Test

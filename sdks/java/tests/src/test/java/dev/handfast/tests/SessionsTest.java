@@ -27,7 +27,6 @@ import dev.handfast.AbortedException;
 import dev.handfast.AlreadyCommittedException;
 import dev.handfast.Block;
 import dev.handfast.Branch;
-import dev.handfast.Call;
 import dev.handfast.Message;
 import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
@@ -226,22 +225,6 @@ class SessionsTest {
     assertEquals(
         List.of("Kept"),
         SERVICE.bodiesWith(gid).stream().map(body -> JsonObject.parse(body).text("type")).toList());
-  }
-
-  @Test
-  void aStepInASavepointThatIsRolledBackAborts() {
-    aborted(
-        gid,
-        tx -> {
-          Connection connection = join(tx, POSTGRES);
-          Savepoint savepoint = connection.setSavepoint();
-          Branch step =
-              Branch.step("pay", "mailer")
-                  .action(Call.of("POST /pay").body(30))
-                  .undo(Call.of("POST /undo"));
-          assertEquals(30, tx.step(step, Integer.class));
-          connection.rollback(savepoint);
-        });
   }
 
   @ParameterizedTest

@@ -1,5 +1,7 @@
 package dev.handfast.conformance;
 
+import dev.handfast.Branch;
+import dev.handfast.Call;
 import dev.handfast.JoinCall;
 import dev.handfast.Message;
 import dev.handfast.Template;
@@ -71,6 +73,7 @@ final class Actions {
       case "rollback" -> connection.rollback();
       case "call" -> call(action);
       case "deliver" -> deliver(action);
+      case "step" -> step(action);
       default -> {
         Savepoint savepoint = connection.setSavepoint();
         run(action.objects("actions"));
@@ -82,6 +85,15 @@ final class Actions {
         }
         connection.releaseSavepoint(savepoint);
       }
+    }
+  }
+
+  private void step(JsonObject action) {
+    Call charge = Call.of("POST /charges").body(Map.of("amount", 30));
+    Branch step = Branch.step(action.text("id"), action.text("resource")).action(charge);
+    Map<?, ?> output = tx.step(step.undo(Call.of("POST /refunds")), Map.class);
+    if (!output.toString().equals("{amount=30}")) {
+      throw new OwnError();
     }
   }
 

@@ -4,11 +4,12 @@ import dev.handfast.Branch;
 import dev.handfast.Handfast;
 import dev.handfast.Request;
 import dev.handfast.internal.JsonObject;
+import java.nio.file.Path;
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 
 /** One line of the input. */
@@ -18,7 +19,7 @@ record Command(JsonObject fields) {
 
   Handfast client() {
     List<Object> settings =
-        Arrays.asList(fields.get("token"), fields.get("timeout_ms"), fields.get("traceparent"));
+        Stream.of("token", "token_file", "timeout_ms", "traceparent").map(fields::get).toList();
     return CLIENTS.computeIfAbsent(settings, unused -> builder().build());
   }
 
@@ -26,6 +27,9 @@ record Command(JsonObject fields) {
     Handfast.Builder builder = Handfast.builder(System.getenv("HANDFAST_URL"));
     builder.token(
         fields.get("token") instanceof String own ? own : System.getenv("HANDFAST_TOKEN"));
+    if (fields.get("token_file") instanceof String file) {
+      builder.tokenFile(Path.of(file));
+    }
     builder.trace(() -> Map.of("traceparent", fields.text("traceparent")));
     return fields.get("timeout_ms") == null ? builder : builder.timeout(duration("timeout_ms"));
   }
