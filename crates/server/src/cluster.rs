@@ -22,6 +22,7 @@ mod subject;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use handfast_log::LogError;
 use handfast_node::{
     Config, StartError,
@@ -36,6 +37,7 @@ use tokio::{
 
 use self::{life::Life, state::State};
 use crate::{
+    boxed::{self, Shutdown},
     http::{
         listen::{ListenError, Listener, Patience},
         room::Room,
@@ -116,6 +118,11 @@ pub async fn serve_reloading(
     cluster: ClusterConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ClusterError> {
+    boxed::serve_until(shutdown, |shutdown| boxed_member(None, reloader, cluster, shutdown)).await
+}
+
+/// Binds the configured address, after it has prepared the process.
+async fn bind(reloader: &Reloader) -> Result<Listener, ClusterError> {
     prepare_process();
     let config = reloader.config();
     for warning in &config.warnings {
@@ -126,7 +133,7 @@ pub async fn serve_reloading(
     let listener = Listener::take(config.listen, room, Patience::default(), config.tls.as_ref());
     let mut listener = listener.await?;
     reloader.adopt(&mut listener);
-    reloader.watching(serve_with(listener, reloader.clone(), cluster, shutdown)).await
+    Ok(listener)
 }
 
 /// As [`serve`], on a listener that the caller has bound, so that it knows the port.
@@ -139,14 +146,30 @@ pub async fn serve_on(
     cluster: ClusterConfig,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ClusterError> {
-    serve_with(listener, Reloader::fixed(config), cluster, shutdown).await
+    let (listener, reloader) = (Some(listener), Reloader::fixed(config));
+    boxed::serve_until(shutdown, |stop| boxed_member(listener, reloader, cluster, stop)).await
+}
+
+fn boxed_member(
+    listener: Option<Listener>,
+    reloader: Reloader,
+    cluster: ClusterConfig,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), ClusterError>> {
+    Box::pin(async move {
+        let listener = match listener {
+            Some(listener) => listener,
+            None => bind(&reloader).await?,
+        };
+        reloader.watching(serve_with(listener, reloader.clone(), cluster, shutdown)).await
+    })
 }
 
 async fn serve_with(
     listener: Listener,
     reloader: Reloader,
     cluster: ClusterConfig,
-    shutdown: impl Future<Output = ()>,
+    shutdown: Shutdown,
 ) -> Result<(), ClusterError> {
     let config = reloader.config();
     let settings = store_settings(&cluster.store);

@@ -4,6 +4,7 @@
 
 mod about;
 mod api;
+mod boxed;
 mod check;
 pub mod cluster;
 mod console;

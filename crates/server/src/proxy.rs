@@ -32,7 +32,7 @@ use axum::{
     extract::{ConnectInfo, State},
     http::{Request, Response, Uri},
 };
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use handfast_client::{
     Handfast,
     idempotency::{Idempotency, Node, Rule, has_key, system::KeySystem},
@@ -64,10 +64,13 @@ use self::{
     spool::{Spool, Unread},
     upstream::Upstream,
 };
-use crate::http::{
-    door::App,
-    listen::{ListenError, Listener, Patience},
-    room::{self, Room},
+use crate::{
+    boxed::{self, Shutdown},
+    http::{
+        door::App,
+        listen::{ListenError, Listener, Patience},
+        room::{self, Room},
+    },
 };
 
 /// Most connections of clients.
@@ -162,6 +165,14 @@ impl Proxy {
     /// # Errors
     /// It did not start; nothing has happened.
     pub async fn open(config: ProxyConfig) -> Result<Self, ProxyError> {
+        Self::boxed_start(config).await
+    }
+
+    fn boxed_start(config: ProxyConfig) -> BoxFuture<'static, Result<Self, ProxyError>> {
+        Box::pin(Self::start(config))
+    }
+
+    async fn start(config: ProxyConfig) -> Result<Self, ProxyError> {
         let forward = Forward::new(upstream(&config).map_err(ProxyError::Config)?);
         if !config.admin.ip().is_loopback() {
             let why = format!("operators reach a proxy on loopback only, not on {}", config.admin);
@@ -226,6 +237,14 @@ impl Proxy {
     /// # Errors
     /// The log failed.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ProxyError> {
+        boxed::serve_until(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    fn boxed_run(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), ProxyError>> {
+        Box::pin(self.run(shutdown))
+    }
+
+    async fn run(self, shutdown: Shutdown) -> Result<(), ProxyError> {
         let [address, admin] = self.addresses();
         let Self { listener, front, admin: (for_operators, api), own_keys, mut running, broken } =
             self;

@@ -2,6 +2,7 @@
 
 use std::{future::ready, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use handfast_log::LogError;
 use handfast_node::{Config, Node, StartError};
 use handfast_storage::{Directory, Storage as _};
@@ -9,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     api,
+    boxed::{self, Shutdown},
     http::{
         door::App,
         listen::{ListenError, Listener},
@@ -64,6 +66,17 @@ pub async fn serve_reloading(
     reloader: Reloader,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
+    boxed::serve_until(shutdown, |shutdown| boxed_directory(reloader, shutdown)).await
+}
+
+fn boxed_directory(
+    reloader: Reloader,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    Box::pin(serve_directory(reloader, shutdown))
+}
+
+async fn serve_directory(reloader: Reloader, shutdown: Shutdown) -> Result<(), ServeError> {
     prepare_process();
     let config = reloader.config();
     for warning in &config.warnings {
@@ -115,9 +128,20 @@ pub async fn serve_on(
     config: &Config,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeNodeError> {
-    let failure = async { Some(node.failed().await) };
-    let app = api::router(&node, config);
-    run(listener, app, &node, config, shutdown, failure).await.map_err(ServeNodeError::Failed)
+    boxed::serve_until(shutdown, |shutdown| boxed_node(listener, node, config, shutdown)).await
+}
+
+fn boxed_node(
+    listener: Listener,
+    node: Node,
+    config: &Config,
+    shutdown: Shutdown,
+) -> BoxFuture<'_, Result<(), ServeNodeError>> {
+    Box::pin(async move {
+        let failure = async { Some(node.failed().await) };
+        let app = api::router(&node, config);
+        run(listener, app, &node, config, shutdown, failure).await.map_err(ServeNodeError::Failed)
+    })
 }
 
 async fn run<E>(
@@ -125,7 +149,7 @@ async fn run<E>(
     app: App,
     node: &Node,
     config: &Config,
-    shutdown: impl Future<Output = ()>,
+    shutdown: Shutdown,
     failure: impl Future<Output = Option<E>>,
 ) -> Result<(), E> {
     let url = format!("{}://{}", listener.scheme(), listener.address());

@@ -15,6 +15,7 @@ use std::{
     collections::BTreeMap, future::ready, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use handfast_core::{
     protocol::{Message, Peer},
     shard::{Answer, Effect, Input, Inquired, Shard},
@@ -32,11 +33,14 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
 use self::{ages::Ages, claims::Claims, peers::Peers};
-use crate::http::{
-    auth::Auth,
-    door::{App, Door},
-    listen::{ListenError, Listener, Patience},
-    room::{self, Room},
+use crate::{
+    boxed::{self, Shutdown},
+    http::{
+        auth::Auth,
+        door::{App, Door},
+        listen::{ListenError, Listener, Patience},
+        room::{self, Room},
+    },
 };
 
 /// The only stream of a shard's log.
@@ -146,13 +150,19 @@ impl ShardServer {
         if config.token.is_none() && !config.listen.ip().is_loopback() {
             return Err(ShardError::Open(config.listen));
         }
-        let (report, broken) = oneshot::channel();
-        let tasks = Tasks::new(|error| drop(report.send(error)));
-        let opened = Self::start(&config, tasks.clone(), broken).await;
-        if opened.is_err() {
-            tasks.close().await;
-        }
-        opened
+        Self::boxed_start(config).await
+    }
+
+    fn boxed_start(config: ShardConfig) -> BoxFuture<'static, Result<Self, ShardError>> {
+        Box::pin(async move {
+            let (report, broken) = oneshot::channel();
+            let tasks = Tasks::new(|error| drop(report.send(error)));
+            let opened = Self::start(&config, tasks.clone(), broken).await;
+            if opened.is_err() {
+                tasks.close().await;
+            }
+            opened
+        })
     }
 
     async fn start(
@@ -193,6 +203,14 @@ impl ShardServer {
     /// # Errors
     /// The log failed.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ShardError> {
+        boxed::serve_until(shutdown, |shutdown| self.boxed_run(shutdown)).await
+    }
+
+    fn boxed_run(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), ShardError>> {
+        Box::pin(self.run(shutdown))
+    }
+
+    async fn run(self, shutdown: Shutdown) -> Result<(), ShardError> {
         let Self { listener, shared, broken, app } = self;
         let scheme = listener.scheme();
         tracing::info!(address = %listener.address(), scheme, "the shard listens");
