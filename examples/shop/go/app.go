@@ -164,5 +164,5 @@ func serveShop(ctx context.Context) error {
 		respond(w, r.PathValue("id"), http.StatusCreated, s.confirm(r.Context(), r.PathValue("id")))
 	}
 	http.HandleFunc("POST /reservations/{id}/confirm", confirm)
-	return http.ListenAndServe(os.Getenv("SHOP_APP_AT"), nil)
+	return http.ListenAndServe("127.0.0.1:"+os.Getenv("SHOP_APP_PORT"), nil)
 }

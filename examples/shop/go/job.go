@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log"
@@ -17,7 +16,7 @@ import (
 // runNightly adds the new orders to the revenue. Any number of hosts may run it.
 func runNightly(ctx context.Context) error {
 	hf, orders := newClient(), database(open("SHOP_ORDERS"))
-	night, err := time.ParseDuration(cmp.Or(os.Getenv("SHOP_JOB_SECONDS"), "10") + "s")
+	night, err := time.ParseDuration(os.Getenv("SHOP_JOB_SECONDS") + "s")
 	check(err)
 	lock := handfast.Lock{Name: "nightly", TTL: 3 * time.Second}
 	for ; ; time.Sleep(night) {

@@ -20,7 +20,7 @@ func main() {
 }
 
 func newClient() *handfast.Client {
-	hf, err := handfast.New(handfast.Config{URL: os.Getenv("HANDFAST_SERVER")})
+	hf, err := handfast.New(handfast.Config{URL: os.Getenv("SHOP_NODE")})
 	check(err)
 	return hf
 }

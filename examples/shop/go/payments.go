@@ -17,7 +17,7 @@ func servePayments(context.Context) error {
 	http.Handle("POST /charges", payments.Handler(service, addCredit(-1)))
 	http.Handle("POST /refunds", payments.Handler(service, addCredit(1)))
 	http.Handle("POST /receipts", payments.Handler(service, addReceipt))
-	return http.ListenAndServe(os.Getenv("SHOP_PAYMENTS_AT"), nil)
+	return http.ListenAndServe("127.0.0.1:"+os.Getenv("SHOP_PAYMENTS_PORT"), nil)
 }
 
 func addCredit(sign int) handfast.Work[*gorm.DB] {

@@ -24,4 +24,4 @@ def book() -> None:
 while True:
     with suppress(LockHeld):
         book()
-    time.sleep(float(os.environ.get("SHOP_JOB_SECONDS", "10")))
+    time.sleep(float(os.environ["SHOP_JOB_SECONDS"]))

@@ -1,13 +1,15 @@
-"""The tables of the three databases."""
+"""The tables of the three databases. As a program, it creates and fills them."""
 
 import os
 
 from sqlalchemy import create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
+from handfast import barrier, fence
+
 
 def sessions(database: str) -> sessionmaker[Session]:
-    url = os.environ[f"SHOP_{database.upper()}"]
+    url = os.environ[f"SHOP_{database.upper()}"].replace("postgres:", "postgresql+psycopg:", 1)
     return sessionmaker(create_engine(url, pool_pre_ping=True))
 
 
@@ -55,3 +57,19 @@ class Receipt(Payments):
     __tablename__ = "receipt"
     id: Mapped[int] = mapped_column(primary_key=True)
     order_id: Mapped[str]
+
+
+if __name__ == "__main__":
+    with sessions("stock").begin() as db:
+        Stock.metadata.create_all(db.connection())
+        barrier.install(db)
+        db.add(Item(name="book", price=12, count=1000))
+    with sessions("orders").begin() as db:
+        Orders.metadata.create_all(db.connection())
+        barrier.install(db)
+        fence.install(db)
+        db.add(Revenue(id=1, total=0))
+    with sessions("payments").begin() as db:
+        Payments.metadata.create_all(db.connection())
+        barrier.install(db)
+        db.add_all([Card(name="alice", credit=10_000), Card(name="bob", credit=20)])

@@ -1,6 +1,7 @@
 // The shop: an order changes two databases, charges a card, and sends a receipt. All or nothing.
 // A reservation does the same as a saga, and waits for the customer in between.
 
+import { readFileSync } from "node:fs";
 import { eq } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
 import express from "express";
@@ -17,7 +18,7 @@ import { pool, reservation, step } from "./reservations.js";
 import { connect, setting } from "./settings.js";
 import { items, orders } from "./tables.js";
 
-const hf = new Handfast(setting("HANDFAST_URL"), { literalStrings: true });
+const hf = new Handfast(setting("SHOP_NODE"), { literalStrings: true });
 const databases = { stock: drizzle(pool), orders: drizzle(connect("ORDERS")) };
 
 type Order = { id: string; item: string; count: number; card: string };
@@ -58,7 +59,8 @@ const checkOrder: express.RequestHandler = (request, response, next) => {
 };
 
 // New runs get the first version. The others are kept for the runs that are still open.
-const [version = 1, ...kept] = setting("SHOP_VERSIONS").split(",").map(Number);
+const versions = readFileSync(setting("SHOP_VERSIONS_FILE"), "utf8");
+const [version = 1, ...kept] = versions.split(",").map(Number);
 const current = reservation(version);
 const app = express().use(step.mount(current, ...kept.map(reservation)));
 
@@ -104,7 +106,7 @@ app.post("/reservations/:id/confirm", async (request, response) => {
 
 await barrier.createTable(pool);
 await step.register(hf);
-app.listen(Number(setting("SHOP_PORT")), "127.0.0.1", (error) => {
+app.listen(Number(setting("SHOP_APP_PORT")), "127.0.0.1", (error) => {
   if (error) throw error;
-  console.log("ready");
+  console.log("app is ready");
 });

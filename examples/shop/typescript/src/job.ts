@@ -8,7 +8,7 @@ import { createFenceTable, guard, Handfast, localTransaction } from "handfast";
 import { connect, setting } from "./settings.js";
 import { orders, revenue } from "./tables.js";
 
-const hf = new Handfast(setting("HANDFAST_URL"), { literalStrings: true });
+const hf = new Handfast(setting("SHOP_NODE"), { literalStrings: true });
 const pool = connect("ORDERS");
 await createFenceTable(pool);
 
@@ -29,7 +29,7 @@ async function book(): Promise<void> {
   });
 }
 
-console.log("ready");
+console.log("job is ready");
 for (;;) {
   await book().catch(console.error);
   await sleep(Number(setting("SHOP_JOB_SECONDS")) * 1000);

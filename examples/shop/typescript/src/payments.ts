@@ -38,5 +38,5 @@ express()
   .post("/receipts", receipt)
   .listen(Number(setting("SHOP_PAYMENTS_PORT")), "127.0.0.1", (error) => {
     if (error) throw error;
-    console.log("ready");
+    console.log("payments is ready");
   });

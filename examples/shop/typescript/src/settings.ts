@@ -9,8 +9,5 @@ export function setting(name: string): string {
 
 /** A pool for one of the shop's databases. */
 export function connect(database: "STOCK" | "ORDERS" | "PAYMENTS"): pg.Pool {
-  return new pg.Pool({ connectionString: setting(`SHOP_${database}_DB`) }).on(
-    "error",
-    console.error,
-  );
+  return new pg.Pool({ connectionString: setting(`SHOP_${database}`) }).on("error", console.error);
 }

@@ -1,4 +1,4 @@
-// The tables, as Drizzle sees them. `stage/databases.ts` creates them.
+// The tables, as Drizzle sees them. The files in `tables` create them.
 
 import { boolean, integer, pgTable, text } from "drizzle-orm/pg-core";
 

@@ -1,23 +1,46 @@
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { Handfast } from "handfast";
 import pg from "pg";
 
-import { Stage } from "../stage/stage.js";
+const postgres = process.env.SHOP_POSTGRES ?? process.env.HANDFAST_TEST_POSTGRES?.split(",")[0];
+const stage = spawn(fileURLToPath(new URL("../../start", import.meta.url)), {
+  env: { ...process.env, SHOP_POSTGRES: postgres, SHOP_PORT: "0", SHOP_JOB_SECONDS: "0.1" },
+});
+const ended = once(stage, "exit");
+/** The latest value of each `NAME: VALUE` that `start` has printed. */
+const printed: Record<string, string> = {};
+createInterface(stage.stdout).on("line", (line) => {
+  const [name = "", value = ""] = line.split(": ");
+  printed[name] = value;
+});
+let log = "";
+stage.stderr.on("data", (text) => (log += String(text)));
 
 const pools = new Map<string, pg.Pool>();
 
+function address(role: string): string {
+  const [pathname, host] = printed[`database ${role}`]!.split(" at ");
+  return Object.assign(new URL(postgres || `postgres://postgres@${host}`), { pathname }).href;
+}
+
 /** Keeps its connections, because a new one costs far more than a statement. */
-async function query(url: string, sql: string): Promise<Record<string, unknown>[]> {
+async function query(role: string, sql: string): Promise<Record<string, unknown>[]> {
+  const url = address(role);
   const pool = pools.get(url) ?? new pg.Pool({ connectionString: url }).on("error", () => null);
   pools.set(url, pool);
   return (await pool.query(sql)).rows;
 }
 
-/** Repeats a check until it passes. After a minute, its error is thrown. */
+/** Repeats a check until it passes. After two minutes, its error is thrown. */
 async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
-  const end = Date.now() + 60_000;
+  const end = Date.now() + 120_000;
   for (let pause = 20; ; pause = Math.min(pause * 1.5, 250)) {
     try {
       return await check();
@@ -28,33 +51,49 @@ async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
   }
 }
 
+/** Waits until the log gets a line with this text. */
+function logged(text: RegExp): Promise<void> {
+  const from = log.length;
+  return eventually(() => assert.match(log.slice(from), text));
+}
+
+/** Kills a process, and waits until its successor has logged this. */
+async function crash(name: string, text = new RegExp(`${name} is ready`)): Promise<void> {
+  const pid = printed[`process ${name}`];
+  process.kill(Number(pid), "SIGKILL");
+  const isReady = async () => assert.ok((await fetch(`${printed.node}/readyz`)).ok);
+  if (name !== "node") await logged(text);
+  await eventually(() => assert.notEqual(printed[`process ${name}`], pid));
+  if (name === "node") await eventually(isReady);
+}
+
 /** Sends a request until it gets one of these statuses, as a customer's program must. */
-function post(stage: Stage, path: string, body: object, statuses = [201, 409]): Promise<number> {
+function post(path: string, body: object, statuses = [201, 409]): Promise<number> {
   return eventually(async () => {
     const headers = { "content-type": "application/json" };
     const request = { method: "POST", headers, body: JSON.stringify(body) };
-    const response = await fetch(stage.url + path, request);
+    const response = await fetch(printed.shop + path, request);
     const text = await response.text();
     assert.ok(statuses.includes(response.status), text);
     return response.status;
   });
 }
 
-function order(stage: Stage, id: string, card = "alice", count = 1): Promise<number> {
-  return post(stage, "/orders", { id, item: "book", count, card });
+function order(id: string, card = "alice", count = 1): Promise<number> {
+  return post("/orders", { id, item: "book", count, card });
 }
 
-function reserve(stage: Stage, id: string, card = "alice", count = 1): Promise<number> {
-  return post(stage, "/reservations", { id, item: "book", count, card }, [202, 409]);
+function reserve(id: string, card = "alice", count = 1): Promise<number> {
+  return post("/reservations", { id, item: "book", count, card }, [202, 409]);
 }
 
-function confirm(stage: Stage, id: string): Promise<number> {
-  return post(stage, `/reservations/${id}/confirm`, {});
+function confirm(id: string): Promise<number> {
+  return post(`/reservations/${id}/confirm`, {});
 }
 
-async function checkBooks({ databases }: Stage, told: string[]): Promise<void> {
-  const column = async (database: keyof typeof databases, sql: string) =>
-    (await query(databases[database], sql)).map((row) => Object.values(row)[0]);
+async function checkBooks(told: string[]): Promise<void> {
+  const column = async (role: string, sql: string) =>
+    (await query(role, sql)).map((row) => Object.values(row)[0]);
   const [ids, sold] = [told.toSorted(), told.length];
   assert.deepEqual((await column("orders", "SELECT id FROM orders")).sort(), ids);
   assert.deepEqual((await column("payments", "SELECT order_id FROM receipts")).sort(), ids);
@@ -69,45 +108,38 @@ async function checkBooks({ databases }: Stage, told: string[]): Promise<void> {
 }
 
 test("the shop keeps its books through kills of every process, and a deployment", async (t) => {
-  const postgres = process.env.SHOP_POSTGRES ?? process.env.HANDFAST_TEST_POSTGRES?.split(",")[0];
-  const stage = new Stage({
-    postgres,
-    jobSeconds: 0.1,
-    print: process.env.SHOP_LOG ? console.error : () => undefined,
-  });
   t.after(async () => {
     await Promise.all([...pools.values()].map((pool) => pool.end()));
-    await stage.stop();
+    stage.kill();
+    await ended;
+    if (process.env.SHOP_LOG) console.error(log);
   });
-  await stage.start();
-  const crash = async (name: string) => stage.processes.get(name)!.crash();
+  await eventually(() => assert.ok(printed.shop && log.includes("job is ready"), log));
 
-  assert.equal(await order(stage, "first"), 201);
-  assert.equal(await order(stage, "first"), 201);
-  assert.equal(await order(stage, "declined", "bob", 2), 409);
-  assert.equal(await order(stage, "sold-out", "alice", 1001), 409);
+  assert.equal(await order("first"), 201);
+  assert.equal(await order("first"), 201);
+  assert.equal(await order("declined", "bob", 2), 409);
+  assert.equal(await order("sold-out", "alice", 1001), 409);
   const told = ["first"];
 
   // The application dies while its charge waits for the card's row. The undo must refund it.
-  const blocker = new pg.Client(stage.databases.payments);
+  const blocker = new pg.Client(address("payments"));
   await blocker.connect();
   await blocker.query("BEGIN; SELECT FROM cards FOR UPDATE");
-  const orphan = order(stage, "orphan");
+  const orphan = order("orphan");
   const waiting =
     "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-  await eventually(async () =>
-    assert.notEqual((await query(stage.databases.payments, waiting)).length, 0),
-  );
+  await eventually(async () => assert.notEqual((await query("payments", waiting)).length, 0));
   await Promise.all([crash("app"), blocker.end()]);
   assert.equal(await orphan, 409);
 
   // These two stay open through the kills and the deployment.
-  const hf = new Handfast(stage.nodeUrl);
-  await Promise.all([reserve(stage, "patient"), reserve(stage, "poor", "bob", 2)]);
+  const hf = new Handfast(printed.node!);
+  await Promise.all([reserve("patient"), reserve("poor", "bob", 2)]);
 
   let [isOpen, sent] = [true, 0];
-  const reserveAndConfirm = (id: string) => reserve(stage, id).then(() => confirm(stage, id));
-  const customer = async (buy = (id: string) => order(stage, id)) => {
+  const reserveAndConfirm = (id: string) => reserve(id).then(() => confirm(id));
+  const customer = async (buy = (id: string) => order(id)) => {
     while (isOpen) {
       const id = `o${sent++}`;
       if ((await buy(id)) === 201) told.push(id);
@@ -127,14 +159,16 @@ test("the shop keeps its books through kills of every process, and a deployment"
       ["app", "payments", "job", "node"],
     ]) {
       await sell();
-      await Promise.all(names.map(crash));
+      await Promise.all(names.map((name) => crash(name)));
     }
     await sell();
 
-    await assert.rejects(stage.deploy("2"), /reservation@1 has open runs.*order-patient.*hold/);
-    await stage.deploy("2,1");
-    assert.equal(await reserve(stage, "patient"), 202);
-    assert.deepEqual([await confirm(stage, "patient"), await confirm(stage, "poor")], [201, 409]);
+    writeFileSync(printed.versions!, "2");
+    await crash("app", /reservation@1 has open runs.*order-patient.*hold/);
+    writeFileSync(printed.versions!, "2,1");
+    await logged(/app is ready/);
+    assert.equal(await reserve("patient"), 202);
+    assert.deepEqual([await confirm("patient"), await confirm("poor")], [201, 409]);
     assert.equal(await reserveAndConfirm("later"), 201);
     assert.equal((await hf.get("order-later")).saga, "reservation@2");
     told.push("patient", "later");
@@ -155,7 +189,8 @@ test("the shop keeps its books through kills of every process, and a deployment"
       assert.match((await hf.get(`order-${id}`)).state, /^(committed|aborted)$/),
     );
   }
-  await eventually(() => checkBooks(stage, told));
-  await stage.deploy("2");
+  await eventually(() => checkBooks(told));
+  writeFileSync(printed.versions!, "2");
+  await crash("app");
   t.diagnostic(`${told.length} orders committed, ${sent + 7 - told.length} aborted`);
 });
