@@ -40,11 +40,13 @@ var compounds = []string{"case", "for", "if", "loop", "repeat", "while"}
 
 // These patterns are for the result of phrase.
 var (
-	commitsNothing = regexp.MustCompile(`^((create|drop) (or replace )?temporary|drop prepare|` +
-		`truncate \(|analyze (select|insert|update|delete|replace|with|format)) `)
+	commitsNothing = regexp.MustCompile(`^(create (or replace )?temporary table|drop temporary|` +
+		`drop prepare|truncate \(|analyze (select|insert|update|delete|replace|with|format)) `)
 	controlInCompound = regexp.MustCompile(
-		`^(commit|rollback|savepoint|xa|start transaction|begin (;|work)|set password) |^begin $`)
-	setsAutocommit = regexp.MustCompile(`^autocommit (?:: )?= (?:(0|off|false|'off') )?`)
+		`^(commit|rollback|savepoint|xa|start transaction|set password) `)
+	// A column may be called `begin`, so this counts only after a semicolon.
+	beginsTransaction = regexp.MustCompile(`^begin (; |work |$)`)
+	setsAutocommit    = regexp.MustCompile(`^autocommit (?:: )?= (?:(0|off|false|'off') )?`)
 )
 
 // classify reads a text, which may have several statements.
@@ -104,7 +106,7 @@ func isCompound(head []string) bool {
 
 // phrase returns the first tokens in lower case, each with a space after it.
 func phrase(tokens []string) string {
-	return strings.ToLower(strings.Join(tokens[:min(len(tokens), 4)], " ")) + " "
+	return strings.ToLower(strings.Join(tokens[:min(len(tokens), 5)], " ")) + " "
 }
 
 func commitsImplicitly(verb string, tokens []string) bool {
@@ -123,7 +125,8 @@ func classifyAll(tokens []string) statement {
 			}
 		}
 		if hasStatements && previous != "@" && previous != "." &&
-			(commitsImplicitly(word, rest) || controlInCompound.MatchString(phrase(rest))) {
+			(commitsImplicitly(word, rest) || controlInCompound.MatchString(phrase(rest)) ||
+				previous == ";" && beginsTransaction.MatchString(phrase(rest))) {
 			return statement{forbidden, "`" + strings.ToUpper(word) + "` in a compound statement"}
 		}
 	}

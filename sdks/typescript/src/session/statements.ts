@@ -24,8 +24,8 @@ const LEVEL = new RegExp(`isolation level (${LEVELS.join("|")})`);
 const NAMED = /^(savepoint|release|rollback(?: work| transaction)? to)(?: savepoint\b)? ?(.+)$/i;
 /** MySQL commits before these statements. Only in an XA branch does it refuse them itself. */
 const DDL =
-  String.raw`(?:create|drop)(?!\s+(?:or\s+replace\s+)?temporary\b|\s+prepare\b)|` +
-  String.raw`alter|rename|grant|revoke|truncate(?!\s*\()`;
+  String.raw`create(?!\s+(?:or\s+replace\s+)?temporary\s+table\b)|` +
+  String.raw`drop(?!\s+(?:temporary|prepare)\b)|alter|rename|grant|revoke|truncate(?!\s*\()`;
 const COMMITS_IMPLICITLY = new RegExp(
   String.raw`^(?:${DDL}|lock|optimize|repair|check|flush|reset|(?:un)?install|` +
     String.raw`analyze\s+(?:\w+\s+)?tables?|(?:cache|load)\s+index|set\s+password|` +
@@ -33,8 +33,8 @@ const COMMITS_IMPLICITLY = new RegExp(
   "i",
 );
 const ENDS_IN_COMPOUND = new RegExp(
-  String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|` +
-    String.raw`begin(?=\s*(?:;|$|work\b))|${DDL})(?![\w$])`,
+  String.raw`;\s*begin\s*(?:;|$|work\b)|` +
+    String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|${DDL})(?![\w$])`,
   "i",
 );
 

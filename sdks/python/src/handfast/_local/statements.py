@@ -27,8 +27,10 @@ _SAVEPOINT = re.compile(
     re.IGNORECASE,
 )
 _ENDS = re.compile(r"(COMMIT|END|ROLLBACK|ABORT|PREPARE\s+TRANSACTION)\b", re.IGNORECASE)
+# MariaDB does commit before it creates a temporary sequence.
+_COMMITS_NOTHING = r"CREATE\s+(OR\s+REPLACE\s+)?TEMPORARY\s+TABLE\b|DROP\s+(TEMPORARY|PREPARE)\b"
 _ENDS_IN_MYSQL = re.compile(
-    r"(?!(CREATE|DROP)\s+(OR\s+REPLACE\s+)?TEMPORARY\b|DROP\s+PREPARE\b)"
+    rf"(?!{_COMMITS_NOTHING})"
     r"(BEGIN|START|CREATE|ALTER|DROP|RENAME|TRUNCATE|LOCK|GRANT|REVOKE|OPTIMIZE|REPAIR|CHECK|FLUSH|"
     r"RESET|(UN)?INSTALL|ANALYZE\s+(\w+\s+)?TABLES?|XA\s+(END|PREPARE|COMMIT|ROLLBACK)|"
     r"(CACHE|LOAD)\s+INDEX|SET\s+PASSWORD|"
@@ -40,9 +42,9 @@ _FUNCTION_BODY = re.compile(r"CREATE\b.*\bBEGIN\s+ATOMIC\b(?!\s+END\b)", re.IGNO
 # MariaDB runs such a block at once.
 _COMPOUND = re.compile(r"(BEGIN\s+NOT\s+ATOMIC|IF|CASE|LOOP|WHILE|REPEAT|FOR)\b", re.IGNORECASE)
 _ENDS_IN_COMPOUND = re.compile(
+    r";\s*BEGIN\s*(;|\Z|WORK\b)|"
     r"(?<![\w$@.`])(COMMIT|ROLLBACK|START\s+TRANSACTION|ALTER|RENAME|GRANT|REVOKE|"
-    r"BEGIN(?=\s*(;|\Z|WORK\b))|"
-    r"TRUNCATE(?!\s*\()|(CREATE|DROP)(?!\s+(OR\s+REPLACE\s+)?TEMPORARY|\s+PREPARE))(?![\w$])",
+    rf"TRUNCATE(?!\s*\()|(?!{_COMMITS_NOTHING})(CREATE|DROP))(?![\w$])",
     re.IGNORECASE,
 )
 

@@ -42,11 +42,12 @@ record SqlEffect(Kind kind, String name) {
               .split(" "));
   private static final Pattern COMMITS_NOTHING =
       Pattern.compile(
-          "((create|drop) (or replace )?temporary|drop prepare|truncate \\(|"
+          "(create (or replace )?temporary table|drop (temporary|prepare)|truncate \\(|"
               + "analyze (select|insert|update|delete|replace|with|format)) ");
   private static final Pattern CONTROL_IN_COMPOUND =
-      Pattern.compile(
-          "(commit|rollback|savepoint|xa|start transaction|begin (;|work)|set password) |begin $");
+      Pattern.compile("(commit|rollback|savepoint|xa|start transaction|set password) ");
+  // A column may be called `begin`, so this counts only after a semicolon.
+  private static final Pattern BEGINS_TRANSACTION = Pattern.compile("begin (; |work |$)");
   private static final Pattern ENABLES_AUTOCOMMIT =
       Pattern.compile("autocommit (: )?= (?!(0|off|false|'off') )");
 
@@ -165,7 +166,8 @@ record SqlEffect(Kind kind, String name) {
         return refused("set password");
       } else if (isCompound && !previous.equals("@") && !previous.equals(".")) {
         boolean commits = MYSQL_IMPLICIT_COMMITS.contains(word) && !begins(rest, COMMITS_NOTHING);
-        if (commits || begins(rest, CONTROL_IN_COMPOUND)) {
+        boolean beginsAnother = previous.equals(";") && begins(rest, BEGINS_TRANSACTION);
+        if (commits || beginsAnother || begins(rest, CONTROL_IN_COMPOUND)) {
           return forbidden(refused(word).name + " in a compound statement");
         }
       }
@@ -175,7 +177,7 @@ record SqlEffect(Kind kind, String name) {
 
   /** Matches the first tokens in lower case, each with a space after it. */
   private static boolean begins(List<String> tokens, Pattern pattern) {
-    String phrase = String.join(" ", tokens.subList(0, Math.min(tokens.size(), 4))) + " ";
+    String phrase = String.join(" ", tokens.subList(0, Math.min(tokens.size(), 5))) + " ";
     return pattern.matcher(phrase.toLowerCase(Locale.ROOT)).lookingAt();
   }
 
