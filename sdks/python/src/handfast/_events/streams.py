@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
+import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -324,3 +325,7 @@ def _is_race(error: BadRequest) -> bool:
     failed: Any = error.problem.get("failed_checks", [])
     is_closed = any((check.get("stream") or {}).get("closed") for check in failed)
     return error.code == "events_conflict" and not is_closed
+
+
+# Pickles from earlier versions look for these classes under this name.
+sys.modules["handfast._decider"] = sys.modules[__name__]
