@@ -27,12 +27,12 @@ create_tables() {
     sql "$SHOP_PAYMENTS" < "$1/payments.sql"
 }
 
-# claim_port VARIABLE: the system gives no client a port of this range, and the directory keeps
-# other shops away, so the port stays free while its program restarts.
+# claim_port VARIABLE: neither clients nor Handfast's demos get a port of this range, and the
+# directory keeps other shops away, so the port stays free while its program restarts.
 claim_port() {
     local port
     for _ in {1..100}; do
-        port=$((20000 + RANDOM % 12000))
+        port=$((30000 + RANDOM % 2700))
         if ! (: <> "/dev/tcp/127.0.0.1/$port") && mkdir "/tmp/shop-port-$port"; then
             at_end rmdir "/tmp/shop-port-$port"
             printf -v "$1" %s "$port"
