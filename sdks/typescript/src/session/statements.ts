@@ -33,7 +33,9 @@ const COMMITS_IMPLICITLY = new RegExp(
   "i",
 );
 const ENDS_IN_COMPOUND = new RegExp(
-  String.raw`;\s*begin\s*(?:;|$|work\b)|` +
+  String.raw`;\s*(?:begin\s*(?:;|$|work\b)|(?:flush|reset)\s)|` +
+    String.raw`\b(?:lock|analyze|optimize|repair|check|flush)\s+` +
+    String.raw`(?:(?:local|no_write_to_binlog)\s+)?(?:tables?|logs|privileges|status)\b|` +
     String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|${DDL})(?![\w$])`,
   "i",
 );

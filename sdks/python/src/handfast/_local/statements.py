@@ -42,7 +42,9 @@ _FUNCTION_BODY = re.compile(r"CREATE\b.*\bBEGIN\s+ATOMIC\b(?!\s+END\b)", re.IGNO
 # MariaDB runs such a block at once.
 _COMPOUND = re.compile(r"(BEGIN\s+NOT\s+ATOMIC|IF|CASE|LOOP|WHILE|REPEAT|FOR)\b", re.IGNORECASE)
 _ENDS_IN_COMPOUND = re.compile(
-    r";\s*BEGIN\s*(;|\Z|WORK\b)|"
+    r";\s*(BEGIN\s*(;|\Z|WORK\b)|(FLUSH|RESET)\s)|"
+    r"\b(LOCK|ANALYZE|OPTIMIZE|REPAIR|CHECK|FLUSH)\s+(LOCAL\s+|NO_WRITE_TO_BINLOG\s+)?"
+    r"(TABLES?|LOGS|PRIVILEGES|STATUS)\b|"
     r"(?<![\w$@.`])(COMMIT|ROLLBACK|START\s+TRANSACTION|ALTER|RENAME|GRANT|REVOKE|"
     rf"TRUNCATE(?!\s*\()|(?!{_COMMITS_NOTHING})(CREATE|DROP))(?![\w$])",
     re.IGNORECASE,
