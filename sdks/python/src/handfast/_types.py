@@ -12,7 +12,8 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import Any
 
-from . import json
+from . import _models, json
+from ._models import is_model
 
 Schema = dict[str, Any]
 
@@ -40,13 +41,13 @@ class Misfit(ValueError):
     """A JSON value is not of the declared type."""
 
 
-def _parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
+def parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
     """The class or special form of a hint, and its arguments."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if origin is typing.Annotated or _name(origin) in ("Required", "NotRequired", "ReadOnly"):
-        return _parts(arguments[0])
+        return parts(arguments[0])
     if inner := getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None):
-        return _parts(inner)
+        return parts(inner)
     if origin is types.UnionType:
         return typing.Union, arguments
     return {None: _NONE, object: Any}.get(kind := origin or hint, kind), arguments
@@ -57,15 +58,11 @@ def _name(form: Any) -> str | None:
     return getattr(form, "_name", None)
 
 
-def _is_model(kind: Any) -> bool:
-    return hasattr(kind, "model_json_schema")
-
-
-def _is_enum(kind: Any) -> bool:
+def is_enum(kind: Any) -> bool:
     return isinstance(kind, enum.EnumMeta)
 
 
-def _fields(kind: Any) -> dict[str, tuple[Any, bool]] | None:
+def fields_of(kind: Any) -> dict[str, tuple[Any, bool]] | None:
     """The hint of each field of a dataclass or TypedDict, and whether the field is required."""
     if dataclasses.is_dataclass(kind):
         hints, missing = typing.get_type_hints(kind), dataclasses.MISSING
@@ -87,12 +84,12 @@ def _fields(kind: Any) -> dict[str, tuple[Any, bool]] | None:
 
 def names_none(hint: Any) -> bool:
     """Whether it is a union with `None`."""
-    kind, arguments = _parts(hint)
+    kind, arguments = parts(hint)
     return kind is typing.Union and _NONE in arguments
 
 
 def allows_none(hint: Any) -> bool:
-    return names_none(hint) or _parts(hint)[0] in (Any, _NONE)
+    return names_none(hint) or parts(hint)[0] in (Any, _NONE)
 
 
 def schema_of(hint: Any, outer: tuple[Any, ...] = ()) -> Schema:
@@ -100,14 +97,14 @@ def schema_of(hint: Any, outer: tuple[Any, ...] = ()) -> Schema:
 
     It has no names or descriptions, whose change would need a new version of a saga.
     """
-    kind, arguments = _parts(hint)
+    kind, arguments = parts(hint)
     if kind is Any or kind in outer:
         return {}
     if kind in _SCALARS:
         return dict(_SCALARS[kind])
-    if kind is typing.Literal or _is_enum(kind):
+    if kind is typing.Literal or is_enum(kind):
         return {"enum": [plain(one) for one in arguments or kind]}
-    if _is_model(kind):
+    if is_model(kind):
         whole = kind.model_json_schema()
         return dict(_without_names(whole, whole.get("$defs", {}), ()))
     inner = [schema_of(one, outer) for one in arguments if one is not ...]
@@ -119,7 +116,7 @@ def schema_of(hint: Any, outer: tuple[Any, ...] = ()) -> Schema:
         return {"type": "array", "items": inner[0] if inner else {}}
     if kind in (dict, abc.Mapping):
         return {"type": "object", "additionalProperties": inner[1] if inner else {}}
-    if (fields := _fields(kind)) is None:
+    if (fields := fields_of(kind)) is None:
         raise TypeError(f"{hint!r} is not JSON: use a dataclass, a TypedDict or a pydantic model")
     properties = {name: schema_of(one, (*outer, kind)) for name, (one, _) in fields.items()}
     # With these, the node's conditions see the same input as the functions.
@@ -154,7 +151,7 @@ def _without_names(schema: Any, definitions: Schema, outer: tuple[str, ...]) -> 
 
 def plain(value: Any) -> Any:
     """A copy of a value that `json.dumps` takes."""
-    if _is_model(type(value)):
+    if is_model(type(value)):
         return json.loads(value.model_dump_json(by_alias=True, round_trip=True))
     if isinstance(value, enum.Enum):
         value = value.value
@@ -168,21 +165,40 @@ def plain(value: Any) -> Any:
     return value
 
 
+def write(value: Any, schema: Schema | None = None) -> Any:
+    """The JSON of a value, with the parts that a model would lose. `schema` is that of an input."""
+    try:
+        tree = plain(value)
+    except (ValueError, RuntimeError):
+        # pydantic writes only bytes that are UTF-8.
+        tree = plain(_models.with_bytes_as_text(value))
+    tree = _models.restored(value, tree, write)
+    return json.loads(json.dumps(as_input(tree, schema) if schema else tree))
+
+
 def as_input(value: Any, *schemas: Any) -> Any:
     """Writes decimals as text where a schema takes that, because the node would round a number."""
-    fits = [one for each in schemas if each for one in each.get("anyOf", [each])]
+    fits = alternatives(schemas)
     if isinstance(value, Decimal):
         return format(value, "f") if any("string" in one.get("type", ()) for one in fits) else value
     if isinstance(value, dict):
         return {
-            key: as_input(item, *(_inner(one, key) for one in fits)) for key, item in value.items()
+            key: as_input(item, *(inner_schema(one, key) for one in fits))
+            for key, item in value.items()
         }
     if isinstance(value, list):
-        return [as_input(item, *(_inner(one, at) for one in fits)) for at, item in enumerate(value)]
+        return [
+            as_input(item, *(inner_schema(one, at) for one in fits))
+            for at, item in enumerate(value)
+        ]
     return value
 
 
-def _inner(schema: Schema, key: Any) -> Schema | None:
+def alternatives(schemas: abc.Iterable[Schema | None]) -> list[Schema]:
+    return [one for each in schemas if each for one in each.get("anyOf", [each])]
+
+
+def inner_schema(schema: Schema, key: Any) -> Schema | None:
     named = schema.get("properties") or dict(enumerate(schema.get("prefixItems", ())))
     inner = named.get(key) or schema.get("items") or schema.get("additionalProperties")
     return inner if isinstance(inner, dict) else None
@@ -191,7 +207,7 @@ def _inner(schema: Schema, key: Any) -> Schema | None:
 def load(hint: Any, value: Any, place: str) -> Any:
     """Makes a value of a type from what `json.loads` gives. Raises `Misfit`."""
     try:
-        return _load(*_parts(hint), value, place)
+        return _load(*parts(hint), value, place)
     except Misfit:
         raise
     except (ValueError, TypeError, ArithmeticError) as error:
@@ -203,17 +219,17 @@ def _load(kind: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
         return value
     if kind in _SCALARS:
         return _scalar(kind, value)
-    if _is_enum(kind):
+    if is_enum(kind):
         return kind(value)
-    if _is_model(kind):
+    if is_model(kind):
         # A strict model would refuse the text of a date.
-        return kind.model_validate(value, strict=False)
+        return kind.model_validate(_models.with_bytes(value), strict=False)
     if kind is typing.Literal:
         for one in arguments:
             if plain(one) == value:
                 return one
     elif kind is typing.Union:
-        return _first_fit(arguments, value, place)
+        return _best_fit(arguments, value, place)
     elif kind in _LISTS:
         if isinstance(value, list):
             is_fixed = kind is tuple and arguments and ... not in arguments
@@ -225,23 +241,40 @@ def _load(kind: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
     raise ValueError(f"it is no {getattr(kind, '__name__', kind)}")
 
 
-def _first_fit(hints: tuple[Any, ...], value: Any, place: str) -> Any:
-    misfits = []
+def _best_fit(hints: tuple[Any, ...], value: Any, place: str) -> Any:
+    """The member of a union that writes this JSON, or else the first that drops fewest fields."""
+    fits, misfits = [], []
     # A value that is of one of the types already stays as it is.
     for hint in sorted(hints, key=lambda hint: hint is not type(value)):
         try:
-            return load(hint, value, place)
+            loaded = load(hint, value, place)
         except Misfit as misfit:
             misfits.append(misfit)
-    raise misfits[0]
+            continue
+        if loaded is value or sum(one is not _NONE for one in hints) == 1:
+            return loaded
+        fits.append(loaded)
+    if not fits:
+        raise misfits[0]
+    return fits[0] if len(fits) == 1 else min(fits, key=lambda one: _distance(value, write(one)))
+
+
+def _distance(value: Any, rewritten: Any) -> tuple[int, bool]:
+    """How many fields `rewritten` lacks, and whether it differs otherwise."""
+    if isinstance(value, list) and isinstance(rewritten, list):
+        value, rewritten = dict(enumerate(value)), dict(enumerate(rewritten))
+    if not (isinstance(value, dict) and isinstance(rewritten, dict)):
+        return 0, str(value) != str(rewritten)
+    inner = [_distance(item, rewritten[key]) for key, item in value.items() if key in rewritten]
+    dropped = len(value) - len(inner) + sum(count for count, _ in inner)
+    return dropped, len(rewritten) > len(inner) or any(differs for _, differs in inner)
 
 
 def _object(kind: Any, arguments: tuple[Any, ...], value: dict[str, Any], place: str) -> Any:
-    if (fields := _fields(kind)) is None:
+    if (fields := fields_of(kind)) is None:
         key, item = arguments or (Any, Any)
-        is_number = _parts(key)[0] is int
         return {
-            int(name) if is_number else load(key, name, place): load(item, one, f"{place}.{name}")
+            _key(key, name, place): load(item, one, f"{place}.{name}")
             for name, one in value.items()
         }
     given = {}
@@ -250,7 +283,29 @@ def _object(kind: Any, arguments: tuple[Any, ...], value: dict[str, Any], place:
             given[name] = load(hint, value[name], f"{place}.{name}")
         elif is_required:
             raise Misfit(f"`{place}.{name}` is missing")
-    return kind(**given)
+    made = kind(**given)
+    for one in dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ():
+        if not one.init and one.name in value and _makes_new_values(one.default_factory):
+            item = load(typing.get_type_hints(kind)[one.name], value[one.name], place)
+            object.__setattr__(made, one.name, item)
+    return made
+
+
+def _makes_new_values(factory: Any) -> bool:
+    """Other fields that the constructor does not take are derived, so no sender may set them."""
+    if factory is dataclasses.MISSING:
+        return False
+    first = factory()
+    return isinstance(first, date) or first != factory()
+
+
+def _key(hint: Any, name: str, place: str) -> Any:
+    if parts(hint)[0] is int:
+        return int(name)
+    try:
+        return load(hint, name, place)
+    except Misfit:
+        return load(hint, json.loads(name), place)
 
 
 def _scalar(kind: Any, value: Any) -> Any:

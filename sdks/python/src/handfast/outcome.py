@@ -213,7 +213,7 @@ async def run_saga(
     link: Link, name: str | Saga, within: float, traceparent: str | None, **fields: Any
 ) -> wire.Transaction:
     if isinstance(name, Saga):
-        return await _run_own_version(link, name, within, traceparent, name._run_fields(fields))
+        return await _run_own_version(link, name, within, traceparent, fields)
     return await _run_stored(link, name, within, trace(traceparent), fields)
 
 
@@ -230,18 +230,24 @@ async def _run_stored(
 async def _run_own_version(
     link: Link, saga: Saga, within: float, traceparent: str | None, fields: dict[str, Any]
 ) -> wire.Transaction:
-    headers = trace(traceparent) | saga._headers()
+    if fields.get("version") not in (None, saga.version):
+        raise ValueError(f"`{saga}` runs only with its own version")
+    headers, input = trace(traceparent) | saga._headers(), saga._write_input(fields["input"])
+    fields = {**fields, "input": input.sent, "version": saga.version}
     try:
         return await _run_stored(link, saga.name, within, headers, fields)
     except BadRequest as error:
         if error.code != "other_content" or fields["gid"] is None:
             raise
-        # A caller's retry may reach other code after a deployment, and must still get its run.
+        # A caller's retry has new defaults, and may reach other code. It must still get its run.
         run = await link.json("GET", path_of(fields["gid"]))
         name, _, version = run.get("saga", "").partition("@")
-        if name != saga.name or int(version) == saga.version:
+        if name != saga.name:
             raise
-    return await _run_stored(link, name, within, headers, {**fields, "version": int(version)})
+        repeated = {**fields, "input": input.as_in(run.get("input")), "version": int(version)}
+        if repeated == fields:
+            raise
+    return await _run_stored(link, name, within, headers, repeated)
 
 
 async def delete_saga(link: Link, name: str) -> None:

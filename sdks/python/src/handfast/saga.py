@@ -11,8 +11,10 @@ from . import _types, json, wire
 from ._fields import durations
 from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
+from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from .branches import Adds, Time, exact
+from .errors import BadRequest
 
 __all__ = ["Saga", "Step"]
 
@@ -55,7 +57,8 @@ class Step(Generic[P, T]):
         if "undo" in self._functions:
             raise ValueError(f"`{self.name}` has an undo already")
         null_if = "no attempt of the step has returned" if self._is_external else None
-        sources = {**self._sources, "output": Source(self._output_hint(), null_if)}
+        output = Source(self._output_hint(), null_if, self._functions["do"].readers)
+        sources = {**self._sources, "output": output}
         undo = self._functions["undo"] = Function(work, f"the undo of {self.name}", sources)
         body = undo.body(has_items="for_each" in self._branch, is_after_abort=False)
         self._branch["undo"] = {**self._branch["do"], "body": body}
@@ -120,9 +123,11 @@ class Saga(Adds[None]):
         schema = None if input is None else _types.schema_of(input)
         if schema is not None and schema.get("type") != "object":
             raise TypeError("`input` is a dataclass, a TypedDict or a pydantic model")
+        losses.check_type(input)
         self.name, self.version, self.resource, self.prefix = name, version, resource, prefix
         self._input = Any if input is None else input
-        self._fields = present(input=schema, deadline=deadline, **fields)
+        self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
+        self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
 
@@ -174,6 +179,12 @@ class Saga(Adds[None]):
         whole["branches"] = [exact(branch) for branch in whole["branches"]]
         return cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
 
+    def _earlier_definition(self) -> wire.SagaDefinition | None:
+        """The definition that earlier SDKs have stored for the same code, if that is another."""
+        if self._library_schema == self._fields.get("input"):
+            return None
+        return cast(wire.SagaDefinition, {**self.definition(), "input": self._library_schema})
+
     def _declare(
         self,
         kind: str,
@@ -202,9 +213,21 @@ class Saga(Adds[None]):
             options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
         step._branch, self._steps[name] = self._branches[-1], step
+        if not is_after_abort and not self._follows_a_function(step._branch):
+            step._functions["do"].input_schema = self._fields.get("input")
         if earlier and "undo" in earlier._functions:
             step.undo(earlier._functions["undo"].work)
         return step
+
+    def _follows_a_function(self, branch: dict[str, Any]) -> bool:
+        """Whether a function has accepted the input in every run that reaches this branch."""
+        return any(
+            one["name"] in self._steps
+            and one["kind"] == "step"
+            and not (_null_if(one) or "for_each" in one)
+            and one["name"] in branch.get("after", [one["name"]])
+            for one in self._branches[:-1]
+        )
 
     def _retry(self, own: dict[str, Any]) -> dict[str, Any]:
         given = {*own, *self._fields.get("defaults", {}).get("retry", {})}
@@ -214,7 +237,7 @@ class Saga(Adds[None]):
     def _sources(self, has_items: bool, is_after_abort: bool, has_if: bool) -> dict[str, Source]:
         """What the next function can take."""
         names = ["db", "key", "gid", "call", *["item", "index"] * has_items]
-        sources = {"input": Source(self._input)} | dict.fromkeys(names, Source())
+        sources = {"input": Source(self._input)} | {name: Source() for name in names}
         if is_after_abort:
             sources["reason"] = Source()
         for branch in self._branches:
@@ -223,21 +246,28 @@ class Saga(Adds[None]):
             step = self._steps.get(branch["name"])
             hint: Any = step._output_hint() if step else Any
             null_if = "the run aborts before it" if is_after_abort else _null_if(branch)
-            hint = list[hint] if "for_each" in branch else hint
+            is_list = "for_each" in branch
             # The function's own condition may have ruled that out.
-            sources[branch["name"]] = Source(hint, None if has_if else null_if)
+            sources[branch["name"]] = Source(
+                list[hint] if is_list else hint,
+                None if has_if else null_if,
+                step._functions["do"].readers if step else [],
+                is_list=is_list,
+                is_foreign=not (step or is_after_abort),
+            )
         return sources
 
     def _headers(self) -> dict[str, str]:
         """Tells the node that only responses with `Handfast-Answer` are those of its functions."""
         return {"handfast-marked-route": self.prefix}
 
-    def _run_fields(self, fields: dict[str, Any]) -> dict[str, Any]:
-        """The fields of a request that starts a run of this version."""
-        if fields.get("version") not in (None, self.version):
-            raise ValueError(f"`{self}` runs only with its own version")
-        input = _types.as_input(_types.plain(fields["input"]), self._fields.get("input"))
-        return {**fields, "input": input, "version": self.version}
+    def _write_input(self, value: Any) -> values.Input:
+        try:
+            return values.write_input(self._input, value, self._library_schema)
+        except _types.Misfit as misfit:
+            title = "The input does not fit the saga's type"
+            problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
+            raise BadRequest(cast(wire.Problem, problem), 400) from misfit
 
 
 def _null_if(branch: dict[str, Any]) -> str | None:

@@ -6,7 +6,7 @@ import inspect
 import types
 import typing
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from .. import _types, json
@@ -15,6 +15,7 @@ from .._db.connection import resolved
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..template import Template
+from . import defaults, losses, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _UNTYPED = ("db", "key", "gid", "call")
@@ -32,6 +33,11 @@ class Source:
     """The type of a parameter without an annotation."""
     null_if: str | None = None
     """When there is no value, so that an annotation must allow `None`."""
+    readers: list[values.Reader] = field(default_factory=list)
+    """Gets the type of each parameter that takes the value."""
+    is_list: bool = False
+    is_foreign: bool = False
+    """Whether it is the output of a branch that is no function."""
 
 
 class Function:
@@ -42,6 +48,10 @@ class Function:
         self.is_async = inspect.iscoroutinefunction(work)
         signature = inspect.signature(work)
         self.returns = self._hint("return", signature.return_annotation, Any)
+        self.readers: list[values.Reader] = []
+        self.input_schema: _types.Schema | None = None
+        """Set if no other function may have checked the input before this one."""
+        self._sources = sources
         self._hints: dict[str, Any] = {}
         for one in signature.parameters.values():
             is_keyword = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
@@ -50,7 +60,9 @@ class Function:
                     f"`{name}` has the parameter `{one.name}`, which is no earlier branch with an "
                     f"output. It can take these, by keyword: {', '.join(sources)}"
                 )
-            self._hints[one.name] = self._parameter_hint(one, sources[one.name])
+            source = sources[one.name]
+            hint = self._hints[one.name] = self._parameter_hint(one, source)
+            source.readers.append(values.Reader(hint, source.is_list))
 
     @property
     def takes_db(self) -> bool:
@@ -79,6 +91,7 @@ class Function:
         try:
             hint = typing.get_type_hints(holder, names)[name]
             _types.schema_of(hint)
+            losses.check_type(hint)
         except (NameError, TypeError) as error:
             raise TypeError(f"the type of `{name}` in `{self.name}`: {error}") from error
         return hint
@@ -105,22 +118,29 @@ class Function:
                 f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
                 "an output, and let the saga `wait` for a signal that the job sends when it ends"
             )
-        # An empty body is no output, and null would look like a step that was skipped.
-        if result is None and not _types.names_none(self.returns):
-            _types.load(self.returns, None, f"the result of {self.name}")
-            return b"{}"
-        text = json.dumps(_types.plain(result))
-        # Once it is committed, a wrong output would make the undo stuck.
-        _types.load(self.returns, json.loads(text), f"the result of {self.name}")
-        return text.encode()
+        try:
+            place = f"the result of {self.name}"
+            return values.write_output(self.returns, result, self.readers, place).encode()
+        except losses.Loss as loss:
+            # Its text has no values, so the node may show it.
+            raise Misuse(str(loss)) from loss
 
     def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
         body = call.json
-        values = {**body.get("outputs", {}), **body, "output": output and json.loads(output)}
-        values |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
+        given = {**body.get("outputs", {}), **body, "output": output and json.loads(output)}
+        given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
         # A run with input that only Python refuses ends at its first function.
-        if "input" not in self._hints and call.kind == "do":
+        if self.input_schema is not None:
+            values.check_input(self._input, body.get("input"), self.input_schema)
+        elif "input" not in self._hints and call.kind == "do":
             _types.load(self._input, body.get("input"), "input")
-        return {
-            name: _types.load(hint, values.get(name), name) for name, hint in self._hints.items()
+        if output and given["output"] is None and not _types.allows_none(self._hints.get("output")):
+            # An undo must not be stuck because it has declared a dict for a step without output.
+            given["output"] = {}
+        arguments = {
+            name: _types.load(hint, given.get(name), name) for name, hint in self._hints.items()
         }
+        for name, hint in self._hints.items():
+            if self._sources[name].is_foreign and call.kind == "do":
+                defaults.check_fixed(hint, given.get(name), arguments[name], name)
+        return arguments

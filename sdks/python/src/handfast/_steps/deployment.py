@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .._link.node_calls import Link, escape, present
-from ..errors import MissingHandlers, NotFound, OpenRuns
+from ..errors import BadRequest, MissingHandlers, NotFound, OpenRuns
 from ..saga import Saga
 
 _log = logging.getLogger("handfast")
@@ -22,7 +22,7 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
     for saga in sagas:
         if (saga.name, saga.version) in stored:
-            await link.json("POST", f"/v1/sagas/{escape(saga.name)}:compare", saga.definition())
+            await _compare(link, saga)
     missing: list[OpenRuns] = []
     newer: list[OpenRuns] = []
     for name, version in sorted(stored - {(saga.name, saga.version) for saga in sagas}):
@@ -39,6 +39,16 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         if (saga.name, saga.version) not in stored:
             await _store(link, saga)
     return newer
+
+
+async def _compare(link: Link, saga: Saga) -> None:
+    path = f"/v1/sagas/{escape(saga.name)}:compare"
+    try:
+        await link.json("POST", path, saga.definition())
+    except BadRequest as error:
+        if error.code != "saga_version_taken" or not (earlier := saga._earlier_definition()):
+            raise
+        await link.json("POST", path, earlier)
 
 
 async def _store(link: Link, saga: Saga) -> None:

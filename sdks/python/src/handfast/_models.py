@@ -1,0 +1,95 @@
+"""Keeps what the JSON of a pydantic model loses: secrets, bytes, NaN and second aliases."""
+
+from __future__ import annotations
+
+import base64
+import copy
+import dataclasses
+from collections.abc import Callable, Mapping
+from decimal import Decimal
+from typing import Any
+
+# Comes before the Base64 of bytes that are no UTF-8.
+_BYTES = "handfast-bytes:"
+MASK = "**********"
+
+
+def is_model(kind: Any) -> bool:
+    return hasattr(kind, "model_json_schema")
+
+
+def attributes(value: Any) -> dict[str, Any] | None:
+    """The fields of a model or dataclass."""
+    if is_model(type(value)):
+        return {name: getattr(value, name, None) for name in type(value).model_fields}
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return {one.name: getattr(value, one.name, None) for one in dataclasses.fields(value)}
+    return None
+
+
+def restored(value: Any, tree: Any, write: Callable[[Any], Any]) -> Any:
+    """Corrects `tree`, the JSON of `value`, so that the model reads the same value from it."""
+    if hasattr(value, "get_secret_value"):
+        return write(value.get_secret_value()) if tree in (MASK, "") else tree
+    if isinstance(value, float) and (tree is None or isinstance(tree, Decimal)):
+        # pydantic writes null for NaN, and a `Decimal` may be sent as text.
+        return value
+    if getattr(value, "__pydantic_root_model__", False):
+        return restored(value.root, tree, write)
+    if isinstance(tree, list) and isinstance(value, (list, tuple)) and len(tree) == len(value):
+        return [restored(*pair, write) for pair in zip(value, tree, strict=True)]
+    if not isinstance(tree, dict):
+        return tree
+    if is_model(type(value)):
+        return _restored_model(value, tree, write)
+    fields = value if isinstance(value, Mapping) else attributes(value) or {}
+    if isinstance(value, Mapping) and len(tree) == len(value) and tree.keys() != value.keys():
+        # The keys have become text.
+        fields = dict(zip(tree, value.values(), strict=True))
+    return {key: restored(fields.get(key), item, write) for key, item in tree.items()}
+
+
+def _restored_model(model: Any, tree: dict[str, Any], write: Callable[[Any], Any]) -> Any:
+    result = dict(tree)
+    for name, field in type(model).model_fields.items():
+        written = field.serialization_alias or name
+        if written not in tree:
+            continue
+        alias = field.validation_alias or name
+        names = [one for one in getattr(alias, "choices", [alias]) if isinstance(one, str)]
+        item = result[written] = restored(getattr(model, name), tree[written], write)
+        if names and written not in names and names[0] not in tree:
+            result[names[0]] = item
+            # Otherwise it stays, because a template may name it.
+            if model.model_config.get("extra") in ("forbid", "allow"):
+                del result[written]
+    return result
+
+
+def with_bytes_as_text(value: Any) -> Any:
+    """A copy in which all bytes are UTF-8."""
+    if isinstance(value, bytes):
+        try:
+            value.decode()
+        except UnicodeDecodeError:
+            return _BYTES.encode() + base64.b64encode(value)
+    elif isinstance(value, Mapping):
+        return {key: with_bytes_as_text(item) for key, item in value.items()}
+    elif type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(with_bytes_as_text, value))
+    elif (fields := attributes(value)) is not None:
+        value = copy.copy(value)
+        for name, item in fields.items():
+            object.__setattr__(value, name, with_bytes_as_text(item))
+    return value
+
+
+def with_bytes(tree: Any) -> Any:
+    """Reads the bytes that `with_bytes_as_text` has written."""
+    if isinstance(tree, dict):
+        return {key: with_bytes(item) for key, item in tree.items()}
+    if isinstance(tree, list):
+        return [with_bytes(item) for item in tree]
+    if isinstance(tree, str) and tree.startswith(_BYTES):
+        return base64.b64decode(tree.removeprefix(_BYTES), validate=True)
+    return tree

@@ -1,0 +1,140 @@
+"""Writes the input and the outputs of a saga's functions, so that they arrive as they were."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+from .. import _models, _types, json
+from .._types import Misfit, Schema
+from . import defaults, losses
+
+# The node's strict formats refuse a time without a zone, and a duration with a fraction or sign.
+_NARROW_FORMATS = ("time", "duration")
+
+
+class Reader(NamedTuple):
+    """A parameter that takes a step's output, or the list of its items' outputs."""
+
+    hint: Any
+    is_list: bool
+
+
+@dataclass(frozen=True)
+class Input:
+    """The JSON of a run's input: as the caller gave it, and with its defaults."""
+
+    given: Any
+    sent: Any
+    varying: set[defaults.Path] = field(default_factory=set)
+
+    def as_in(self, stored: Any) -> Any:
+        """The input for a repeated start of the run that has the input `stored`."""
+        return defaults.adopted(self.sent, self.given, stored, self.varying)
+
+
+def node_schema(schema: Any) -> Any:
+    """A type's schema, made to accept all its values, and to be the same in each process."""
+    if isinstance(schema, list):
+        return [node_schema(one) for one in schema]
+    if not isinstance(schema, dict):
+        return schema
+    result: Schema = {}
+    for word, value in schema.items():
+        if word == "properties":
+            result[word] = {name: node_schema(one) for name, one in value.items()}
+        elif word == "default" and _models.MASK in json.dumps(value):
+            # The node would put the asterisks in the place of a secret.
+            continue
+        elif word == "default" and schema.get("uniqueItems") and isinstance(value, list):
+            is_texts = all(isinstance(one, str) for one in value)
+            result[word] = sorted(value) if is_texts else value
+        elif word in ("default", "const", "enum", "examples"):
+            result[word] = value
+        elif word != "format" or value not in _NARROW_FORMATS:
+            result[word] = node_schema(value)
+    return result
+
+
+def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
+    """Makes the defaults once for the whole run. Raises `Misfit` if a value would be lost."""
+    given = _write(value, "input", schema)
+    try:
+        loaded = _types.load(hint, given, "input")
+    except Misfit:
+        # The node and the first function judge plain JSON, whoever has sent it.
+        if _models.attributes(value) is None:
+            return Input(given, given)
+        raise
+    losses.check(hint, value, loaded, "input")
+    if schema is None or type(value) is hint:
+        return Input(given, given)
+    try:
+        first = _types.write(loaded, schema)
+        second = _types.write(_types.load(hint, given, "input"), schema)
+        paths = {*defaults.varying(given, first, second)}
+        sent = defaults.completed(given, first, [schema], paths)
+        _types.load(hint, sent, "input")
+    except (TypeError, ValueError, RuntimeError):
+        # The type cannot read its own JSON. The first function refuses a default that varies.
+        return Input(given, given)
+    return Input(given, sent, paths)
+
+
+def check_input(hint: Any, tree: Any, schema: Schema) -> None:
+    """Raises `Misfit` unless all functions of the run will get the input that was sent."""
+    _check_not_rounded(tree, [schema], "input")
+    defaults.check_fixed(hint, tree, _types.load(hint, tree, "input"), "input")
+
+
+def _check_not_rounded(tree: Any, schemas: list[Any], place: str) -> None:
+    fits = _types.alternatives(schemas)
+    if isinstance(tree, Decimal) and abs(tree) >= 2**63:
+        kinds = [one.get("type", "number") for one in fits]
+        if kinds and not any("number" in kind for kind in kinds):
+            raise losses.Loss(f"`{place}` has more digits than the node keeps: send it as a str")
+    for key, item in _items(tree):
+        inner = [_types.inner_schema(one, key) for one in fits]
+        _check_not_rounded(item, inner, f"{place}.{key}")
+
+
+def write_output(hint: Any, value: Any, readers: Iterable[Reader], place: str) -> str:
+    """The JSON of a function's result, which is null for `None`. Raises `Misfit`."""
+    tree = _write(value, place)
+    _check_numbers(tree, place)
+    # Once it is committed, a wrong output would make the undo stuck.
+    _types.load(hint, tree, place)
+    for reader in readers:
+        try:
+            got = _types.load(reader.hint, [tree] if reader.is_list else tree, place)
+        except Misfit:
+            # That function refuses the output itself, unless its condition skips it.
+            continue
+        losses.check(reader.hint, [value] if reader.is_list else value, got, place)
+    return json.dumps(tree)
+
+
+def _write(value: Any, place: str, schema: Schema | None = None) -> Any:
+    try:
+        return _types.write(value, schema)
+    except ValueError:
+        _check_numbers(value, place)
+        raise
+
+
+def _check_numbers(value: Any, place: str) -> None:
+    if isinstance(value, (int, float, Decimal)):
+        is_nan = isinstance(value, Decimal) and value.is_nan()
+        if is_nan or not -sys.float_info.max <= value <= sys.float_info.max:
+            raise losses.Loss(f"`{place}` is not finite, or above 1e308: send it as a str")
+    for key, item in _items(_models.attributes(value) or value):
+        _check_numbers(item, f"{place}.{key}")
+
+
+def _items(value: Any) -> Iterator[tuple[Any, Any]]:
+    if isinstance(value, Mapping):
+        return iter(value.items())
+    return enumerate(value if isinstance(value, (list, tuple)) else ())

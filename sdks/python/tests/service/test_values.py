@@ -1,0 +1,232 @@
+"""Typed values arrive at a saga's functions as they were given, or are refused with their name."""
+
+import enum
+import random
+import uuid
+from dataclasses import dataclass, field, make_dataclass
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from typing import Any
+
+import flask
+import pydantic
+import pytest
+from beds import Sqlite, install
+from pydantic import BaseModel, Field, SecretStr
+
+from handfast import Aborted, BadRequest, Saga, json
+from handfast._sagas import losses, values
+from handfast._types import load, schema_of
+from handfast.flask import Steps
+
+
+class Size(enum.Enum):
+    SMALL = 1
+    LARGE = 2
+
+
+@dataclass
+class Approved:
+    id: str
+
+
+@dataclass
+class Declined:
+    id: str
+    reason: str = ""
+
+
+@dataclass
+class Reviewed(Approved):
+    by: str = ""
+
+
+class Card(BaseModel):
+    number: SecretStr
+    holder: str = Field("", serialization_alias="name")
+    image: bytes
+    opens: time
+    lasts: timedelta
+    limit: float | str
+
+
+@dataclass
+class Order:
+    payment: Approved | Declined | None
+    cards: list[Card]
+    price: Decimal
+    count: int | float
+    at: date | datetime
+    pair: tuple[int, bool]
+    sizes: dict[Size, frozenset[str]]
+    id: uuid.UUID = field(default_factory=uuid.uuid4, init=False)
+
+
+class Guest(BaseModel):
+    token: uuid.UUID = Field(default_factory=uuid.uuid4)
+    pin: SecretStr = SecretStr("0000")
+
+
+@dataclass
+class Booking:
+    guests: list[Guest]
+    id: uuid.UUID = field(default_factory=uuid.uuid4)
+    day: date = field(default_factory=date.today)
+    notes: list[str] = field(default_factory=list)
+
+
+class Hidden(BaseModel):
+    pin: str = Field("", exclude=True)
+    rate: float | None = None
+    name: str = ""
+
+    @pydantic.field_serializer("name")
+    def initial(self, name):
+        return name[:1]
+
+
+def random_order(dice):
+    def text():
+        return "".join(dice.choices('a1 "\\{}*é😀', k=dice.randrange(4)))
+
+    def card():
+        return Card(
+            number=text(),
+            holder=text(),
+            image=dice.randbytes(dice.randrange(3)),
+            opens=time(dice.randrange(24), tzinfo=dice.choice([None, zone])),
+            lasts=timedelta(milliseconds=dice.randrange(-(10**11), 10**11)),
+            limit=dice.choice([dice.random(), text()]),
+        )
+
+    zone = timezone(timedelta(minutes=15 * dice.randrange(-40, 40)))
+    at = datetime.fromtimestamp(dice.uniform(0, 2**32), zone)
+    return Order(
+        dice.choice([Approved(text()), Declined(text(), text()), None]),
+        [card() for _ in range(dice.randrange(3))],
+        Decimal(dice.randrange(10**25)).scaleb(-dice.randrange(6)),
+        dice.choice([dice.randrange(-(2**63), 2**64), float(dice.randrange(9)), dice.random()]),
+        dice.choice([at, at.date()]),
+        (dice.randrange(2), dice.random() < 0.5),
+        {size: frozenset(text()) for size in dice.sample([*Size], dice.randrange(3))},
+    )
+
+
+@pytest.fixture
+def serve(tmp_path, handfast_sagas):
+    def serve(*sagas):
+        database = Sqlite(tmp_path / "db")
+        install(database)
+        steps = Steps(database.connect, secret=None)
+        steps.mount(flask.Flask(__name__), *sagas)
+        return handfast_sagas(steps)
+
+    return serve
+
+
+def echo(kind, seen):
+    """Its input goes to a step, a later step and an undo, also as an output."""
+    saga = Saga(kind.__name__, version=1, resource="shop", input=kind)
+
+    @saga.transaction
+    def first(input) -> kind:
+        seen.append(input)
+        return input
+
+    first.undo(lambda input, output: seen.extend([input, output]))
+    saga.transaction(lambda input, first: seen.extend([input, first]), name="second")
+    saga.wait("never", require="second != null")
+    return saga
+
+
+def play(test, saga, input, gid):
+    with pytest.raises(Aborted) as aborted:
+        test.hf.run_saga(saga, input, gid)
+    test.settle(gid)
+    return aborted.value
+
+
+def test_random_values_arrive_unchanged(serve):
+    dice, seen = random.Random(72), []
+    test = serve(saga := echo(Order, seen))
+    for round in range(12):
+        order = random_order(dice)
+        assert play(test, saga, order, f"order-{round}").code == "require_failed"
+        assert seen == [order] * 5
+        for one in seen:
+            assert (str(one.price), str(one.at)) == (str(order.price), str(order.at))
+            assert type(one.count) is type(order.count)
+        seen.clear()
+    schema = schema_of(Order)
+    for order in (random_order(dice) for _ in range(100)):
+        assert load(Order, values.write_input(Order, order, schema).sent, "input") == order
+
+
+def test_a_run_has_one_value_for_each_default(serve):
+    seen = []
+    test = serve(saga := echo(Booking, seen))
+    for gid in ("a", "a", "b"):
+        play(test, saga, {"guests": [{}]}, gid)
+    assert seen == [seen[0]] * 5 + [seen[5]] * 5
+    assert seen[0].id != seen[5].id and seen[0].guests != seen[5].guests
+    assert seen[0].guests[0].pin.get_secret_value() == "0000"
+    assert "0000" not in test.hf.get("a")["input"]["guests"][0].values()
+    play(test, saga, {"guests": [], "notes": ["window"]}, "c")
+    with pytest.raises(BadRequest, match="other_content"):
+        test.hf.run_saga(saga, {"guests": []}, "c")
+
+    seen.clear()
+    whole = {"guests": [], "id": str(uuid.uuid4()), "day": "2030-01-02"}
+    for name in ("id", "day", "guests.0.token"):
+        input = whole | {"guests": [{}]} if "." in name else {**whole}
+        input.pop(name, None)
+        assert f"`input.{name}` is made by" in play(test, "Booking", input, name).body["detail"]
+    assert seen == []
+    assert play(test, "Booking", whole, "whole").code == "require_failed"
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "name"),
+    [
+        (Approved, Reviewed("a", "ann"), "it"),
+        (Decimal | str, Decimal(1), "it"),
+        (list[int] | tuple[int, ...], (1,), "it"),
+        (Hidden, Hidden(pin="1"), "it.pin"),
+        (Hidden, Hidden(name="Ann"), "it.name"),
+        (Hidden, Hidden(rate=float("nan")), "it.rate"),
+        (list[float], [float("inf")], "it.0"),
+        (dict[str, Any], {"a": {1: 2}}, "it.a"),
+    ],
+)
+def test_a_value_that_would_change_is_refused_with_its_name(hint, value, name):
+    kind = make_dataclass("Input", [("it", hint)])
+    with pytest.raises(losses.Loss, match=f"`input.{name}`"):
+        values.write_input(kind, kind(value), schema_of(kind))
+    if hint != Decimal | str:
+        with pytest.raises(losses.Loss, match=f"`output.{name}`"):
+            values.write_output(Any, kind(value), [values.Reader(kind, False)], "output")
+
+
+def test_an_integer_that_the_node_has_rounded_is_refused():
+    kind = make_dataclass("Input", [("it", int)])
+    with pytest.raises(losses.Loss, match=r"`input\.it` has more digits"):
+        values.check_input(kind, json.loads('{"it": 1.2345678901234568e29}'), schema_of(kind))
+
+
+def test_a_type_that_cannot_travel_is_refused_when_it_is_declared():
+    twin = make_dataclass("Twin", [("id", str)])
+    for hint in (list[Approved | twin], dict[tuple[int, int], str], bytes, time, timedelta):
+        with pytest.raises(TypeError):
+            Saga("a", version=1, resource="shop", input=make_dataclass("Input", [("it", hint)]))
+
+
+def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve):
+    stored, saga = (Saga("card", version=1, resource="shop", input=Card) for _ in range(2))
+    for one in (stored, saga):
+        one.transaction(lambda: None, name="a")
+    stored._fields["input"] = schema_of(Card)
+    assert stored.definition() != saga.definition()
+    test = serve(stored)
+    steps = Steps(test._steps._database, secret=None)
+    steps.mount(flask.Flask(__name__), saga)
+    assert steps.register(test.hf) == []
