@@ -5,8 +5,10 @@ import { parseJson, stringifyJson } from "../json.js";
 import { type Branch, DefinitionStrings } from "../strings.js";
 import { template } from "../template.js";
 import type * as wire from "../wire.js";
-import { type Schema, jsonSchemaOf } from "./schema.js";
+import { type Schema, describe, isStandard, jsonSchemaOf } from "./schema.js";
+import { nameOf } from "./trees.js";
 import type { SagaSettings, Served } from "./types.js";
+import { fieldLostInUnion } from "./unions.js";
 
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
@@ -39,6 +41,7 @@ export class Declaration {
       throw this.#mistake("`version` must be a whole number from 1");
     }
     if (!settings.resource) throw this.#mistake("`resource` must name this service at the node");
+    this.#checkUnions(settings.input, "input");
   }
 
   /** Such as `order@1`. */
@@ -66,6 +69,7 @@ export class Declaration {
     // JSON would drop it silently, and with it perhaps a misspelt undo.
     const [stray] = Object.entries(branch).find(([, value]) => typeof value === "function") ?? [];
     if (stray) throw this.#mistake(`\`${stray}\` of \`${name}\` cannot be a function`);
+    this.#checkUnions(output, name);
     const alone = { name: this.name, version: 1, branches: [branch] };
     const written = new DefinitionStrings(literalStrings).saga(alone).branches;
     this.#branches.push(...written.map(exactBranch));
@@ -88,8 +92,35 @@ export class Declaration {
       kind === "delivery"
         ? { kind: "deliver" }
         : { kind: "step", retry: this.#retry(fields.retry), undo: undo && call };
+    const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
-    this.functions.set(name, { kind, needs, do: work, undo, faults: {} });
+    this.functions.set(name, { kind, needs, do: work, undo, checksInput, faults: {} });
+  }
+
+  /** Whether a function may get this step's output. */
+  isRead(name: string): boolean {
+    // An undo always gets the output, and only its source shows whether it takes it.
+    if (/\boutput\b/.test(String(this.functions.get(name)?.undo))) return true;
+    return [...this.functions.values()].some(({ needs }) => needs.includes(name));
+  }
+
+  /** Whether a function has accepted the input in every run that reaches the next branch. */
+  #followsFunction(after: Branch["after"]): boolean {
+    return this.#branches.some(
+      (one) =>
+        this.functions.has(one.name) &&
+        one.kind === "step" &&
+        !(one.if ?? one.for_each ?? one.on_refusal === "continue") &&
+        (after?.includes(one.name) ?? true),
+    );
+  }
+
+  #checkUnions(schema: Schema | undefined, name: string): void {
+    const lost = schema && isStandard(schema) && fieldLostInUnion(describe(schema, true));
+    if (!lost) return;
+    const why = "an earlier member of its union accepts the value without it";
+    const cure = "give each member a literal that tells them apart";
+    throw this.#mistake(`\`${nameOf(name, lost)}\` would be lost, because ${why}: ${cure}`);
   }
 
   /** The step's own fields win over the saga's defaults, and those over the SDK's. */

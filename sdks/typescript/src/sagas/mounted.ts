@@ -20,6 +20,7 @@ import { ExternalCall } from "./external.js";
 import { watchOtherPools } from "./other-pools.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
+import { readFixed, writeOutput } from "./values.js";
 
 const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
 
@@ -36,6 +37,7 @@ type FunctionKind = "do" | "undo";
 /** A call, with the step that it is for. */
 interface StepCall {
   saga: Declaration;
+  name: string;
   served: Served;
   call: ServiceCall;
   body: Body;
@@ -83,7 +85,7 @@ export class Mounted {
     if (!saga || !served?.[kind]) {
       return () => Promise.resolve(missing(`the ${kind} of \`${route.step}\` in ${route.label}`));
     }
-    const step = { saga, served, call, body: (decode(bytes) ?? {}) as Body };
+    const step = { saga, name: route.step, served, call, body: (decode(bytes) ?? {}) as Body };
     return () =>
       served.kind === "external" ? this.#external(step, kind) : this.#inTransaction(step, kind);
   }
@@ -146,7 +148,7 @@ export class Mounted {
 
 /** Runs a function inside `around`, which adds to its argument. `onBegin` precedes both. */
 async function invoke(
-  { saga, served, call, body }: StepCall,
+  { saga, name, served, call, body }: StepCall,
   kind: FunctionKind,
   output: Uint8Array | null,
   around: (work: (more: object) => unknown) => unknown,
@@ -154,7 +156,7 @@ async function invoke(
 ): Promise<barrier.Verdict> {
   const result = await verdict(async () => {
     const given = {
-      ...(await valuesOf(saga, served, body)),
+      ...(await valuesOf(saga, served, body, kind)),
       gid: call.gid,
       key: `${call.gid}/${call.branch}`,
       ...(kind === "undo" && { output: output && decode(output) }),
@@ -165,25 +167,34 @@ async function invoke(
       around((more) => work?.({ ...given, ...more } as never)),
     );
     checkReturned(value, kind);
-    const hasOutput = kind === "do" && served.kind !== "delivery" && value !== undefined;
-    // An empty body would be no output, and a step that needs it could not be called.
-    return hasOutput || value === LATER ? value : {};
+    if (value === LATER) return value;
+    const hasOutput = kind === "do" && served.kind !== "delivery";
+    return hasOutput ? writeOutput(value, name, saga.isRead(name)) : null;
   });
   if (result.result === "accepted") throw new UsageError(NO_LATER);
   return result;
 }
 
 /** The body with its declared types. No retry would make it fit, so a mismatch is a refusal. */
-async function valuesOf(saga: Declaration, { needs }: Served, body: Body): Promise<Body> {
+async function valuesOf(
+  saga: Declaration,
+  served: Served,
+  body: Body,
+  kind: FunctionKind,
+): Promise<Body> {
+  const { needs, checksInput } = served;
+  // A refused undo or delivery is stuck, so only a step refuses the default in an output.
+  const readOutput = kind === "do" && served.kind !== "delivery" ? readFixed : parse;
+  const readInput = kind === "do" && checksInput ? readFixed : parse;
   const output = async (name: string): Promise<[string, unknown]> => {
     const [value, typed] = [body.outputs?.[name] ?? null, saga.outputs.get(name)];
     if (value === null || !typed) return [name, value];
-    const one = (item: unknown) => parse(typed.schema, item, name);
+    const one = (item: unknown) => readOutput(typed.schema, item, name);
     const isList = typed.isList && Array.isArray(value);
     return [name, await (isList ? Promise.all(value.map(one)) : one(value))];
   };
   try {
-    const input = await parse(saga.settings.input, body.input, "input");
+    const input = await readInput(saga.settings.input, body.input, "input");
     return { ...body, input, outputs: Object.fromEntries(await Promise.all(needs.map(output))) };
   } catch (error) {
     if (!(error instanceof SchemaMismatch)) throw error;

@@ -1,6 +1,12 @@
 /** The types of a saga's input and outputs: JSON Schemas, and libraries such as zod. */
 
-import type { Decimal } from "../json.js";
+import { type Decimal, stringifyJson } from "../json.js";
+import { inThePast } from "./clock.js";
+import { type Path, differences, nameOf, partAt, withPart } from "./trees.js";
+
+/** So many that a default with two random values shows both, except once in 2³² starts. */
+const SAMPLES = 32;
+const ISO_TIME = /^[+-]?\d{4,6}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/;
 
 type Issue = {
   readonly message: string;
@@ -62,19 +68,88 @@ export class SchemaMismatch extends Error {
   override readonly name = "SchemaMismatch";
 }
 
-function isStandard(schema: Schema): schema is StandardSchema {
+/** Whether it is a library's schema. */
+export function isStandard(schema: Schema): schema is StandardSchema {
   return "~standard" in schema;
 }
 
-/** The schema that the node checks, if there is one. */
-export function jsonSchemaOf(schema: Schema | undefined): object | undefined {
-  if (!schema || !isStandard(schema)) return schema;
+/** A library's JSON Schema. With `isLoose`, zod leaves open the types that it cannot express. */
+export function describe(schema: StandardSchema, isLoose = false): object | undefined {
+  const loose = isLoose && { libraryOptions: { unrepresentable: "any" } };
   try {
-    return schema["~standard"].jsonSchema?.input({ target: "draft-2020-12" });
+    return schema["~standard"].jsonSchema?.input({ target: "draft-2020-12", ...loose });
   } catch {
     // JSON Schema cannot express every type. `parse` still checks it, before the start too.
     return undefined;
   }
+}
+
+/**
+ * The schema that the node checks, if there is one. A library writes one result of a default's
+ * function into it, which all runs would share. Such a field is required instead.
+ */
+export function jsonSchemaOf(schema: Schema | undefined): object | undefined {
+  if (!schema || !isStandard(schema)) return schema;
+  const first = describe(schema);
+  if (!first || !stringifyJson(first).includes('"default":')) return first;
+  const others = Array.from({ length: SAMPLES }, () => describe(schema));
+  others.push(inThePast(() => describe(schema)));
+  const paths = others.flatMap((other) => differences(first, other ?? first));
+  return paths.reduce<unknown>(withoutDefault, first) as object;
+}
+
+function withoutDefault(schema: unknown, path: Path): unknown {
+  const end = path.findIndex((key, at) => key === "default" && path[at - 1] !== "properties");
+  if (end < 0) return schema;
+  const rest = withPart(schema, path.slice(0, end + 1), undefined);
+  const name = path[end - 1];
+  if (path[end - 2] !== "properties" || name === undefined) return rest;
+  const required = [...path.slice(0, end - 2), "required"];
+  const names = (partAt(rest, required) ?? []) as string[];
+  return withPart(rest, required, [...new Set([...names, name])].sort());
+}
+
+function pathOf({ path = [] }: Issue): Path {
+  return path.map((part) => String(typeof part === "object" ? part.key : part));
+}
+
+/** The value that `json` stands for, if the issue asks for a type that JSON lacks. */
+function revived(issue: Issue, json: unknown): unknown {
+  const { expected, errors = [] } = issue as { expected?: unknown; errors?: Issue[][] };
+  const isDigits = Number.isSafeInteger(json) || (typeof json === "string" && /^-?\d+$/.test(json));
+  switch (String(expected).toLowerCase()) {
+    case "date":
+      return typeof json === "string" && ISO_TIME.test(json) ? new Date(json) : json;
+    case "bigint":
+      return isDigits ? BigInt(json as number | string) : json;
+    case "set":
+      return Array.isArray(json) ? new Set(json) : json;
+    case "map":
+      return Array.isArray(json) && json.every(Array.isArray) ? new Map(json as never) : json;
+  }
+  // zod gives the issues of each member of a union.
+  const members = Array.isArray(errors) ? errors : [];
+  return members.map((issues) => withRevived(json, issues)).find((one) => one !== json) ?? json;
+}
+
+function withRevived(value: unknown, issues: readonly Issue[]): unknown {
+  return issues.reduce((whole, issue) => revivedAt(whole, pathOf(issue), issue), value);
+}
+
+/** Returns `value` itself if nothing changes. The path of an issue has no place within a Set. */
+function revivedAt(value: unknown, path: Path, issue: Issue): unknown {
+  if (value instanceof Set) {
+    const items = [...value].map((item) => revivedAt(item, path, issue));
+    return items.every((item) => value.has(item)) ? value : new Set(items);
+  }
+  const [name, ...rest] = path;
+  if (name === undefined) return revived(issue, value);
+  const map = value instanceof Map ? (value as Map<unknown, unknown>) : undefined;
+  const key = map && [...map.keys()].find((one) => String(one) === name);
+  const part = map ? map.get(key) : partAt(value, [name]);
+  const typed = revivedAt(part, rest, issue);
+  if (Object.is(typed, part)) return value;
+  return map ? new Map(map).set(key, typed) : withPart(value, [name], typed);
 }
 
 /**
@@ -88,11 +163,13 @@ export async function parse(
   name: string,
 ): Promise<unknown> {
   if (!schema || !isStandard(schema)) return value;
-  const result = await schema["~standard"].validate(value);
+  const validated = schema["~standard"].validate(value);
+  // Without a pause, all attempts of a synchronous schema see the same clock.
+  const result = "then" in validated ? await validated : validated;
   if (!result.issues) return result.value;
-  const faults = result.issues.slice(0, 20).map(({ message, path = [] }) => {
-    const keys = path.map((part) => String(typeof part === "object" ? part.key : part));
-    return `${[name, ...keys].join(".")}: ${message}`;
-  });
-  throw new SchemaMismatch(faults.join("; "));
+  const typed = withRevived(value, result.issues);
+  if (typed !== value) return parse(schema, typed, name);
+  const faults = result.issues.slice(0, 20);
+  const texts = faults.map((issue) => `${nameOf(name, pathOf(issue))}: ${issue.message}`);
+  throw new SchemaMismatch(texts.join("; "));
 }

@@ -39,12 +39,12 @@ export type ListItem<Values, Each> = [Each] extends [never]
       readonly index: number;
     };
 
-/** The output of a function that returns `T`. Nothing becomes `{}`. */
+/** The output of a function that returns `T`. Nothing becomes null. */
 export type OutputOf<T> =
   Awaited<T> extends infer Value
     ? // eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- the result of a function
       Value extends void
-      ? Record<string, never>
+      ? null
       : AsJson<Value>
     : never;
 
@@ -112,5 +112,7 @@ export interface Served {
   readonly needs: readonly string[];
   readonly do: (call: never) => unknown;
   readonly undo?: ((call: never) => unknown) | undefined;
+  /** Whether no other function may have accepted the input before this one. */
+  readonly checksInput: boolean;
   readonly faults: { do?: Fault; undo?: Fault };
 }

@@ -1,0 +1,148 @@
+/** Writes and reads the values of a saga's functions, so that they arrive as they were. */
+
+import { types } from "node:util";
+
+import { UsageError } from "../errors.js";
+import { Decimal, parseJson, stringifyJson } from "../json.js";
+import { inThePast } from "./clock.js";
+import { type Schema, SchemaMismatch, isStandard, parse } from "./schema.js";
+import { type Path, differences, isTree, nameOf, partAt, withPart } from "./trees.js";
+
+/** The JSON of a run's input. */
+export interface WrittenInput {
+  readonly json: unknown;
+  /** The defaults that were made for this start, and would be others in a repeated start. */
+  readonly made: Path[];
+}
+
+/** Replaces each part that is no plain object or list. */
+function mapParts(
+  value: unknown,
+  replace: (part: unknown, path: Path) => unknown,
+  path: Path = [],
+  outer: unknown[] = [],
+): unknown {
+  // `stringifyJson` reports a value that contains itself.
+  if (outer.includes(value)) return value;
+  if (!isTree(value) || typeof value.toJSON === "function") return replace(value, path);
+  const inner = (part: unknown, key: string) =>
+    mapParts(part, replace, [...path, key], [...outer, value]);
+  if (Array.isArray(value)) return value.map((part, at) => inner(part, String(at)));
+  return Object.fromEntries(Object.entries(value).map(([key, part]) => [key, inner(part, key)]));
+}
+
+/** Why JSON would lose this value, with the cure. */
+function lossOf(value: unknown): string | undefined {
+  if (typeof value === "number" && !Number.isFinite(value)) return `${value}: send a finite number`;
+  if (types.isDate(value) && Number.isNaN(value.getTime())) return "an invalid Date: send null";
+  if (types.isMap(value) || types.isSet(value)) return "a Map or Set: send an object or a list";
+  if (types.isPromise(value)) return "a Promise: await it";
+  if (types.isRegExp(value)) return "a RegExp: send its text";
+  const isBinary = types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value);
+  return isBinary && !Buffer.isBuffer(value) ? "binary: send it as Base64" : undefined;
+}
+
+/** Without its exponent, a large `number` would be read as a `bigint`. */
+function exactNumber(value: unknown): unknown {
+  const isLarge = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+  return isLarge ? new Decimal(value.toExponential()) : value;
+}
+
+/**
+ * The output for a function's result, which is null for nothing. A result that is not `isRead` may
+ * be a by-product, such as the `Map` that `set` returns.
+ *
+ * @throws UsageError if JSON would lose a part.
+ */
+export function writeOutput(value: unknown, name: string, isRead: boolean): unknown {
+  return mapParts(value ?? null, (part, path) => {
+    const loss = (isRead || path.length > 0) && lossOf(part);
+    if (loss) throw new UsageError(`\`${nameOf(name, path)}\` is no JSON, but ${loss}`);
+    return exactNumber(part);
+  });
+}
+
+/** The JSON of an input. A library's schema can ask for a Map, a Set or a long bigint again. */
+function jsonOf(value: unknown, isTyped: boolean, at: Path = []): unknown {
+  const written = mapParts(
+    value,
+    (part, path) => {
+      if (isTyped && (types.isMap(part) || types.isSet(part))) return jsonOf([...part], true, path);
+      if (isTyped && typeof part === "bigint" && BigInt.asIntN(64, part) !== part) {
+        return BigInt.asUintN(64, part) === part ? part : String(part);
+      }
+      const loss = lossOf(part);
+      if (loss) throw new SchemaMismatch(`${nameOf("input", path)}: it is no JSON, but ${loss}`);
+      return part;
+    },
+    at,
+  );
+  return parseJson(stringifyJson(mapParts(written, exactNumber)));
+}
+
+/** The paths at which another reading of `json` would not give `parsed`. */
+async function varying(schema: Schema, json: unknown, parsed: unknown): Promise<Path[]> {
+  if (differences(json, parsed).length === 0) return [];
+  const again = () => parse(schema, json, "");
+  // A check of the time may fail in the past.
+  return differences(parsed, await inThePast(again).catch(again));
+}
+
+/**
+ * Makes the defaults once for the whole run. A library can also check more than its JSON Schema
+ * tells the node.
+ *
+ * @throws SchemaMismatch if the input does not fit, or a part would arrive as another value.
+ */
+export async function writeInput(
+  schema: Schema | undefined,
+  input: unknown,
+): Promise<WrittenInput> {
+  if (!schema || !isStandard(schema)) return { json: jsonOf(input, false), made: [] };
+  const given = jsonOf(input, true);
+  const parsed = await parse(schema, given, "input");
+  const made = await varying(schema, given, parsed);
+  const fill = (value: unknown, write: (part: unknown) => unknown) =>
+    made.reduce((whole, path) => {
+      // The outermost part that is missing holds the default.
+      const end = path.findIndex((_, at) => partAt(value, path.slice(0, at + 1)) === undefined);
+      const outer = end < 0 ? path : path.slice(0, end + 1);
+      return withPart(whole, outer, write(partAt(parsed, outer)));
+    }, value);
+  const json = fill(given, (part) => jsonOf(part, true));
+  const arriving = made.length > 0 ? await readFixed(schema, json, "input") : parsed;
+  const whole = fill(input, (part) => part);
+  // An input that fits only as JSON, such as a Date for a string, is meant to be converted.
+  const meant =
+    differences(whole, json).length > 0
+      ? await parse(schema, whole, "").catch(() => parsed)
+      : parsed;
+  const [changed] = [...differences(meant, arriving), ...differences(parsed, arriving)];
+  if (changed) {
+    const cure = "give it a schema of its own type, in no union with the type of its JSON";
+    throw new SchemaMismatch(`${nameOf("input", changed)}: it would arrive changed: ${cure}`);
+  }
+  return { json, made };
+}
+
+/** The input for a repeated start of the run that has the input `stored`. */
+export function repeatedInput({ json, made }: WrittenInput, stored: unknown): unknown {
+  return made.reduce((whole, path) => withPart(whole, path, partAt(stored, path)), json);
+}
+
+/**
+ * As `parse`, for a value that must be the same in each step and undo.
+ *
+ * @throws SchemaMismatch also if a function makes a part of it.
+ */
+export async function readFixed(
+  schema: Schema | undefined,
+  json: unknown,
+  name: string,
+): Promise<unknown> {
+  const parsed = await parse(schema, json, name);
+  const [path] = schema && isStandard(schema) ? await varying(schema, json, parsed) : [];
+  if (!path) return parsed;
+  const why = "it is made by a function, so each step and undo would get another value";
+  throw new SchemaMismatch(`${nameOf(name, path)}: ${why}: send it`);
+}

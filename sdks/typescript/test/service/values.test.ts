@@ -1,0 +1,157 @@
+// Typed values arrive at a saga's functions as they were given, or are refused with their name.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, before, suite, test } from "node:test";
+import pg from "pg";
+import { z } from "zod";
+
+import { type AbortedError, type Schema, barrier } from "../../src/index.js";
+import { parse } from "../../src/sagas/schema.js";
+import { writeInput, writeOutput } from "../../src/sagas/values.js";
+import { type TestNode, startNode } from "../../src/testing.js";
+import { steps } from "../../src/web.js";
+import { type TestDatabase, needsPostgres, newPostgres } from "../support/databases.js";
+import { type TestServer, serve } from "../support/http.js";
+import { listener } from "./support.js";
+
+const Approved = z.object({ id: z.string() });
+const Declined = z.object({ id: z.string(), reason: z.string() });
+const Order = z.object({
+  payment: z.union([Declined, Approved]).nullable(),
+  at: z.union([z.number(), z.date()]),
+  serial: z.bigint(),
+  prices: z.map(z.number(), z.set(z.date())),
+  weights: z.array(z.number()),
+  note: z.string().optional(),
+});
+const Booking = z.object({
+  id: z.string().default(() => randomUUID()),
+  day: z.string().default(() => new Date().toISOString().slice(0, 10)),
+  guests: z.array(z.object({ token: z.string().default(() => randomUUID()) })),
+  notes: z.array(z.string()).default(() => []),
+});
+
+function* randomOrders(count: number): Generator<z.infer<typeof Order>> {
+  let seed = 72;
+  const below = (end: number) => (seed = (seed * 48_271) % 2_147_483_647) % end;
+  const pick = <T>(...choices: T[]) => choices[below(choices.length)] as T;
+  const some = <T>(make: () => T) => Array.from({ length: below(3) }, make);
+  const text = () => some(() => pick("1", '"', "{{", "é😀", "\\")).join("");
+  const date = () => new Date(below(2 ** 31) * 1001);
+  const whole = () => BigInt(below(999) - 499) * 7n ** BigInt(below(40));
+  const number = () => (below(999) - 499) * 10 ** (below(50) - 25) || 0;
+  while (count-- > 0) {
+    yield {
+      payment: pick(null, { id: text() }, { id: text(), reason: text() }),
+      at: pick<number | Date>(number(), date()),
+      serial: whole(),
+      prices: new Map(some(() => [number(), new Set(some(date))])),
+      weights: some(number),
+      ...pick({}, { note: text() }),
+    };
+  }
+}
+
+const draft = (input: Schema) =>
+  steps({ pool: new pg.Pool(), secret: false }).saga("s", { version: 1, resource: "shop", input });
+
+test("random values are read as they were written", async () => {
+  for (const order of randomOrders(100)) {
+    assert.deepEqual(await parse(Order, (await writeInput(Order, order)).json, "input"), order);
+  }
+});
+
+test("a value that would change is refused with its name", async () => {
+  const either = z.object({ it: z.union([z.string(), z.date()]) });
+  await assert.rejects(writeInput(either, { it: new Date() }), /input\.it: it would arrive/);
+  const stamped = z.object({}).transform(() => ({ it: Date.now() }));
+  await assert.rejects(writeInput(stamped, {}), /input\.it: it is made by a function/);
+  for (const it of [new Map(), new Set(), NaN, new Date(NaN), new Uint8Array(1), /a/]) {
+    await assert.rejects(writeInput(undefined, { it }), /input\.it: it is no JSON/);
+    assert.throws(() => writeOutput({ it }, "pay", false), /`pay\.it` is no JSON/);
+    assert.throws(() => writeOutput(it, "pay", true), /`pay` is no JSON/);
+  }
+  assert.doesNotThrow(() => writeOutput(new Map().set("by", "product"), "pay", false));
+  const wrong = z.object({ it: z.union([Approved, Declined]), at: z.date() });
+  assert.throws(() => draft(wrong), /`input\.it\.reason` would be lost/);
+});
+
+test("a definition has only the defaults that are the same at each start", () => {
+  const text = { type: "string" };
+  const guest = { type: "object", properties: { token: text }, required: ["token"] };
+  assert.deepEqual(draft(Booking).definition().input, {
+    $schema: "https://json-schema.org/draft/2020-12/schema",
+    type: "object",
+    properties: {
+      id: text,
+      day: text,
+      guests: { type: "array", items: guest },
+      notes: { type: "array", items: text, default: [] },
+    },
+    required: ["day", "guests", "id"],
+  });
+});
+
+suite("with a node", needsPostgres, () => {
+  let db: TestDatabase<pg.Pool>, server: TestServer, node: TestNode;
+  let handler: (request: Request) => Promise<Response>;
+
+  before(async () => {
+    db = await newPostgres();
+    await barrier.createTable(db.pool);
+    server = await serve(listener((request) => handler(request)));
+    node = await startNode({ resources: { shop: `service+${server.url}` } });
+  });
+  after(async () => {
+    await Promise.all([node.stop(), server.close()]);
+    await db.drop();
+  });
+
+  /** Returns a function that runs the saga, and gives the inputs of two steps and an undo. */
+  async function echo(name: string, input: Schema) {
+    const [step, seen] = [steps({ pool: db.pool, secret: false }), [] as unknown[]];
+    const note = (call: { input: unknown }) => void seen.push(call.input);
+    const saga = step
+      .saga(name, { version: 1, resource: "shop", input })
+      .transaction("first", { do: note, undo: note })
+      .transaction("second", { do: note })
+      .wait("never", { require: "first != null" });
+    handler = step.mount(saga);
+    await step.register(node.client);
+    return async (gid: string, input: unknown, isByName = false) => {
+      const run = isByName
+        ? node.client.saga(name, { gid, input })
+        : node.client.saga(saga, { gid, input });
+      const error = (await run.catch((error: unknown) => error)) as AbortedError;
+      if (error.name === "AbortedError") await node.settle(gid);
+      return { error, seen: seen.splice(0) };
+    };
+  }
+
+  test("random values arrive unchanged", async () => {
+    const play = await echo("order", Order);
+    for (const [at, order] of [...randomOrders(10)].entries()) {
+      assert.deepEqual((await play(`order-${at}`, order)).seen, [order, order, order]);
+    }
+  });
+
+  test("a run has one value for each default", async () => {
+    const play = await echo("booking", Booking);
+    const [one, other] = [await play("a", { guests: [{}] }), await play("b", { guests: [{}] })];
+    assert.deepEqual(one.seen, Array(3).fill(one.seen[0]));
+    assert.notDeepEqual(one.seen[0], other.seen[0]);
+    const repeated = await play("a", { guests: [{}] });
+    assert.deepEqual([repeated.error.code, repeated.seen], ["require_failed", []]);
+    assert.equal((await play("a", { guests: [] })).error.code, "other_content");
+    assert.equal((await play("c", { guests: [] }, true)).error.code, "bad_input");
+  });
+
+  test("without a JSON Schema, the first function refuses a missing default", async () => {
+    const play = await echo("dated", z.object({ at: z.date().default(() => new Date()) }));
+    const { error, seen } = await play("d", {}, true);
+    assert.match(JSON.stringify(error.body), /input\.at: it is made by a function/);
+    assert.deepEqual(seen, []);
+    assert.equal((await play("e", {})).seen.length, 3);
+  });
+});
