@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"handfast/internal/schema"
+	"handfast/internal/values"
 	"handfast/internal/wire"
 )
 
@@ -84,6 +85,7 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 	}
 	d := &declaration{config: config, functions: map[string]function{}}
 	d.checkName(config.Name)
+	d.checkType(reflect.TypeFor[In](), "input")
 	if config.Version < 1 || config.Resource == "" {
 		d.mistake("it needs a Version from 1, and the Resource of this service")
 	}
@@ -113,6 +115,33 @@ func (d *declaration) checkName(name string) {
 	if !sagaName.MatchString(name) || name == "." || name == ".." {
 		d.mistake("the name `%s` must be 1 to 64 letters, digits and . _ -", name)
 	}
+}
+
+func (d *declaration) checkType(t reflect.Type, name string) {
+	if err := values.Check(t, name); err != nil {
+		d.mistake("%v", err)
+	}
+}
+
+// lists returns the ForEach and the If of each branch that has items.
+func (d *declaration) lists() (expressions []string) {
+	for _, branch := range d.branches {
+		if branch.ForEach != "" {
+			expressions = append(expressions, branch.ForEach+" "+branch.If)
+		}
+	}
+	return expressions
+}
+
+// followsFunction reports whether a function has accepted the input in every run that reaches a
+// branch, which is not added yet.
+func (d *declaration) followsFunction(branch Branch) bool {
+	return slices.ContainsFunc(d.branches, func(earlier Branch) bool {
+		_, isFunction := d.functions[earlier.Name]
+		alwaysRuns := earlier.If == "" && earlier.ForEach == "" && earlier.OnRefusal != "continue"
+		isBefore := branch.After == nil || slices.Contains(branch.After, earlier.Name)
+		return isFunction && earlier.Kind == Step && alwaysRuns && isBefore
+	})
 }
 
 func (d *declaration) has(name string) bool {
@@ -230,7 +259,10 @@ func (s *Saga[In]) begin(
 		return err
 	}
 	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
-	err := validate(&input)
+	written, err := values.Write(&input, "input", s.lists())
+	if err == nil {
+		run.Input, err = written.Tree, validate(&input)
+	}
 	if err == nil {
 		err = send(run)
 	} else {
@@ -240,7 +272,7 @@ func (s *Saga[In]) begin(
 	if gid == "" || (!hasCode(err, "other_content") && !hasCode(err, "bad_input")) {
 		return err
 	}
-	// A request that is repeated after a deployment must find the run that the other code began.
+	// A repeated request has new defaults, and may reach other code. It must still find its run.
 	var first wire.Transaction
 	if failure := c.send(ctx, "GET", pathOf(gid), nil, &first); failure != nil {
 		if problem, ok := errors.AsType[*ProblemError](failure); ok && problem.Status < 500 {
@@ -249,10 +281,14 @@ func (s *Saga[In]) begin(
 		return &UnknownError{gid, "another version may have this run: " + failure.Error()}
 	}
 	name, version, _ := strings.Cut(first.Saga, "@")
-	if run.Version, _ = strconv.Atoi(version); name != run.Name || run.Version == s.config.Version {
+	repeated := run
+	if repeated.Version, _ = strconv.Atoi(version); hasCode(err, "other_content") {
+		repeated.Input = written.AsIn(first.Input, "input")
+	}
+	if name != run.Name || reflect.DeepEqual(repeated, run) {
 		return err
 	}
-	return send(run)
+	return send(repeated)
 }
 
 func validate[In any](input *In) error {

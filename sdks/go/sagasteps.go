@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"time"
 
+	"handfast/internal/values"
 	"handfast/internal/wire"
 )
 
@@ -51,12 +53,18 @@ type reference struct {
 	saga               *declaration
 	name               string
 	isList, isDelivery bool
+	// isRead is set once an undo or a later function takes the output.
+	isRead bool
 	// decode returns a *Out, or for a list a *[]Out.
 	decode func(json.RawMessage) (any, error)
+	// checkFixed is set for a branch that is no function, whose output may lack a default.
+	checkFixed func(text json.RawMessage, decoded any) error
+	outType    reflect.Type
 }
 
 func newOutput[In, Out any](saga *Saga[In], branch Branch) Output[In, Out] {
 	ref := &reference{saga: saga.declaration, name: branch.Name, decode: decodeAs[Out]}
+	ref.outType = reflect.TypeFor[Out]()
 	if ref.isList, ref.isDelivery = branch.ForEach != "", branch.Kind == Deliver; ref.isList {
 		ref.decode = decodeAs[[]Out]
 	}
@@ -70,6 +78,20 @@ func decodeAs[Value any](text json.RawMessage) (_ any, err error) {
 		err = wire.Decode(text, &value)
 	}
 	return value, err
+}
+
+func checkFixedAs[Value any](name string) func(json.RawMessage, any) error {
+	return func(text json.RawMessage, decoded any) error {
+		return values.CheckFixed(text, decoded.(*Value), name)
+	}
+}
+
+// markRead notes that a function takes the output, whose type must therefore be readable.
+func (r *reference) markRead() {
+	if r.saga != nil && !r.isRead {
+		r.isRead = true
+		r.saga.checkType(r.outType, r.name)
+	}
 }
 
 func (o Output[In, Out]) reference() *reference {
@@ -111,7 +133,11 @@ func (o Output[In, Out]) of(call *SagaCall[In], isList bool) any {
 // step. Out is the type of its output.
 func AddBranch[Out, In any](saga *Saga[In], branch Branch) Output[In, Out] {
 	saga.add(branch)
-	return newOutput[In, Out](saga, branch)
+	output := newOutput[In, Out](saga, branch)
+	if output.ref.checkFixed = checkFixedAs[Out](branch.Name); output.ref.isList {
+		output.ref.checkFixed = checkFixedAs[[]Out](branch.Name)
+	}
+	return output
 }
 
 // TransactionStep adds a step that changes the database and nothing else. It commits together with
@@ -189,6 +215,10 @@ type functions[In, Out, T any] struct {
 
 	database *Database[T]
 	needs    []Need
+	output   *reference
+	isStep   bool
+	// checksInput is set if no other function may have accepted the input before this one.
+	checksInput bool
 	// How long the context of an external function lasts.
 	within time.Duration
 }
@@ -201,12 +231,21 @@ func (f functions[In, Out, T]) addTo(
 	}
 	f.database, f.needs = database, needs
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
+	output := newOutput[In, Out](saga, branch)
+	f.output, f.isStep = output.ref, kind == Step
+	f.checksInput = branch.When != "aborted" && !saga.followsFunction(branch)
+	if f.undo != nil {
+		f.output.markRead()
+	}
+	for _, need := range needs {
+		need.reference().markRead()
+	}
 	answer := f.answerInTransaction
 	if f.isExternal {
 		answer = f.answerUnderLease
 	}
 	saga.addFunction(branch, kind, needs, function{answer, f.undo != nil})
-	return newOutput[In, Out](saga, branch)
+	return output
 }
 
 func (f functions[In, Out, T]) answerInTransaction(
@@ -243,12 +282,13 @@ func (f functions[In, Out, T]) answerUnderLease(
 func (f functions[In, Out, T]) invoke(
 	ctx context.Context, db T, received *ServiceCall, kind string, doAnswer []byte,
 ) ([]byte, error) {
-	// An empty body would be no output, and a step that needs it could not be called.
-	answer := []byte("{}")
+	answer := []byte("null")
 	if kind != "do" && f.undo == nil {
 		return answer, nil
 	}
-	call, err := sagaCallOf[In](received, f.needs)
+	// A refused undo or delivery is stuck, so only a step refuses the default in an output.
+	checks := defaultChecks{input: kind == "do" && f.checksInput, outputs: kind == "do" && f.isStep}
+	call, err := sagaCallOf[In](received, f.needs, checks)
 	if err != nil {
 		return nil, err
 	}
@@ -270,7 +310,12 @@ func (f functions[In, Out, T]) invokeDo(
 	if err = cmp.Or(err, checkOutput(output)); err != nil {
 		return nil, err
 	}
-	return plainJSON(&output)
+	written, err := values.Write(&output, f.output.name, f.output.saga.lists())
+	// An output that no function reads may be a by-product, of which only the JSON counts.
+	if err != nil && (f.output.isRead || written.Tree == nil) {
+		return nil, mistake("%w", err)
+	}
+	return plainJSON(written.Tree)
 }
 
 func (f functions[In, Out, T]) invokeUndo(
@@ -287,10 +332,15 @@ func (f functions[In, Out, T]) invokeUndo(
 	return f.undo(ctx, db, call, output.(*Out))
 }
 
+// defaultChecks says where a default that would differ between functions is refused.
+type defaultChecks struct{ input, outputs bool }
+
 // sagaCallOf reads a body with its declared types.
-func sagaCallOf[In any](received *ServiceCall, needs []Need) (*SagaCall[In], error) {
+func sagaCallOf[In any](
+	received *ServiceCall, needs []Need, checks defaultChecks,
+) (*SagaCall[In], error) {
 	var body struct {
-		Input   In
+		Input   json.RawMessage
 		Outputs map[string]json.RawMessage
 		Item    json.RawMessage
 		Index   int
@@ -299,21 +349,39 @@ func sagaCallOf[In any](received *ServiceCall, needs []Need) (*SagaCall[In], err
 	if err := wire.Decode(received.Body, &body); err != nil {
 		return nil, badInput("input", err)
 	}
-	if err := validate(&body.Input); err != nil {
+	input, err := readInput[In](body.Input, checks.input)
+	if err != nil {
 		return nil, badInput("input", err)
 	}
 	call := &SagaCall[In]{
-		Input: body.Input, GID: received.GID, Key: received.GID + "/" + received.Branch,
+		Input: input, GID: received.GID, Key: received.GID + "/" + received.Branch,
 		Index: body.Index, Reason: body.Reason, item: body.Item, outputs: map[*reference]any{},
 	}
 	for _, need := range needs {
 		ref := need.reference()
-		var err error
-		if call.outputs[ref], err = ref.decode(body.Outputs[ref.name]); err != nil {
+		text := body.Outputs[ref.name]
+		call.outputs[ref], err = ref.decode(text)
+		if err == nil && checks.outputs && ref.checkFixed != nil {
+			err = ref.checkFixed(text, call.outputs[ref])
+		}
+		if err != nil {
 			return nil, badInput(ref.name, err)
 		}
 	}
 	return call, nil
+}
+
+func readInput[In any](text json.RawMessage, checksDefaults bool) (input In, err error) {
+	if len(text) > 0 {
+		if err = wire.Decode(text, &input); err == nil && checksDefaults {
+			err = values.CheckFixed(text, &input, "input")
+		}
+	}
+	if err != nil {
+		return input, err
+	}
+	err = validate(&input)
+	return input, err
 }
 
 // badInput is a refusal, because no retry would make the value fit.

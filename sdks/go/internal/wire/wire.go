@@ -27,6 +27,7 @@ type Transaction struct {
 	Outcome  string                 `json:"outcome"`
 	State    string                 `json:"state"`
 	Saga     string                 `json:"saga"`
+	Input    any                    `json:"input"`
 	Stuck    bool                   `json:"stuck"`
 	Join     string                 `json:"join"`
 	Reason   *AbortReason           `json:"reason"`
