@@ -20,6 +20,14 @@ public interface JsonCodec {
   }
 
   /**
+   * Returns the codec with which a saga's functions read their values, and write those that this
+   * codec would change. It keeps the offset of a time, and writes empty lists.
+   */
+  default JsonCodec lossless() {
+    return this;
+  }
+
+  /**
    * Returns the default codec: Jackson 3 if it is on the class path, or else Jackson 2. Without
    * either, it knows only maps, lists, strings, numbers and booleans.
    */

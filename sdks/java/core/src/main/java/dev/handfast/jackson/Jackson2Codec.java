@@ -1,5 +1,7 @@
 package dev.handfast.jackson;
 
+import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonInclude.Include;
 import com.fasterxml.jackson.core.JsonProcessingException;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
@@ -14,6 +16,7 @@ import java.lang.reflect.Type;
 public final class Jackson2Codec implements JsonCodec {
   private final ObjectMapper mapper;
   private final ObjectReader reader;
+  private volatile JsonCodec lossless;
 
   /** Uses the modules on the class path, writes times as text, and ignores unknown fields. */
   public Jackson2Codec() {
@@ -34,6 +37,23 @@ public final class Jackson2Codec implements JsonCodec {
                 DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS,
                 DeserializationFeature.FAIL_ON_TRAILING_TOKENS)
             .without(DeserializationFeature.ACCEPT_FLOAT_AS_INT);
+  }
+
+  @Override
+  public JsonCodec lossless() {
+    // Two threads may each make one, which does no harm.
+    if (lossless == null) {
+      var always = JsonInclude.Value.construct(Include.ALWAYS, Include.ALWAYS);
+      try {
+        ObjectMapper copy = mapper.copy().setDefaultPropertyInclusion(always);
+        copy.disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
+        lossless = new Jackson2Codec(copy);
+      } catch (IllegalStateException e) {
+        // The application's subclass of the mapper cannot be copied.
+        lossless = this;
+      }
+    }
+    return lossless;
   }
 
   @Override

@@ -23,6 +23,8 @@ final class Definition {
   private final JsonCodec codec;
   private final Map<Output<?>, Map<String, Object>> branches = new LinkedHashMap<>();
   private final Map<String, SagaFunction<?, ?>> functions = new HashMap<>();
+  private final Set<Output<?>> readOutputs = new HashSet<>();
+  private final Set<Output<?>> firstFunctions = new HashSet<>();
 
   /** Throws IllegalArgumentException if the declaration has a mistake. */
   Definition(Saga<?> saga, JsonCodec codec) {
@@ -36,10 +38,53 @@ final class Definition {
       }
       if (branch instanceof SagaFunction<?, ?> function) {
         addCalls(function, fields);
+        if (!"aborted".equals(fields.get("when")) && !followsFunction(fields)) {
+          firstFunctions.add(function);
+        }
+        readOutputs.addAll(function.needs);
+        if (function.hasUndo()) {
+          readOutputs.add(function);
+        }
         functions.put(function.name, function);
       }
       branches.put(branch, fields);
     }
+    checkTypes();
+  }
+
+  private void checkTypes() {
+    CodecValues values = new CodecValues(codec);
+    try {
+      values.checkType(saga.inputType, "input");
+      for (Output<?> branch : branches.keySet()) {
+        if (branch instanceof SagaFunction || isRead(branch)) {
+          values.checkType(branch.type, nameOf(branch));
+        }
+      }
+    } catch (IllegalArgumentException e) {
+      throw mistake(e.getMessage());
+    }
+  }
+
+  /** Whether a function has accepted the input in every run that reaches the next branch. */
+  private boolean followsFunction(Map<String, Object> next) {
+    return functions.values().stream()
+        .map(branches::get)
+        .filter(one -> "step".equals(one.get("kind")) && !"continue".equals(one.get("on_refusal")))
+        .filter(one -> !one.containsKey("if") && !one.containsKey("for_each"))
+        .anyMatch(
+            one ->
+                !(next.get("after") instanceof List<?> names) || names.contains(one.get("name")));
+  }
+
+  /** Whether no other function may have accepted the input before this one. */
+  boolean checksInput(Output<?> function) {
+    return firstFunctions.contains(function);
+  }
+
+  /** Whether an undo or a later function gets the output. */
+  boolean isRead(Output<?> branch) {
+    return readOutputs.contains(branch);
   }
 
   static String route(String prefix, String saga, long version, String step) {

@@ -66,7 +66,7 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
     Supplier<Callable<Settled>> decodedAction =
         () -> {
           SagaCall<I> decoded = arguments.get();
-          return () -> done(action.run(decoded), barrier);
+          return () -> done(action.run(decoded), decoded.definition);
         };
     ExternalAttempt.Undo encodedUndo =
         output -> {

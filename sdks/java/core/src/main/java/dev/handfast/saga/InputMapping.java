@@ -1,12 +1,12 @@
 package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
-import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.RecordComponent;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
@@ -14,37 +14,67 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 
 /**
  * Converts a saga's input to JSON and back, as {@link InputSchema} describes it. The codec gets
  * only the types that the schema leaves open, so its settings cannot contradict a stored
  * definition.
+ *
+ * @param isReadByNode whether a condition or a template may read the part at a path
  */
-record InputMapping(JsonCodec codec) {
+record InputMapping(CodecValues others, Predicate<String> isReadByNode) {
   // Beyond this, a decimal without its exponent could be gigabytes of zeros.
   private static final int PLAIN_SCALE_MAX = 1000;
 
-  Object write(Object value, InputType type) {
+  /** For input that is not sent. */
+  InputMapping(JsonCodec codec) {
+    this(new CodecValues(codec), path -> true);
+  }
+
+  /** Throws IllegalArgumentException if a part of the input would arrive as another value. */
+  Object writeWhole(Object input, InputType type) {
+    Object tree = write(input, type, "input");
+    Object arriving;
+    try {
+      arriving = read(tree, type);
+    } catch (IllegalArgumentException e) {
+      // A value is missing, which the node reports.
+      return tree;
+    }
+    Difference.refuse(input, arriving, "input");
+    return tree;
+  }
+
+  Object write(Object value, InputType type, String path) {
     if (value == null) {
       return null;
     }
     return switch (type.form()) {
       case TEXT, BOOLEAN -> value;
       case INTEGER -> ((Number) value).longValue();
-      case FLOAT -> new BigDecimal(value.toString());
+      case FLOAT -> writeFloat((Number) value, path);
       case DECIMAL -> writeDecimal(new BigDecimal(value.toString()));
       case ENUM -> ((Enum<?>) value).name();
-      case OPTIONAL -> write(((Optional<?>) value).orElse(null), type.element());
-      case LIST -> writeItems((Collection<?>) value, type);
+      case OPTIONAL -> write(((Optional<?>) value).orElse(null), type.element(), path);
+      case LIST -> writeItems((Collection<?>) value, type, path);
       case MAP -> {
         Map<Object, Object> fields = new LinkedHashMap<>();
-        ((Map<?, ?>) value).forEach((key, item) -> fields.put(key, write(item, type.element())));
+        ((Map<?, ?>) value)
+            .forEach((key, item) -> fields.put(key, write(item, type.element(), path + "." + key)));
         yield fields;
       }
-      case RECORD -> writeRecord(value);
-      case OTHER -> Json.parse(Internals.get().plainJson(codec, value));
+      case RECORD -> writeRecord(value, path);
+      case OTHER -> others.writeInput(value, type.type(), path, () -> isReadByNode.test(path));
     };
+  }
+
+  private static BigDecimal writeFloat(Number number, String path) {
+    if (!Double.isFinite(number.doubleValue())) {
+      throw new IllegalArgumentException("`" + path + "` is not finite, which JSON cannot hold");
+    }
+    return new BigDecimal(number.toString());
   }
 
   private static String writeDecimal(BigDecimal decimal) {
@@ -52,19 +82,22 @@ record InputMapping(JsonCodec codec) {
     return isShort ? decimal.toPlainString() : decimal.toString();
   }
 
-  private List<Object> writeItems(Collection<?> items, InputType type) {
-    return items.stream().map(item -> write(item, type.element())).toList();
+  private List<Object> writeItems(Collection<?> items, InputType type, String path) {
+    List<Object> trees = new ArrayList<>();
+    items.forEach(item -> trees.add(write(item, type.element(), path + "." + trees.size())));
+    return trees;
   }
 
-  private Map<String, Object> writeRecord(Object value) {
+  private Map<String, Object> writeRecord(Object value, String path) {
     Map<String, Object> fields = new LinkedHashMap<>();
     for (RecordComponent field : value.getClass().getRecordComponents()) {
+      String inner = path + "." + field.getName();
       try {
         var accessor = field.getAccessor();
         accessor.setAccessible(true);
-        fields.put(field.getName(), write(accessor.invoke(value), InputType.of(field)));
+        fields.put(field.getName(), write(accessor.invoke(value), InputType.of(field), inner));
       } catch (ReflectiveOperationException e) {
-        throw new IllegalArgumentException("cannot read `" + field.getName() + "`", e);
+        throw new IllegalArgumentException("cannot read `" + inner + "`", e);
       }
     }
     return fields;
@@ -91,7 +124,7 @@ record InputMapping(JsonCodec codec) {
       case LIST -> readItems(as(List.class, tree), type);
       case MAP -> readEntries(as(Map.class, tree), type);
       case RECORD -> readRecord(as(Map.class, tree), type.raw());
-      case OTHER -> tree == null ? null : codec.read(Json.write(tree), type.type());
+      case OTHER -> tree == null ? null : others.read(Json.write(tree), type.type());
     };
   }
 

@@ -263,7 +263,9 @@ public final class Saga<I> {
   }
 
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {
-    Object tree = new InputMapping(client.codec()).write(input, new InputType(inputType));
+    JsonCodec codec = client.codec();
+    var mapping = new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec));
+    Object tree = mapping.writeWhole(input, new InputType(inputType));
     SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(tree);
     SagaRun run = Internals.get().withHeaders(plain, markedRoute());
     try {
@@ -279,6 +281,12 @@ public final class Saga<I> {
       }
       return send.apply(run.version(first));
     }
+  }
+
+  /** Whether the definition names the field of the input that has this path. */
+  private boolean isReadByNode(String path, JsonCodec codec) {
+    String[] names = path.split("\\.", 3);
+    return names.length < 2 || definition(codec).contains("input." + names[1]);
   }
 
   /** Returns this version, unless the gid is a run of another version of this saga. */

@@ -12,11 +12,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Function;
 import java.util.function.Supplier;
 
 /** What each function of a saga gets. A value that does not fit its type refuses the step. */
 public final class SagaCall<I> {
-  private final Definition definition;
+  final Definition definition;
   private final SagaFunction<I, ?> function;
   private final ServiceCall call;
   private final JsonCodec codec;
@@ -38,8 +39,19 @@ public final class SagaCall<I> {
     this.codec = definition.codec();
     String text = new String(call.body(), UTF_8);
     this.body = refusingMisfit("body", () -> Objects.requireNonNull(JsonObject.parse(text)));
-    this.input =
-        refusingMisfit("input", () -> readInput(body.get("input"), function.saga.inputType));
+    this.input = refusingMisfit("input", () -> readWholeInput(body.get("input")));
+  }
+
+  private I readWholeInput(Object tree) {
+    Class<I> type = function.saga.inputType;
+    if (!call.kind().equals("do") || !definition.checksInput(function)) {
+      return readInput(tree, type);
+    }
+    return Defaults.readFixed(
+        tree,
+        json -> readInput(json, type),
+        value -> new InputMapping(codec).write(value, new InputType(type), "input"),
+        "input");
   }
 
   public I input() {
@@ -87,7 +99,7 @@ public final class SagaCall<I> {
     if (listExpression().strip().matches("(?s)input\\b.*")) {
       return refusingMisfit("item", () -> readInput(item, type));
     }
-    return refusingMisfit("item", () -> codec.read(Json.write(item), type));
+    return refusingMisfit("item", () -> new CodecValues(codec).read(Json.write(item), type));
   }
 
   /** The place of the {@link #item}, from 0. */
@@ -135,8 +147,15 @@ public final class SagaCall<I> {
     if (tree == null || branch.type == Void.class) {
       return null;
     }
-    return refusingMisfit(
-        definition.nameOf(branch), () -> codec.<O>read(Json.write(tree), branch.type));
+    String name = definition.nameOf(branch);
+    CodecValues values = new CodecValues(codec);
+    Function<Object, O> read = json -> values.read(Json.write(json), branch.type);
+    // A refused undo or delivery is stuck, so only a step refuses the default in an output.
+    boolean isStep = call.kind().equals("do") && !(function instanceof Delivery);
+    if (isStep && branch instanceof Output.OfBranch) {
+      return refusingMisfit(name, () -> Defaults.readFixed(tree, read, values::treeOf, name));
+    }
+    return refusingMisfit(name, () -> read.apply(tree));
   }
 
   @SuppressWarnings("unchecked") // The wrapper of a primitive class is its type argument.

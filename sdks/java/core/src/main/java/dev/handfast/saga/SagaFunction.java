@@ -66,24 +66,19 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     return Internals.get().encode(branch, codec, true);
   }
 
-  /** An empty body would be no output, and a step that needs it could not be called. */
   static Settled doneWithoutOutput() {
-    return new Settled(Verdict.DONE, "{}".getBytes(UTF_8));
+    return new Settled(Verdict.DONE, "null".getBytes(UTF_8));
   }
 
-  final Settled done(O output, Barrier barrier) {
+  final Settled done(O output, Definition definition) {
     if (type == Void.class) {
       return doneWithoutOutput();
     }
     checkIsOutput(output);
-    Settled result = barrier.answer(Verdict.DONE, output);
-    try {
-      barrier.codec().read(new String(result.answer(), UTF_8), type);
-    } catch (RuntimeException e) {
-      // Otherwise the step would be done, and its undo would be stuck.
-      throw new IllegalStateException("the output of `" + name + "` cannot be read again", e);
-    }
-    return result;
+    // Once the step is done, an output that cannot be read would make its undo stuck.
+    String json =
+        new CodecValues(definition.codec()).write(output, type, name, definition.isRead(this));
+    return new Settled(Verdict.DONE, json.getBytes(UTF_8));
   }
 
   private void checkIsOutput(Object output) {
@@ -100,6 +95,7 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     if (begunAnswer == null || type == Void.class) {
       return null;
     }
-    return SagaCall.refusingMisfit(name, () -> codec.read(new String(begunAnswer, UTF_8), type));
+    String json = new String(begunAnswer, UTF_8);
+    return SagaCall.refusingMisfit(name, () -> new CodecValues(codec).read(json, type));
   }
 }

@@ -68,8 +68,9 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
             undo.run(connection, arguments.get(), outputIn(begunAnswer, barrier.codec()));
             return SagaFunction::doneWithoutOutput;
           }
-          O output = action.run(connection, arguments.get());
-          return () -> done(output, barrier);
+          SagaCall<I> decoded = arguments.get();
+          O output = action.run(connection, decoded);
+          return () -> done(output, decoded.definition);
         });
   }
 }

@@ -1,0 +1,196 @@
+package dev.handfast.tests.sagas;
+
+import static dev.handfast.tests.sagas.Stage.NODE;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonSubTypes;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import dev.handfast.AbortedException;
+import dev.handfast.Branch;
+import dev.handfast.Handfast;
+import dev.handfast.JsonCodec;
+import dev.handfast.Retry;
+import dev.handfast.SagaRun;
+import dev.handfast.jackson.Jackson3Codec;
+import dev.handfast.saga.Saga;
+import dev.handfast.saga.SagaHandler;
+import dev.handfast.service.Database;
+import dev.handfast.service.JdkHandler;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalTime;
+import java.time.OffsetDateTime;
+import java.time.ZoneOffset;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Random;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import tools.jackson.databind.PropertyNamingStrategies;
+import tools.jackson.databind.json.JsonMapper;
+
+/** Typed values arrive at a saga's functions as they were given, or are refused with their name. */
+class TypedValuesTest {
+  /** With settings that Spring applications often have. */
+  private static final JsonCodec CODEC =
+      new Jackson3Codec(
+          JsonMapper.builder()
+              .propertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE)
+              .changeDefaultPropertyInclusion(
+                  usual -> usual.withValueInclusion(JsonInclude.Include.NON_EMPTY))
+              .build());
+
+  @JsonTypeInfo(use = JsonTypeInfo.Id.SIMPLE_NAME)
+  @JsonSubTypes({@JsonSubTypes.Type(Approved.class), @JsonSubTypes.Type(Declined.class)})
+  sealed interface Payment {}
+
+  sealed interface Untold {}
+
+  record Approved(BigDecimal amount) implements Payment, Untold {}
+
+  record Declined(BigDecimal amount, List<String> reasons) implements Payment, Untold {}
+
+  record Order(
+      Payment payment,
+      long serialNumber,
+      BigInteger huge,
+      double weight,
+      OffsetDateTime at,
+      LocalTime opens,
+      Duration lasts,
+      Map<Integer, Set<UUID>> seats,
+      List<String> notes) {}
+
+  static class Guest {
+    public UUID token = UUID.randomUUID();
+    @JsonIgnore public String pin;
+  }
+
+  static class Regular extends Guest {}
+
+  record Booking(Optional<String> id, Optional<LocalDate> day, Guest guest, double rate) {
+    Booking {
+      id = id.or(() -> Optional.of(UUID.randomUUID().toString()));
+      day = day.or(() -> Optional.of(LocalDate.now()));
+    }
+
+    Booking(Guest guest, double rate) {
+      this(Optional.empty(), Optional.empty(), guest, rate);
+    }
+  }
+
+  private final String name = Stage.newName();
+  private final List<Object> seen = new CopyOnWriteArrayList<>();
+  private final Handfast client = Handfast.builder(NODE.url()).codec(CODEC).build();
+  private final Database database = Database.of(Stage.postgres().pool());
+
+  TypedValuesTest() throws SQLException {}
+
+  private <I> Saga<I> saga(Class<I> input) {
+    return Saga.of(name, 1, "shop", input).prefix("/" + name);
+  }
+
+  private void deploy(Saga<?> saga) {
+    SagaHandler handler = SagaHandler.of(Stage.SERVICE.withJson(CODEC), saga);
+    Stage.SERVER.createContext("/" + name, new JdkHandler(handler));
+    handler.register(client);
+  }
+
+  private static Order randomOrder(Random dice) {
+    List<String> texts = Collections.nCopies(dice.nextInt(2), "{{gid}} é😀");
+    var amount = new BigDecimal(new BigInteger(dice.nextInt(90), dice).multiply(BigInteger.TEN), 2);
+    var offset = ZoneOffset.ofTotalSeconds(900 * dice.nextInt(-40, 40));
+    return new Order(
+        dice.nextBoolean() ? new Approved(amount) : new Declined(amount, texts),
+        dice.nextLong(),
+        new BigInteger(dice.nextInt(200), dice),
+        dice.nextGaussian() * Math.pow(10, dice.nextInt(-30, 30)),
+        Instant.ofEpochSecond(dice.nextInt(1 << 30), dice.nextInt(999)).atOffset(offset),
+        LocalTime.ofNanoOfDay(dice.nextLong(86_400_000_000_000L)),
+        Duration.ofNanos(dice.nextLong()),
+        dice.nextBoolean()
+            ? Map.of()
+            : Map.of(dice.nextInt(), Set.of(new UUID(1, dice.nextLong()))),
+        texts);
+  }
+
+  @Test
+  void randomValuesArriveUnchanged() {
+    Saga<Order> saga = saga(Order.class);
+    var first = saga.transaction("first", Order.class, database, (db, call) -> call.input());
+    saga.transaction(
+            "second",
+            database,
+            (db, call) -> seen.addAll(List.of(call.input(), call.output(first))))
+        .needs(first);
+    saga.add(Branch.waiting("nothing").require("second == null"));
+    deploy(saga);
+    Random dice = new Random(72);
+    for (int round = 0; round < 12; round++) {
+      Order order = randomOrder(dice);
+      saga.run(client, name + round, order);
+      assertEquals(List.of(order, order), seen);
+      seen.clear();
+    }
+  }
+
+  @Test
+  void aRunHasOneValueForEachDefault() {
+    Saga<Booking> saga = saga(Booking.class);
+    saga.transaction("a", database, (db, call) -> seen.add(call.input().guest().token));
+    saga.transaction("b", database, (db, call) -> seen.add(call.input().id()));
+    deploy(saga);
+    Map<String, Object> guest = Map.of("token", new UUID(1, 2));
+    Map.<String, Object>of(
+            "id", Map.of("day", "2030-01-02", "guest", guest, "rate", 1),
+            "day", Map.of("id", "a", "guest", guest, "rate", 1),
+            "guest.token", Map.of("id", "a", "day", "2030-01-02", "guest", Map.of(), "rate", 1))
+        .forEach(
+            (missing, input) -> {
+              SagaRun run = SagaRun.of(name).input(input);
+              var aborted = assertThrows(AbortedException.class, () -> client.runSaga(run));
+              assertTrue(aborted.body().orElseThrow().contains("`input." + missing + "` is made"));
+            });
+    Booking booking = new Booking(new Guest(), 1);
+    saga.run(client, name, booking);
+    assertEquals(List.of(booking.guest().token, booking.id()), seen);
+  }
+
+  private static void assertRefused(String path, Executable work) {
+    String message = assertThrows(IllegalArgumentException.class, work).getMessage();
+    assertTrue(message.contains("`" + path + "`"), message);
+  }
+
+  @Test
+  void aValueThatWouldChangeIsRefusedWithItsName() {
+    Saga<Booking> saga = saga(Booking.class);
+    Guest withPin = new Guest();
+    withPin.pin = "1";
+    assertRefused("input.guest.pin", () -> saga.run(client, name, new Booking(withPin, 1)));
+    assertRefused("input.guest", () -> saga.run(client, name, new Booking(new Regular(), 1)));
+    assertRefused("input.rate", () -> saga.run(client, name, new Booking(null, Double.NaN)));
+
+    saga.transaction("a", Guest.class, database, (db, call) -> withPin)
+        .undo((db, call, output) -> seen.add(output))
+        .with(branch -> branch.retry(Retry.create().attempts(1)));
+    deploy(saga);
+    assertThrows(AbortedException.class, () -> saga.run(client, name, new Booking(null, 1)));
+
+    Saga<Booking> untold = saga(Booking.class);
+    untold.external("pay", Untold.class, database, call -> new Approved(BigDecimal.ONE));
+    assertRefused("pay", untold::definition);
+  }
+}
