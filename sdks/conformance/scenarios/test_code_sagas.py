@@ -39,7 +39,8 @@ def test_functions_get_the_input_and_earlier_outputs_unchanged(app, functions):
     assert functions.order() == ["do a", "do b", "do c"]
     last = functions.calls[-1]
     assert (last["gid"], last["input"]) == (app.name, ORDER)
-    assert last["outputs"] == {"a": [2**63 - 1, Decimal("0.1234567890123456789"), "{{a}}"], "b": {}}
+    output = [2**63 - 1, Decimal("0.1234567890123456789"), "{{a}}"]
+    assert last["outputs"] == {"a": output, "b": None}
     assert len({call["key"] for call in functions.calls}) == 3
 
 
@@ -81,7 +82,7 @@ def test_a_refusal_undoes_the_earlier_steps_with_their_outputs(app, functions, d
     assert (ended["state"], ended["reason"]["body"]) == ("aborted", {"why": "sold out"})
     assert functions.order() == ["do a", "do b", "do c", "undo b", "undo a", "do sorry"]
     undo_b, undo_a, told = functions.calls[3:]
-    assert (undo_b["output"], undo_b["outputs"]) == ({}, {"a": {"id": 7}})
+    assert (undo_b["output"], undo_b["outputs"]) == (None, {"a": {"id": 7}})
     assert (undo_a["output"], undo_a["key"]) == ({"id": 7}, functions.calls[0]["key"])
     assert (told["reason"]["branch"], told["outputs"]) == ("c", {"a": {"id": 7}, "c": None})
     assert app.entries() == [-1, 1]
@@ -185,6 +186,7 @@ def test_a_timeout_continues_or_undoes(app, node, functions, name):
 def test_a_condition_skips_a_step_and_its_undo(app, functions):
     big = step("big", **{"if": "double(input.price) > 12345678901234567890.09"})
     bigger = step("bigger", **{"if": "double(input.price) > 12345678901234567890.1"})
+    functions.on("do", "big", {"output": {}})
     app.play(big, bigger, step("c", needs=["big", "bigger"], undo=False), ABORT)
     assert functions.order() == ["do big", "do c", "undo big"]
     assert functions.calls[1]["outputs"] == {"big": {}, "bigger": None}

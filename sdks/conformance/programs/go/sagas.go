@@ -186,7 +186,7 @@ func (f hookedFunction) run(
 	case told.Later:
 		return nil, handfast.ErrLater
 	case told.Output == nil:
-		return struct{}{}, nil
+		return nil, nil
 	}
 	return told.Output, nil
 }

@@ -149,7 +149,7 @@ final class HookedSaga {
       } else if (told.flag("later")) {
         return new CompletableFuture<>();
       }
-      return told.map().getOrDefault("output", Map.of());
+      return told.get("output");
     }
   }
 
