@@ -10,6 +10,7 @@ mod probe;
 mod request;
 mod response;
 mod signature;
+mod simulated;
 pub(crate) mod valid_json;
 
 pub use oauth2::OAuth2Settings;
@@ -18,6 +19,8 @@ pub use request::item_id;
 pub use request::{check_call, check_rendered_call, idempotency_key};
 #[doc(hidden)]
 pub use response::ServiceResponse;
+#[doc(hidden)]
+pub use simulated::check_sendable;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -45,7 +48,7 @@ use self::{
 use crate::{
     Asked, Branch, Capabilities, Finding, InDoubt, Participant, Pending, Prepared, Secret,
     Settings,
-    http::{CallError, Caller},
+    http::{Answer, CallError, Caller},
     refusal::{WRONG_WORK, bounded, refusal},
     secret::FromSecret,
     tls,
@@ -324,14 +327,20 @@ impl Service {
         if let Some(sent) = authorization.filter(|_| !answer.status.is_success()) {
             answer::hide_credentials(&mut answer, &sent);
         }
-        if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
-            answer.body.truncate(OUTPUT_BYTES_MAX);
-            answer.is_whole = false;
-        }
-        let path = answer.headers.get(LOCATION).and_then(|_| {
+        shorten_error(&mut answer);
+        let address = answer.headers.get(LOCATION).or(answer.headers.get("operation-location"));
+        let path = address.and_then(|_| {
             uri.path().strip_prefix(base.path().trim_end_matches('/')).map(String::from)
         });
         Ok(ServiceResponse { question, answer, base, path: path.unwrap_or_default() })
+    }
+}
+
+/// Only a success may be longer than an output, because the node keeps the fields that it needs.
+fn shorten_error(answer: &mut Answer) {
+    if !answer.status.is_success() && answer.body.len() > OUTPUT_BYTES_MAX {
+        answer.body.truncate(OUTPUT_BYTES_MAX);
+        answer.is_whole = false;
     }
 }
 

@@ -153,6 +153,14 @@ fn check_texts(schemas: [&Value; 2], steps: &[&Step]) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Some values that a schema accepts, simple ones first; none if it is too complex. The `hints` are
+/// tried wherever they fit.
+pub fn examples(schema: &Value, hints: &[Value]) -> Vec<Value> {
+    let budget = Budget::new(&|| false);
+    let side = crate::schema::normalized(schema).ok().and_then(|it| Side::of(it, &budget).ok());
+    side.map(|side| Examples::new(hints, &budget).of(&side.canonical)).unwrap_or_default()
+}
+
 /// Reduces a schema to its canonical form.
 pub fn reduce(
     schema: &Value,

@@ -61,6 +61,8 @@ mod step;
 mod types;
 mod version;
 
+#[doc(hidden)]
+pub use compare::examples;
 pub use data::Pointer;
 pub use schema::{QUICK_STEPS_MAX, SHOWN_MAX, Schema, parts, shortened};
 pub use step::{Step, Type};

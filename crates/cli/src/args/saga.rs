@@ -113,15 +113,29 @@ pub struct TestSaga {
     /// The service responds to this step with 200 and this body; by default with a made-up one.
     #[arg(long, value_name = "STEP=JSON")]
     pub output: Vec<String>,
+    /// The responses to this step, or to `STEP.undo`, `STEP.poll` or `STEP.confirm`: a status, an
+    /// object with `status`, `headers` and `body`, or a list of these, whose last one is repeated.
+    #[arg(long, value_name = "STEP=JSON")]
+    pub respond: Vec<String>,
+    /// The `require` of this step is false.
+    #[arg(long, value_name = "STEP")]
+    pub unmet: Vec<String>,
+    /// The deadline passes during this step or wait.
+    #[arg(long, value_name = "STEP")]
+    pub expire: Vec<String>,
     /// Send this signal when a wait wants it, or that long after the run began: `approved@2d`.
     #[arg(long, value_name = "NAME[@TIME][=JSON]")]
     pub signal: Vec<String>,
     /// Run the cases in this file, and compare them with what they expect.
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["input", "refuse", "timeout", "lose", "output", "signal"])]
+    #[arg(conflicts_with_all = ["respond", "unmet", "expire"])]
     pub cases: Option<PathBuf>,
-    /// Try a refusal, a timeout and a lost response at each step, and report each path that ends
-    /// stuck or leaves an effect without its undo.
+    /// A node's settings, whose rules for the responses of resources then apply.
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Try each way in which a step, poll, wait, condition or deadline can end, and report each
+    /// path that ends stuck or leaves an effect without its undo.
     #[arg(long, conflicts_with = "cases")]
     pub every_failure: bool,
 }

@@ -19,13 +19,13 @@ pub(super) mod view;
 pub(crate) use self::{
     attempts::{Attempt, Attempts, CallKind},
     conditions::{is_over_before_turn, verdict},
-    filling::Filling,
+    filling::{Filling, other_values},
     growing::{GROWTHS_MAX, Growing},
     marked_calls::{needs_mark, require_marks},
     messages::{Values, is_keyless, is_published, is_wanted, messages_of, publishes, users},
     records::{first_run_id, known_from, marked_run, parse_run, replay},
     replies::{SERVICE_REFUSED, fault, refusal, reply_input, unasked, unfilled},
     requests::{Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input},
-    responses::{CallRules, Received, rules_of as response_rules},
+    responses::{Received, rules_of as response_rules},
     trace_id::is_made_for,
 };

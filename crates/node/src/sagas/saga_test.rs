@@ -1,26 +1,35 @@
-//! Runs a definition on the real machine, with the real checks and templates, but with no node, no
-//! service and a simulated clock. This is what `handfast saga test` does.
+//! Runs a definition on the real machine, with the real checks, templates and rules for responses,
+//! but with no node, no service and a simulated clock. This is what `handfast saga test` does.
 
-mod answers;
+mod calls;
 mod cases;
+mod conditions;
+mod coverage;
+mod endings;
 mod examples;
 mod failures;
+mod input;
 mod report;
+mod responses;
 mod run;
 mod scenario;
+mod search;
+
+use std::{collections::BTreeMap, rc::Rc};
 
 use handfast_core::id::Cluster;
+use handfast_participants::Start;
 use handfast_saga::{Schema, messages_of};
 use handfast_wire::{Branch, SagaDefinition, SagaFinding, fence::Dialect};
 use serde_json::Value;
 
 pub use self::{
     cases::{CaseFile, TestCase},
-    failures::{FailurePath, FailureReport},
+    failures::{FailurePath, FailureReport, SearchProgress},
     report::{Report, ReportLine, RunEnd, StuckBranch},
-    scenario::{Scenario, Signal, StepResult},
+    scenario::{DetailedScenario, Scenario, Signal, StepResult},
 };
-use self::{run::Run, scenario::Script};
+use self::{examples::NeededValues, responses::ServiceSettings, run::Run, scenario::Script};
 use crate::{
     config::{BranchContent, Config},
     coordinator::{
@@ -38,8 +47,19 @@ pub struct SagaTest {
     definition: SagaDefinition,
     schema: Schema,
     rules: Rules,
+    needed: NeededValues,
+    /// By the name of their resource.
+    services: BTreeMap<String, ServiceSettings>,
     /// When each run begins, in ms since 1970.
     start_ms: u64,
+}
+
+/// The values that a run begins with.
+#[derive(Clone)]
+struct StartValues {
+    input: Value,
+    /// The made-up outputs that had to be changed, because an expression failed with them.
+    outputs: BTreeMap<String, Value>,
 }
 
 impl SagaTest {
@@ -53,7 +73,17 @@ impl SagaTest {
             return Err(errors);
         }
         let schema = Schema::of_new(&definition).map_err(|error| vec![error])?;
-        Ok(Self { rules: rules_for(&definition.branches), definition, schema, start_ms })
+        let branches = &definition.branches;
+        let (rules, needed) = (rules_for(branches), NeededValues::of(branches));
+        let services = branches.iter().map(|it| (it.resource.clone(), ServiceSettings::default()));
+        Ok(Self { rules, needed, services: services.collect(), definition, schema, start_ms })
+    }
+
+    /// Applies the rules for responses that these settings give their resources.
+    pub fn with_settings(mut self, config: &Config) -> Self {
+        let resources = config.resources(&cluster(), Start::default());
+        self.services.extend(resources.iter().map(|it| (it.name.clone(), it.into())));
+        self
     }
 
     /// Runs one scenario.
@@ -61,58 +91,94 @@ impl SagaTest {
     /// # Errors
     /// It names something that the definition lacks, or a node would refuse its input.
     pub fn run(&self, scenario: &Scenario) -> Result<Report, String> {
-        let (begin, notes) = self.begin(scenario)?;
-        let mut report = Run::new(self, &Script::of(scenario, &self.definition)?).play(begin).0;
+        self.run_detailed(&scenario.clone().into())
+    }
+
+    /// As [`Self::run`], with whole responses, false conditions and a passed deadline.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub fn run_detailed(&self, scenario: &DetailedScenario) -> Result<Report, String> {
+        let script = Script::of(scenario, &self.definition)?;
+        let (values, notes) = self.start_values(&scenario.basic)?;
+        let mut run = self.start(script, values)?;
+        while run.advance().is_some() {}
+        let mut report = run.conclude();
         report.notes.splice(..0, notes);
         Ok(report)
     }
 
-    /// The checked request of a run, and what was made up for it.
-    fn begin(&self, scenario: &Scenario) -> Result<(Begin, Vec<String>), String> {
-        let (input, notes) = self.input(scenario);
-        let request =
-            handfast_saga::begin(&self.definition, &self.schema, Some(GID.into()), Some(input));
+    fn start(&self, script: Script, values: StartValues) -> Result<Run<'_>, String> {
+        let begin = self.begin(&values.input)?;
+        let has_deadline = begin.terms.as_ref().is_some_and(|terms| terms.deadline_ms.is_some());
+        if !script.expired.is_empty() && !has_deadline {
+            return Err("no deadline can pass, because the saga has none".into());
+        }
+        Ok(Run::new(self, script, Rc::new(values), begin))
+    }
+
+    /// The checked request of a run.
+    fn begin(&self, input: &Value) -> Result<Begin, String> {
+        let (gid, input) = (Some(GID.into()), Some(input.clone()));
+        let request = handfast_saga::begin(&self.definition, &self.schema, gid, input);
         let request = request.map_err(|findings| {
             Vec::from_iter(findings.into_iter().map(|finding| finding.message)).join("; ")
         })?;
         let begin = self.rules.begin(request, &Trace::default(), self.start_ms);
         let begin = begin.and_then(|begin| check_times(&begin, self.start_ms).map(|()| begin));
-        Ok((begin.map_err(|problem| problem.line())?, notes))
+        begin.map_err(|problem| problem.line())
     }
 
-    fn input(&self, scenario: &Scenario) -> (Value, Vec<String>) {
-        let mut input = match &scenario.input {
-            Some(input) if scenario.has_exact_input => return (input.clone(), Vec::new()),
-            Some(input) => input.clone(),
-            None => serde_json::json!({}),
+    /// Also returns a note about what was made up for the input.
+    fn start_values(&self, scenario: &Scenario) -> Result<(StartValues, Vec<String>), String> {
+        let input = match &scenario.input {
+            Some(input) if scenario.has_exact_input => input.clone(),
+            given => self.completed_input(given.as_ref())?,
         };
-        let mut added = examples::add_required(&mut input, self.definition.input.as_ref());
-        added.extend(examples::complete_input(&mut input, &self.definition, self.start_ms));
+        let values = self.fitted_to_expressions(input, scenario);
         let note = match &scenario.input {
-            None => format!("The input is made up: {input}"),
-            Some(_) if added.is_empty() => return (input, Vec::new()),
-            Some(_) => {
-                format!("Made up, as a node would refuse the input without: {}", added.join(", "))
+            None => format!("The input is made up: {}", values.input),
+            Some(given) if *given == values.input => return Ok((values, Vec::new())),
+            Some(given) => {
+                let added = input::additions(given, &values.input, "").join(", ");
+                format!("Made up, as a node would refuse the input without: {added}")
             }
         };
-        (input, vec![note])
+        Ok((values, vec![note]))
     }
+}
+
+fn cluster() -> Cluster {
+    Cluster::new(GID).expect("this is a name")
 }
 
 /// The rules of a node with default settings, whose resources fit what the branches do.
 fn rules_for(branches: &[Branch]) -> Rules {
     let config = Config::load(None, std::iter::empty(), &[]).expect("the defaults are valid");
-    let mut rules = Rules::new(&config, &Cluster::new(GID).expect("this is a name"));
+    let mut rules = Rules::new(&config, &cluster());
     for branch in branches.iter().filter(|branch| !branch.wait && branch.resource != EVENTS) {
-        let speaks = match branch {
-            _ if branch.statements().next().is_some() => BranchContent::Sql(Dialect::Mysql),
-            Branch { keys: Some(_), .. } => BranchContent::Keys,
-            _ => BranchContent::Service,
-        };
-        rules.resources.insert(branch.resource.clone(), speaks);
-        if messages_of(branch).any(|(_, message)| message.to.is_some()) {
+        rules.resources.insert(branch.resource.clone(), content_of(branch));
+        if publishes(branch) {
             rules.brokers.insert(branch.resource.clone(), true);
         }
     }
     rules
+}
+
+fn content_of(branch: &Branch) -> BranchContent {
+    match branch {
+        _ if branch.statements().next().is_some() => BranchContent::Sql(Dialect::Mysql),
+        Branch { keys: Some(_), .. } => BranchContent::Keys,
+        _ => BranchContent::Service,
+    }
+}
+
+fn publishes(branch: &Branch) -> bool {
+    messages_of(branch).any(|(_, message)| message.to.is_some())
+}
+
+/// Whether the calls of a branch are HTTP requests.
+fn calls_service(branch: &Branch) -> bool {
+    let is_service = content_of(branch) == BranchContent::Service && branch.resource != EVENTS;
+    is_service && !branch.wait && !publishes(branch)
 }

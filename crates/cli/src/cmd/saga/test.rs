@@ -5,14 +5,20 @@ mod page;
 use std::path::Path;
 
 use handfast_client::wire::SagaDefinition;
-use handfast_node::saga_test::{CaseFile, Report, RunEnd, SagaTest, Scenario, Signal, StepResult};
+use handfast_node::{
+    Config,
+    saga_test::{
+        CaseFile, DetailedScenario, FailureReport, Report, RunEnd, SagaTest, Scenario, Signal,
+        StepResult,
+    },
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::cannot_run;
 use crate::{
     args::TestSaga,
-    cmd::file,
+    cmd::{file, settings, ticker::Ticker},
     exit::{Exit, Failure},
     output::{Output, now_ms},
 };
@@ -29,23 +35,41 @@ struct CaseResult {
 
 pub fn run(args: TestSaga, output: &Output) -> Result<Exit, Failure> {
     let definition: SagaDefinition = file::parsed(&args.file)?;
-    let scenario = scenario(&args, &definition)?;
-    let test = SagaTest::new(definition, now_ms()).map_err(|errors| cannot_run(&errors))?;
+    let scenario = detailed_scenario(&args, &definition)?;
+    let mut test = SagaTest::new(definition, now_ms()).map_err(|errors| cannot_run(&errors))?;
+    if let Some(file) = &args.config {
+        let loaded = Config::load_with_store(Some(file), settings(), &[]);
+        let (config, _) = loaded.map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+        test = test.with_settings(&config);
+    }
     let is_well = if let Some(file) = &args.cases {
         let results = run_cases(&test, file)?;
         output.data(&results, |results| page::cases(results));
         results.iter().all(|result| result.differences.is_empty())
     } else if args.every_failure {
-        let found = test.every_failure(&scenario).map_err(cannot_begin)?;
+        let found = every_failure(&test, &scenario, output).map_err(cannot_begin)?;
         output.data(&found, page::failures);
         found.flawed.is_empty() && found.is_complete
     } else {
-        let report = test.run(&scenario).map_err(cannot_begin)?;
+        let report = test.run_detailed(&scenario).map_err(cannot_begin)?;
         output.data(&report, page::report);
         let has_ended = matches!(report.outcome, RunEnd::Committed | RunEnd::Aborted);
         has_ended && !report.has_flaw() && report.not_reached.is_empty()
     };
     Ok(if is_well { Exit::Ok } else { Exit::No })
+}
+
+fn every_failure(
+    test: &SagaTest,
+    scenario: &DetailedScenario,
+    output: &Output,
+) -> Result<FailureReport, String> {
+    let mut ticker = Ticker::new(output);
+    let found = test.every_failure_with_progress(scenario, &mut |progress| {
+        _ = ticker.tick(|| format!("{} of {} paths tried", progress.tried, progress.known));
+    });
+    ticker.finish();
+    found
 }
 
 fn cannot_begin(why: String) -> Failure {
@@ -59,13 +83,26 @@ fn run_cases(test: &SagaTest, file: &Path) -> Result<Vec<CaseResult>, Failure> {
         return Err(Failure::new(Exit::Usage, format!("{} has no case", file.display())));
     }
     let results = cases.into_iter().map(|case| {
-        let (differences, report) = match test.run(&case.scenario(input.as_ref())) {
+        let (differences, report) = match test.run_detailed(&case.detailed_scenario(input.as_ref()))
+        {
             Ok(report) => (case.differences(&report), Some(report)),
             Err(why) => (vec![format!("it cannot begin: {why}")], None),
         };
         CaseResult { name: case.name, differences, report }
     });
     Ok(results.collect())
+}
+
+fn detailed_scenario(
+    args: &TestSaga,
+    definition: &SagaDefinition,
+) -> Result<DetailedScenario, Failure> {
+    let mut detailed = DetailedScenario::from(scenario(args, definition)?);
+    for given in &args.respond {
+        detailed.responses.push(with_required_json("--respond", given)?);
+    }
+    (detailed.unmet, detailed.expired) = (args.unmet.clone(), args.expire.clone());
+    Ok(detailed)
 }
 
 fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Failure> {
@@ -82,10 +119,8 @@ fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Fa
         scenario.results.push((step.into(), StepResult::Refusal(body.unwrap_or(json!({})))));
     }
     for given in &args.output {
-        let (step, body) = with_json("--output", given)?;
-        let lacks_json =
-            || Failure::new(Exit::Usage, format!("--output {step}: write {step}=JSON"));
-        scenario.results.push((step.into(), StepResult::Output(body.ok_or_else(lacks_json)?)));
+        let (step, body) = with_required_json("--output", given)?;
+        scenario.results.push((step, StepResult::Output(body)));
     }
     scenario.results.extend(args.timeout.iter().map(|step| (step.clone(), StepResult::Timeout)));
     scenario.results.extend(args.lose.iter().map(|step| (step.clone(), StepResult::LostResponse)));
@@ -102,4 +137,10 @@ fn scenario(args: &TestSaga, definition: &SagaDefinition) -> Result<Scenario, Fa
 fn with_json<'a>(flag: &str, given: &'a str) -> Result<(&'a str, Option<Value>), Failure> {
     let Some((name, json)) = given.split_once('=') else { return Ok((given, None)) };
     Ok((name, Some(file::given(flag, json)?)))
+}
+
+fn with_required_json(flag: &str, given: &str) -> Result<(String, Value), Failure> {
+    let (step, json) = with_json(flag, given)?;
+    let lacks_json = || Failure::new(Exit::Usage, format!("{flag} {step}: write {step}=JSON"));
+    Ok((step.into(), json.ok_or_else(lacks_json)?))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Report, ReportLine, RunEnd, Scenario, Signal, StepResult};
+use super::{DetailedScenario, Report, ReportLine, RunEnd, Scenario, Signal, StepResult};
 
 /// A file of cases.
 #[derive(Deserialize)]
@@ -36,6 +36,12 @@ pub struct TestCase {
     lose: Vec<String>,
     #[serde(default)]
     signals: Vec<TextOr<Signal>>,
+    #[serde(default)]
+    respond: BTreeMap<String, Value>,
+    #[serde(default)]
+    unmet: Vec<String>,
+    #[serde(default)]
+    expire: Vec<String>,
     expect: Expected,
 }
 
@@ -89,6 +95,16 @@ struct ExpectedCall {
 
 impl TestCase {
     /// `input` is that of the file.
+    pub fn detailed_scenario(&self, input: Option<&Value>) -> DetailedScenario {
+        DetailedScenario {
+            basic: self.scenario(input),
+            responses: self.respond.clone().into_iter().collect(),
+            unmet: self.unmet.clone(),
+            expired: self.expire.clone(),
+        }
+    }
+
+    /// As [`Self::detailed_scenario`], without `respond`, `unmet` and `expire`.
     pub fn scenario(&self, input: Option<&Value>) -> Scenario {
         let each = |names: &[String], given: StepResult| {
             Vec::from_iter(names.iter().map(|name| (name.clone(), given.clone())))
