@@ -10,12 +10,14 @@ mod conditions;
 mod error;
 mod events;
 mod fields;
+mod form;
+mod json_body;
+mod path;
 mod put;
 mod shorten;
+mod typed_body;
 mod used;
 mod values;
-
-use std::{borrow::Cow, collections::BTreeMap};
 
 use handfast_core::{
     plan::Call,
@@ -23,11 +25,11 @@ use handfast_core::{
     work::{Param, Sql},
 };
 use handfast_participants::{
-    http::{BODY_BYTES_MAX, content::is_json_type},
+    http::BODY_BYTES_MAX,
     service::check_rendered_call,
     template_value::{TemplateValue, as_bytes, as_param},
 };
-use handfast_saga::template::{Placeholder, Segment, is_key, segments, strings_in};
+use handfast_saga::template::{Placeholder, Segment, segments};
 use serde_json::value::RawValue;
 
 pub(crate) use self::{
@@ -39,8 +41,9 @@ pub(crate) use self::{
 };
 use self::{
     fields::Fields,
-    put::{as_text, in_destination, in_header, in_path, in_text},
-    values::Values,
+    put::{as_text, in_destination, in_header},
+    typed_body::content_type_in,
+    values::{Checked, Values},
 };
 pub(crate) use crate::template::broker_message::EVENT_TYPE;
 use crate::template::broker_message::{MessageForm, check_values};
@@ -48,20 +51,26 @@ use crate::template::broker_message::{MessageForm, check_values};
 /// Longest path or header. Servers refuse longer ones.
 const LINE_BYTES_MAX: usize = 8 * 1024;
 
-/// Attributes of a CloudEvent that are texts and not empty (CloudEvents 1.0.2, section 3).
-const EVENT_TEXTS: [&str; 4] = ["id", "source", "subject", "type"];
-/// Extensions that are texts too. In an event that a caller has written, they are left alone.
-const OWN_EVENT_TEXTS: [&str; 2] = ["causationid", "correlationid"];
 /// The method of a call that publishes a message. Its path is the destination.
 pub(crate) const PUBLISH: &str = "PUBLISH";
 /// The longest destination.
 const DESTINATION_BYTES_MAX: usize = 256;
 
+/// What is known of a call besides its templates.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CallTerms<'a> {
+    /// The `Content-Type` among the resource's headers.
+    pub(crate) resource_type: Option<&'a str>,
+    /// The name of the step or reservation, if the call is its undo, cancel or confirm.
+    pub(crate) ends_step: Option<&'a str>,
+}
+
 /// Fills in the templates of a call.
 ///
 /// In a path, a value is percent-encoded. If a string of the body is nothing but one template, the
 /// value itself replaces it; elsewhere a value is inserted as text. If the body is a JSON string,
-/// but its content type is not JSON, the text of that string becomes the body.
+/// but its content type is not JSON, the text of that string becomes the body, with its values
+/// escaped.
 ///
 /// # Errors
 /// Says what is missing or does not fit. The call must not be made then.
@@ -70,7 +79,77 @@ pub(crate) fn render(
     input: &str,
     outputs: &[(String, Proof)],
 ) -> Result<Call, TemplateError> {
-    Values::of(input, outputs).call(call)
+    render_with(call, (input, outputs), CallTerms::default())
+}
+
+/// As [`render`], for a call that is sent now.
+///
+/// # Errors
+/// As for [`render`].
+pub(crate) fn render_with(
+    call: &Call,
+    (input, outputs): (&str, &[(String, Proof)]),
+    CallTerms { resource_type, ends_step }: CallTerms<'_>,
+) -> Result<Call, TemplateError> {
+    let checked = ends_step.map_or(Checked::Input, Checked::AllButOutputOf);
+    Values { checked, resource_type, ..Values::of(input, outputs) }.call(call)
+}
+
+/// Checks only that the values of a later call keep their meaning: that no amounts are joined, and
+/// that the body's type can hold them. A value that is missing does not count.
+///
+/// # Errors
+/// Says which value does not fit.
+pub(crate) fn check_meaning(
+    call: &Call,
+    values: (&str, &[(String, Proof)]),
+    resource_type: Option<&str>,
+) -> Result<(), String> {
+    if let Some(sql) = &call.sql {
+        return check_meaning_of_parameters(sql, values);
+    }
+    // Most calls need not be filled in twice.
+    let has_type = resource_type.or(content_type_in(&call.headers)).is_some();
+    let mut texts = call.headers.iter().map(|(_, text)| text).chain([&call.path, &call.body]);
+    let is_at_risk = has_type && !call.body.is_empty() || texts.any(|it| may_use_amounts(it));
+    let fill = |checked| {
+        Values { checked, resource_type, ..Values::foreseen(values.0, values.1) }.call(call)
+    };
+    match is_at_risk.then(|| fill(Checked::Nothing)) {
+        Some(Err(why)) if fill(Checked::Everything).is_ok() => Err(why.into()),
+        _ => Ok(()),
+    }
+}
+
+/// As [`check_meaning`], for statements.
+///
+/// # Errors
+/// Says which value does not fit.
+pub(crate) fn check_meaning_of_parameters(
+    sql: &Sql,
+    (input, outputs): (&str, &[(String, Proof)]),
+) -> Result<(), String> {
+    let value = |text, checked| {
+        Values { checked, ..Values::foreseen(input, outputs) }.value(Placeholder(text)).map(drop)
+    };
+    let mut params = sql.statements.iter().flat_map(|statement| &statement.params);
+    params.try_for_each(|param| match param {
+        Param::Output(text) if has_operator_for_amounts(text) => {
+            match value(text, Checked::Nothing) {
+                Err(why) if value(text, Checked::Everything).is_ok() => Err(why.into()),
+                _ => Ok(()),
+            }
+        }
+        _ => Ok(()),
+    })
+}
+
+fn may_use_amounts(template: &str) -> bool {
+    has_template(template) && has_operator_for_amounts(template)
+}
+
+fn has_operator_for_amounts(text: &str) -> bool {
+    ["+", "==", "!=", " in", "in "].iter().any(|operator| text.contains(operator))
 }
 
 /// Checks a call that is made later, with the input and the outputs that exist already. Outputs
@@ -124,7 +203,7 @@ pub(crate) fn fill(
     outputs: &[(String, Proof)],
     as_texts: bool,
 ) -> Result<(), TemplateError> {
-    fill_from_rows(sql, (input, outputs), as_texts, |_| false)?;
+    fill_from_rows(sql, (input, outputs), None, as_texts, |_| false)?;
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         if let Some(value) = TemplateValue::of(param) {
             *param = Param::Text(value.text().into());
@@ -134,21 +213,24 @@ pub(crate) fn fill(
 }
 
 /// As [`fill`], to run the statements. `has_rows` tells the branches whose outputs are rows: their
-/// binary columns become bytes again, and their timestamps get their offsets.
+/// binary columns become bytes again, and their timestamps get their offsets. `ends_step` is as in
+/// [`CallTerms`].
 ///
 /// # Errors
 /// Says what is missing. The statements must not be run then.
 pub(crate) fn fill_from_rows(
     sql: &mut Sql,
     (input, outputs): (&str, &[(String, Proof)]),
+    ends_step: Option<&str>,
     as_texts: bool,
     has_rows: impl Fn(&str) -> bool,
 ) -> Result<(), TemplateError> {
-    let values = Values::of(input, outputs);
+    let checked = ends_step.map_or(Checked::Input, Checked::AllButOutputOf);
+    let values = Values { checked, ..Values::of(input, outputs) };
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
         let placeholder = Placeholder(text);
-        let Some(value) = values.value(placeholder)? else {
+        let Some(value) = values.value_for_text(placeholder)? else {
             *param = Param::Null;
             continue;
         };
@@ -214,7 +296,9 @@ impl Values<'_> {
         if call.headers.iter().any(|(_, text)| has_template(text)) {
             rendered.headers.clear();
             for (name, text) in &call.headers {
-                let is_absent = |whole| matches!(self.value(whole), Ok(None));
+                let is_absent = |whole| {
+                    self.value(whole).is_ok_and(|it| it.is_none_or(|it| it.get() == "null"))
+                };
                 if !Placeholder::whole(text).is_some_and(is_absent) {
                     let value =
                         self.line(text, in_header).map_err(|error| error.in_header(name))?;
@@ -222,16 +306,7 @@ impl Values<'_> {
                 }
             }
         }
-        let mut headers = call.headers.iter();
-        let media = headers.find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
-        match media.map(|(_, media)| media.as_str()) {
-            Some(media) if call.body.starts_with('"') && !is_json_type(media) => {
-                rendered.body = self.plain(&call.body, media)?;
-            }
-            _ if !has_template(&call.body) => {}
-            Some(EVENT_TYPE) => rendered.body = self.event(&call.body)?,
-            _ => rendered.body = self.body(&call.body)?,
-        }
+        rendered.body = self.typed_body(call, &rendered.headers)?;
         if call.method == PUBLISH
             && let Some((form, event)) = MessageForm::split(&rendered.body)
         {
@@ -240,24 +315,7 @@ impl Values<'_> {
         Ok(rendered)
     }
 
-    /// Fills in a path. It may begin with the `location` of a response, which is a path itself.
-    fn path(&self, path: &str) -> Result<String, TemplateError> {
-        let first = path.split_inclusive("}}").next().unwrap_or_default();
-        let Some(location) = Placeholder::whole(first).filter(|it| it.is_location()) else {
-            return self.line(path, in_path);
-        };
-        let start = match self.value(location)?.map(|value| as_text(&value).into_owned()) {
-            Some(start) if start.starts_with('/') => start,
-            _ if self.unknown.is_some() => "/0".into(),
-            _ => {
-                let why = "the response has no `Location` within the resource's address";
-                return Err(TemplateError::of(location, format!("`{location}` is missing: {why}")));
-            }
-        };
-        Ok(start + &self.line(&path[first.len()..], in_path)?)
-    }
-
-    /// Fills in a path or header. `put` writes a value into it, or says why the value does not fit.
+    /// Fills in a header or another line. `put` writes a value, or says why it does not fit.
     fn line(
         &self,
         line: &str,
@@ -269,152 +327,22 @@ impl Values<'_> {
                 Segment::Text(text) => filled += text,
                 Segment::Value(placeholder) => {
                     let value = self.value_or_empty(placeholder)?;
-                    put(&value, &mut filled).map_err(|why| {
-                        TemplateError::of(placeholder, format!("`{placeholder}` is {why}"))
-                    })?;
+                    put(&value, &mut filled)
+                        .map_err(|why| TemplateError::unfit(placeholder, why))?;
                 }
             }
             if filled.len() > LINE_BYTES_MAX {
-                return Err(TemplateError::TooLong(format!(
-                    "`{line}` exceeds {LINE_BYTES_MAX} bytes once its values are filled in"
-                )));
+                return Err(line_too_long(line));
             }
         }
         Ok(filled)
-    }
-
-    /// Fills in the strings of a JSON body. Everything else in it, keys too, stays as it is. A
-    /// field or item whose optional value is missing is left out.
-    fn body(&self, body: &str) -> Result<String, TemplateError> {
-        let mut filled = String::with_capacity(2 * body.len());
-        let (mut rest, mut last_key) = (0, 0);
-        for place in strings_in(body) {
-            filled += &body[rest..place.start];
-            rest = place.end;
-            match &body[place.clone()] {
-                string if is_key(body, &place) => {
-                    last_key = filled.len();
-                    filled += string;
-                }
-                string if has_template(string) => match self.string(string)? {
-                    Some(value) => filled += value.get(),
-                    None => rest += leave_out(&mut filled, last_key, &body[rest..]),
-                },
-                string => filled += string,
-            }
-            if filled.len() > BODY_BYTES_MAX {
-                return Err(too_long());
-            }
-        }
-        filled += &body[rest..];
-        Ok(filled)
-    }
-
-    /// Fills in a body that is plain text, and returns it without quotes. A value that is the whole
-    /// body is inserted unchanged. Any other value is escaped, so that it stays one value.
-    fn plain(&self, body: &str, media: &str) -> Result<String, TemplateError> {
-        let text: String =
-            serde_json::from_str(body).map_err(|why| format!("the body is not JSON: {why}"))?;
-        let segments = segments(&text)?;
-        let is_alone = segments.len() == 1;
-        let mut filled = String::new();
-        for segment in segments {
-            match segment {
-                Segment::Text(plain) => filled += plain,
-                Segment::Value(it) if is_alone => filled += &as_text(&self.value_or_empty(it)?),
-                Segment::Value(it) => {
-                    in_text(&as_text(&self.value_or_empty(it)?), media, &mut filled)
-                }
-            }
-            if filled.len() > BODY_BYTES_MAX {
-                return Err(too_long());
-            }
-        }
-        Ok(filled)
-    }
-
-    /// Fills in a CloudEvent, with texts where it must have texts.
-    fn event(&self, body: &str) -> Result<String, TemplateError> {
-        let attributes: BTreeMap<Cow<'_, str>, &RawValue> = match serde_json::from_str(body) {
-            Ok(attributes) => attributes,
-            Err(_) => return self.body(body),
-        };
-        let is_own =
-            attributes.get("source").is_some_and(|it| it.get().starts_with("\"/handfast/"));
-        let is_text =
-            |name| EVENT_TEXTS.contains(&name) || is_own && OWN_EVENT_TEXTS.contains(&name);
-        let mut filled = String::from("{");
-        for (name, value) in &attributes {
-            if filled.len() > 1 {
-                filled.push(',');
-            }
-            filled += &serde_json::to_string(name).expect("a text can be written as JSON");
-            filled.push(':');
-            match has_template(value.get()) && is_text(&**name) {
-                true => filled += &self.attribute(name, value)?,
-                false => match &*self.body(value.get())? {
-                    "" => filled += "null",
-                    value => filled += value,
-                },
-            }
-        }
-        filled.push('}');
-        if filled.len() > BODY_BYTES_MAX {
-            return Err(too_long());
-        }
-        Ok(filled)
-    }
-
-    fn attribute(&self, name: &str, value: &RawValue) -> Result<String, TemplateError> {
-        let put = |value: &RawValue, text: &mut String| match as_text(value) {
-            _ if value.get() == "null" => Err("null, and is used in an event's attribute"),
-            filled => {
-                text.push_str(&filled);
-                Ok(())
-            }
-        };
-        let text = self.line(&as_text(value), put)?;
-        if text.is_empty() {
-            return Err(format!("the event's `{name}` is empty").into());
-        }
-        Ok(serde_json::to_string(&text).expect("a text can be written as JSON"))
-    }
-
-    /// Fills in a string of the body, given with its quotes. `None` if it is nothing but an
-    /// optional value, which is missing.
-    fn string(&self, string: &str) -> Result<Option<Cow<'_, RawValue>>, TemplateError> {
-        let string: String =
-            serde_json::from_str(string).map_err(|why| format!("the body is not JSON: {why}"))?;
-        let segments = segments(&string)?;
-        if let [Segment::Value(placeholder)] = segments[..] {
-            return self.value(placeholder);
-        }
-        let mut text = String::new();
-        for segment in segments {
-            match segment {
-                Segment::Text(plain) => text += plain,
-                Segment::Value(it) => text += &as_text(&self.value_or_empty(it)?),
-            }
-            if text.len() > BODY_BYTES_MAX {
-                return Err(too_long());
-            }
-        }
-        let json = serde_json::value::to_raw_value(&text).expect("a text can be written as JSON");
-        Ok(Some(Cow::Owned(json)))
     }
 }
 
-/// Removes the key and one comma of the value that was to follow `filled`. Returns how many bytes
-/// of the JSON after that value are to be skipped. The node has written it, so it has no spaces.
-fn leave_out(filled: &mut String, last_key: usize, after: &str) -> usize {
-    if filled.ends_with(':') {
-        filled.truncate(last_key);
-    }
-    if filled.ends_with(',') {
-        filled.pop();
-        return 0;
-    }
-    usize::from(after.starts_with(','))
+fn line_too_long(line: &str) -> TemplateError {
+    TemplateError::TooLong(format!(
+        "`{line}` exceeds {LINE_BYTES_MAX} bytes once its values are filled in"
+    ))
 }
 
 fn too_long() -> TemplateError {

@@ -10,7 +10,10 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     Schema, defaults, durations, finding, foresee,
-    template::{GID, Placeholder, Segment, of_input_mut, of_parameter, segments},
+    template::{
+        Calculated, GID, Placeholder, Segment, TemplateOptions, of_input_mut, of_parameter,
+        segments, without_exponent,
+    },
 };
 
 /// The transaction that runs a definition with an input. It contains the whole definition, so a
@@ -139,15 +142,29 @@ fn text_of(
     let optional = placeholder.optional_name();
     let json = match placeholder.name().and_then(find).or_else(|| find(optional.clone()?)) {
         Some(value) => value.to_string(),
-        None if optional.is_some_and(|name| name.root == Name::INPUT) => String::new(),
         None => {
-            let expression = placeholder.expression()?.ok_or_else(missing)?;
+            let is_of_input = optional.is_some_and(|name| name.root == Name::INPUT);
             let gid = gid.as_ref().map(Value::to_string);
             let outputs = Vec::from_iter(gid.as_deref().map(|gid| (GID, gid)));
-            let json = expression.json(&input.to_string(), &outputs);
-            json.map_err(|why| format!("uses {placeholder}, which fails: {why}"))?
-                .ok_or_else(missing)?
+            let is_optional = placeholder.is_optional();
+            let options = TemplateOptions { is_optional, ..TemplateOptions::default() };
+            let expression = placeholder.expression()?;
+            let value = expression.map(|it| it.calculate(&input.to_string(), &outputs, options));
+            match value
+                .transpose()
+                .map_err(|why| format!("uses {placeholder}, which fails: {why}"))?
+            {
+                Some(Calculated::Json(json)) => json,
+                Some(Calculated::Absent) => return Ok(String::new()),
+                None if is_of_input => return Ok(String::new()),
+                None | Some(Calculated::NeedsOutput) => return Err(missing()),
+            }
         }
     };
-    Ok(serde_json::from_str(&json).unwrap_or(json))
+    match serde_json::from_str::<Option<String>>(&json) {
+        Ok(text) => Ok(text.unwrap_or_default()),
+        Err(_) => without_exponent(&json)
+            .map(Cow::into_owned)
+            .map_err(|why| format!("uses {placeholder}, which is {why}")),
+    }
 }

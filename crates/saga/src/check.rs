@@ -182,6 +182,9 @@ fn shape(branch: &Branch) -> Result<(), String> {
     if branch.message.as_ref().is_some_and(|it| it.to.is_some() && it.path.is_some()) {
         return Err("a message has `to` at a broker, or `path` at a service, not both".into());
     }
+    crate::fields::calls(branch).try_for_each(|(field, call)| {
+        template::body::check_type(call).map_err(|why| format!("`{field}`: {why}"))
+    })?;
     let is_request = |call: &&Call| call.sql.is_none() && call.message.is_none();
     let lines = calls.into_iter().flatten().filter(is_request).map(|call| &call.call);
     let poll = branch.poll.as_ref().and_then(|poll| poll.call.as_ref());
@@ -211,7 +214,7 @@ fn names(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
             continue;
         }
         errors.extend(check_among(&definition.branches, order, index).err().map(Into::into));
-        let uses = match template::uses_in_definition(branch) {
+        let uses = match template::uses_in_definition_among(branch, &definition.branches) {
             Ok(uses) => uses,
             Err((field, why)) => {
                 errors.push(error("bad_template", Some(branch), format!("`{field}`: {why}")));

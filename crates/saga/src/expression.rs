@@ -8,6 +8,7 @@ mod evaluate;
 mod functions;
 mod number;
 mod pattern;
+mod rounding;
 mod syntax;
 mod times;
 mod tree;
@@ -57,6 +58,7 @@ pub struct Expression {
     refusal_reads: Vec<Read>,
     /// Each `result(step)` that it reads. [`Self::reads`] has these as reads of the step's output.
     results: Vec<String>,
+    decodes_urls: bool,
     /// An estimate of its memory.
     bytes: usize,
 }
@@ -72,6 +74,34 @@ pub struct Read {
     pub is_test: bool,
     /// Where it is in the expression, such as `column 7`.
     pub place: String,
+}
+
+/// How the expression of a template is evaluated.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct TemplateOptions {
+    /// Whether a field or item that is not there gives no value, instead of an error.
+    pub is_optional: bool,
+    /// Whether texts that are amounts are joined and compared as any other texts.
+    pub takes_amounts_as_texts: bool,
+}
+
+/// What the expression of a template gives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Calculated {
+    /// Its value.
+    Json(String),
+    /// It is optional, and a field or item is not there.
+    Absent,
+    /// It needs an output that is not given.
+    NeedsOutput,
+}
+
+impl Calculated {
+    fn json(self) -> Option<String> {
+        if let Self::Json(json) = self { Some(json) } else { None }
+    }
 }
 
 /// Why an evaluation has no result.
@@ -136,6 +166,12 @@ impl Expression {
         &self.refusal_reads
     }
 
+    /// Whether it calls `urlDecode`.
+    #[doc(hidden)]
+    pub fn decodes_urls(&self) -> bool {
+        self.decodes_urls
+    }
+
     /// Whether it reads the response, the refusal or the result of a step.
     pub(crate) fn is_about_steps(&self) -> bool {
         !self.response_reads.is_empty()
@@ -158,7 +194,21 @@ impl Expression {
     /// As for [`Self::evaluate`].
     #[doc(hidden)]
     pub fn json(&self, input: &str, outputs: &[(&str, &str)]) -> Result<Option<String>, String> {
-        self.json_within(input, outputs, TEMPLATE_STEPS_MAX)
+        self.calculate(input, outputs, TemplateOptions::default()).map(Calculated::json)
+    }
+
+    /// Its value in a template.
+    ///
+    /// # Errors
+    /// As for [`Self::evaluate`].
+    #[doc(hidden)]
+    pub fn calculate(
+        &self,
+        input: &str,
+        outputs: &[(&str, &str)],
+        options: TemplateOptions,
+    ) -> Result<Calculated, String> {
+        self.calculate_within(input, outputs, options, TEMPLATE_STEPS_MAX)
     }
 
     /// As [`Self::json`], with as many steps as a condition has.
@@ -171,19 +221,23 @@ impl Expression {
         input: &str,
         outputs: &[(&str, &str)],
     ) -> Result<Option<String>, String> {
-        self.json_within(input, outputs, STEPS_MAX)
+        let calculated = self.calculate_within(input, outputs, Default::default(), STEPS_MAX);
+        calculated.map(Calculated::json)
     }
 
-    fn json_within(
+    fn calculate_within(
         &self,
         input: &str,
         outputs: &[(&str, &str)],
+        options: TemplateOptions,
         steps: usize,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Calculated, String> {
         let (mut run, mut json) = (self.start(input, outputs, steps), String::new());
+        run.takes_amounts_as_texts = options.takes_amounts_as_texts;
         match run.value(&self.root).and_then(|value| value.write_json(&mut json, &mut run)) {
-            Ok(()) => Ok(Some(json)),
-            Err(Stop::NotGiven(_)) => Ok(None),
+            Ok(()) => Ok(Calculated::Json(json)),
+            Err(Stop::NotGiven(_)) => Ok(Calculated::NeedsOutput),
+            Err(Stop::Missing(_)) if options.is_optional => Ok(Calculated::Absent),
             Err(stop) => Err(stop.explained(steps)),
         }
     }

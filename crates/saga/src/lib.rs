@@ -20,6 +20,7 @@ mod lint;
 #[doc(hidden)]
 pub mod long_texts;
 mod messages;
+mod number_text;
 mod order;
 mod parse;
 #[doc(hidden)]

@@ -145,9 +145,10 @@ pub fn json<T: DeserializeOwned>(text: &str) -> Result<T, Unreadable> {
     read_json(text, scan::passed_over)
 }
 
-/// Whether a `serde_json::Value` keeps all of this well-formed JSON: each number, and each key.
+/// Whether a `serde_json::Value` keeps all of this well-formed JSON: each key, and each number with
+/// the zeros at its end.
 pub fn is_kept(text: &str) -> bool {
-    scan::passed_over(text).is_none()
+    scan::is_kept_as_written(text)
 }
 
 /// Reads JSON that programs send. It differs from [`json`] in that long numbers are rounded, as

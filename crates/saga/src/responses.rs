@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, panic};
 use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
 use serde_json::Value;
 
-pub use self::polls::{FirstResponse, PollRules, first_response};
+pub use self::polls::{FirstResponse, PollRules, first_response, reads_operation_status};
 use crate::{Expression, Fault, Read, fields::calls, order::kind, quoted};
 
 /// The most rules of one call.

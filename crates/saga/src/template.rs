@@ -1,5 +1,6 @@
 //! The names that branches use in their texts.
 
+pub(crate) mod body;
 mod segments;
 
 use std::{ops::Range, sync::Arc};
@@ -11,11 +12,19 @@ use handfast_wire::{
 use serde_json::Value;
 
 #[doc(hidden)]
-pub use self::segments::{GID, Placeholder, Segment, placeholders, segments};
+pub use self::{
+    body::{BodyType, BodyValue, TextBody, percent_encoded},
+    segments::{GID, Placeholder, Segment, placeholders, segments},
+};
 use crate::{
     Expression, REASON, conditions,
     items::{INDEX, ITEM},
     messages::messages_of,
+};
+#[doc(hidden)]
+pub use crate::{
+    expression::{Calculated, TemplateOptions},
+    number_text::without_exponent,
 };
 
 /// The most templates of a branch that are more than a name. Each is parsed on a thread of its own.
@@ -59,6 +68,19 @@ impl<'a> Use<'a> {
 /// # Errors
 /// The field, and a description of the error.
 pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
+    uses_among(branch, &|_| false)
+}
+
+/// As [`uses`], with the names of the other branches. They tell that `{{input.prices[quote.sku]}}`
+/// is more than a name.
+///
+/// # Errors
+/// As for [`uses`].
+#[doc(hidden)]
+pub fn uses_among<'a>(
+    branch: &'a Branch,
+    is_branch: &dyn Fn(&str) -> bool,
+) -> Result<Vec<Use<'a>>, (&'static str, String)> {
     let mut all = Vec::new();
     for (field, text) in texts(branch).into_iter().filter(|(_, text)| text.contains("{{")) {
         segments(text).map_err(|why| (field, why))?;
@@ -70,9 +92,17 @@ pub fn uses(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
             all.push((field, Placeholder(output.as_str().ok_or_else(odd)?)));
         }
     }
-    let mut uses = uses_of(&all)?;
-    let names = data_of_events(branch).flat_map(names_in);
-    uses.extend(names.map(|(_, name)| Use::new("events", name)));
+    let mut odd_names = Vec::new();
+    for json in data_of_events(branch) {
+        for (place, name) in names_in(json) {
+            match placeholder_at(json, place) {
+                Some(placeholder) => all.push(("events", placeholder)),
+                None => odd_names.push(Use::new("events", name)),
+            }
+        }
+    }
+    let mut uses = uses_of(&all, &|root| has_own_value(branch, root) || is_branch(root))?;
+    uses.extend(odd_names);
     if branch.only_if.is_some() || branch.require.is_some() || branch.for_each.is_some() {
         for it in conditions::of(branch).flatten() {
             let reads = read_by(it.field, it.text, &it.expression);
@@ -108,6 +138,7 @@ pub(crate) fn has_own_value(branch: &Branch, root: &str) -> bool {
 
 fn uses_of<'a>(
     all: &[(&'static str, Placeholder<'a>)],
+    exists: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Use<'a>>, (&'static str, String)> {
     if let Some((field, _)) = all.iter().filter(|it| it.1.may_be_expression()).nth(EXPRESSIONS_MAX)
     {
@@ -115,7 +146,7 @@ fn uses_of<'a>(
     }
     let mut uses = Vec::new();
     for &(field, placeholder) in all {
-        let expression = placeholder.expression().map_err(|why| (field, why))?;
+        let expression = placeholder.meant_expression(exists).map_err(|why| (field, why))?;
         match (expression, placeholder.optional_name()) {
             (Some(expression), _) => uses.extend(read_by(field, placeholder.0, &expression)),
             (None, Some(name)) => uses.push(Use { field, name, is_optional: true }),
@@ -129,6 +160,26 @@ fn uses_of<'a>(
 /// array for PostgreSQL.
 pub(crate) fn of_parameter(parameter: &Value) -> Option<Placeholder<'_>> {
     Placeholder::whole(parameter.as_str()?).filter(|placeholder| !placeholder.roots().is_empty())
+}
+
+/// Finds a parameter of a step in a request that a definition would fill in. Returns its field.
+#[doc(hidden)]
+pub fn parameter_like_template<'a>(
+    branch: &'a Branch,
+    branches: &[Branch],
+) -> Option<(&'static str, Placeholder<'a>)> {
+    let own = [ITEM, INDEX, REASON, GID].into_iter().filter(|root| has_own_value(branch, root));
+    let roots = || own.clone().chain([Name::INPUT]).chain(branches.iter().map(|it| &*it.name));
+    let of_steps = parameters(branch).filter(|(field, _)| *field != "sql");
+    let wholes =
+        of_steps.filter_map(|(field, it)| Some((field, Placeholder::whole(it.as_str()?)?)));
+    // The SDKs do not mark a user's text with more braces as text.
+    let alike = wholes.filter(|(_, it)| !it.0.contains(['{', '}']));
+    let alike = alike.filter(|(_, it)| roots().any(|root| it.0.contains(root)));
+    alike.take(EXPRESSIONS_MAX).find(|(_, it)| {
+        let named = it.name().map(|name| name.root.to_owned());
+        it.roots().into_iter().chain(named).any(|read| roots().any(|root| root == read))
+    })
 }
 
 /// The parameters of all statements of a branch, with their fields.
@@ -167,6 +218,13 @@ pub fn names_in(json: &str) -> impl Iterator<Item = (Range<usize>, Name<'_>)> {
     })
 }
 
+/// The template at a place that [`names_in`] gives; `None` if its root can be no branch.
+#[doc(hidden)]
+pub fn placeholder_at(json: &str, place: Range<usize>) -> Option<Placeholder<'_>> {
+    let placeholder = Placeholder::whole(&json[place.start + 1..place.end - 1])?;
+    placeholder.optional_name().or(placeholder.name()).map(|_| placeholder)
+}
+
 /// The places of all strings in a JSON text, with their quotes.
 pub fn strings_in(json: &str) -> impl Iterator<Item = Range<usize>> {
     let mut rest = 0;
@@ -199,9 +257,19 @@ fn end_of_string(text: &str) -> usize {
 /// # Errors
 /// As for [`uses`].
 pub fn uses_in_definition(branch: &Branch) -> Result<Vec<Use<'_>>, (&'static str, String)> {
-    let mut uses = uses(branch)?;
+    uses_in_definition_among(branch, &[])
+}
+
+/// As [`uses_in_definition`], with all branches.
+pub(crate) fn uses_in_definition_among<'a>(
+    branch: &'a Branch,
+    branches: &[Branch],
+) -> Result<Vec<Use<'a>>, (&'static str, String)> {
+    let exists =
+        |root: &str| has_own_value(branch, root) || branches.iter().any(|other| other.name == root);
+    let mut uses = uses_among(branch, &exists)?;
     let named = |(field, param)| Some((field, of_parameter(param)?));
-    uses.extend(uses_of(&parameters(branch).filter_map(named).collect::<Vec<_>>())?);
+    uses.extend(uses_of(&parameters(branch).filter_map(named).collect::<Vec<_>>(), &exists)?);
     for (field, text) in of_input(branch) {
         let why = match field {
             "order_key" => "the order is that of the decisions",
@@ -220,7 +288,7 @@ pub(crate) fn uses_at_begin<'a>(
 ) -> Result<Vec<Use<'a>>, String> {
     segments(text)?;
     let all: Vec<_> = placeholders(text).map(|placeholder| (field, placeholder)).collect();
-    let mut uses = uses_of(&all).map_err(|(_, why)| why)?;
+    let mut uses = uses_of(&all, &|root| root == GID).map_err(|(_, why)| why)?;
     uses.retain(|used| used.name.root != GID);
     match uses.iter().all(|used| used.name.root == Name::INPUT) {
         true => Ok(uses),

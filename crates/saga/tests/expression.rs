@@ -112,7 +112,7 @@ fn conversions_times_and_durations_follow_the_language_definition() {
             json!({ "a": format!("{}.{:03}s", ms / 1000, ms % 1000), "b": format!("{ms}ms") });
         assert_eq!(run("duration(input.a) == duration(input.b)", &input.to_string()), Ok(true));
     }
-    for text in ["", "-", "1", "s", ".s", "1..s", "1d", "1s ", "1e3s", "--1s", "1s-1s", "00"] {
+    for text in ["", "-", "1", "s", ".s", "1..s", "1x", "1s ", "1e3s", "--1s", "1s-1s", "00"] {
         fails(&[(&format!("duration('{text}') > duration('0')"), "a duration is written like")]);
     }
     fails(&[

@@ -1,7 +1,9 @@
 //! Definitions: read, checked, begun and drawn.
 #![allow(clippy::unwrap_used)]
 
+mod amounts;
 mod begin;
+mod bodies;
 mod check;
 mod example;
 mod expression;

@@ -5,6 +5,7 @@ mod jobs;
 mod polls;
 mod resources;
 mod success;
+mod values;
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use handfast_brokers::{Broker, Outgoing};
+use handfast_saga::template::without_exponent;
 use handfast_wire::MessageFormat;
 use serde_json::value::RawValue;
 
@@ -15,6 +16,8 @@ pub(crate) const EVENT_TYPE: &str = "application/cloudevents+json";
 const VALUE_BYTES_MAX: usize = 2048;
 /// The fields of a planned event that are no attributes.
 const FIELDS: [&str; 3] = ["format", "key", "headers"];
+/// The field that a filled event has in place of `data`, if its content type makes the body a text.
+pub(super) const TEXT_DATA: &str = "data_text";
 /// The attributes that plain JSON has as headers, under the names that subscriptions read.
 const PLAIN_ATTRIBUTES: [&str; 4] = ["type", "subject", "correlationid", "causationid"];
 
@@ -59,7 +62,8 @@ impl MessageForm {
         let mut fields: Fields<'_> = serde_json::from_str(&event).unwrap_or_default();
         let is_plain = format == MessageFormat::Plain;
         let none = if is_plain { "null" } else { "" };
-        let body = fields.remove("data").map_or(none, RawValue::get).to_owned().into();
+        let json = fields.remove("data").map_or(none, RawValue::get);
+        let body = fields.remove(TEXT_DATA).and_then(text).unwrap_or_else(|| json.into()).into();
         fields.remove("datacontenttype");
         fields.retain(|name, _| !is_plain || PLAIN_ATTRIBUTES.contains(&name.as_str()));
         for (name, value) in fields {
@@ -132,7 +136,12 @@ fn parsed<'a, T: serde::Deserialize<'a>>(value: &'a RawValue) -> Option<T> {
 
 /// A string without its quotes, and another value as its JSON. `None` for null.
 fn text(value: &RawValue) -> Option<String> {
-    parsed::<Option<String>>(value).unwrap_or_else(|| Some(value.get().into()))
+    parsed::<Option<String>>(value).unwrap_or_else(|| Some(json_as_text(value.get())))
+}
+
+/// JSON that is no string, as a text. Only a number that is too long keeps its exponent.
+pub(crate) fn json_as_text(json: &str) -> String {
+    without_exponent(json).map_or_else(|_| json.into(), Into::into)
 }
 
 #[cfg(test)]

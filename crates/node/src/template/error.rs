@@ -27,6 +27,11 @@ impl TemplateError {
         }
     }
 
+    /// `why` continues a sentence such as "`{{input.note}}` is".
+    pub(super) fn unfit(placeholder: Placeholder<'_>, why: &str) -> Self {
+        Self::of(placeholder, format!("`{placeholder}` is {why}"))
+    }
+
     /// The error without the text of the header, which may be a secret.
     pub(super) fn in_header(self, name: &str) -> Self {
         Self::Other(match self {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use handfast_core::vote::Proof;
 use handfast_events::limits::EVENT_BYTES_MAX;
-use handfast_saga::template::{is_key, names_in, strings_in};
+use handfast_saga::template::{is_key, names_in, placeholder_at, strings_in};
 use handfast_wire::{
     NewEvent, RawJson,
     template::{unescape_braces, whole},
@@ -64,7 +64,11 @@ impl Values<'_> {
         let (mut filled, mut rest) = (String::new(), 0);
         for (place, name) in names_in(data.text()) {
             filled += &data.text()[rest..place.start];
-            filled += self.find(&name)?.get();
+            let value = match placeholder_at(data.text(), place.clone()) {
+                Some(placeholder) => self.value(placeholder)?,
+                None => Some(Cow::Borrowed(self.find(&name)?)),
+            };
+            filled += value.as_deref().map_or("null", |value| value.get());
             rest = place.end;
             if filled.len() > EVENT_BYTES_MAX {
                 return Err(format!("the event's data exceed {EVENT_BYTES_MAX} bytes"));

@@ -246,3 +246,35 @@ fn a_long_input_gives_its_own_values_beside_one_of_the_same_length() {
         assert_eq!(body, format!("[{id},{}]", id + 1));
     }
 }
+
+#[test]
+fn a_run_of_an_earlier_release_finishes_with_the_values_that_it_began_with() {
+    let input = r#"{"a": "100", "b": "5"}"#;
+    let outputs = ["quote", "pay"].map(|name| (name.to_owned(), Proof(input.into())));
+    let sent = |root: &str, ends_step| {
+        let call = Call { path: format!("/{{{{{root}.a + {root}.b}}}}"), ..Call::default() };
+        assert!(check_meaning(&call, (input, &outputs), None).is_err(), "a new run is refused");
+        let terms = CallTerms { resource_type: None, ends_step };
+        render_with(&call, (input, &outputs), terms).ok().map(|call| call.path)
+    };
+    assert_eq!(sent("input", None).as_deref(), Some("/1005"));
+    assert_eq!(sent("quote", Some("pay")).as_deref(), Some("/1005"));
+    // No check could have seen these.
+    assert_eq!((sent("quote", None), sent("pay", Some("pay"))), (None, None));
+}
+
+#[test]
+fn the_data_of_a_message_has_the_syntax_of_its_content_type() {
+    for (media, sent) in [
+        ("application/x-www-form-urlencoded", "a=Ann%20%26%20Bob"),
+        ("text/xml", "a=Ann &amp; Bob"),
+        ("text/plain", "\"a=Ann & Bob\""),
+    ] {
+        let event = serde_json::json!({ "format": "plain", "data": "a={{input.who}}",
+            "headers": { "Content-Type": media } });
+        let (method, headers) = (PUBLISH.into(), vec![("content-type".into(), EVENT_TYPE.into())]);
+        let call = Call { method, headers, body: event.to_string(), ..Call::default() };
+        let (form, event) = MessageForm::split(&render(&call, INPUT, &[]).unwrap().body).unwrap();
+        assert_eq!(&form.write(event, None).body[..], sent.as_bytes());
+    }
+}

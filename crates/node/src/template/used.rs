@@ -105,11 +105,19 @@ pub(crate) fn may_use_responses(plan: &Plan) -> bool {
 /// Whether a template reads the `Location` of `response(step)`, as a path or as a header.
 pub(crate) fn reads_location(template: &str, step: &str) -> bool {
     let is_location = |read: &Read| match read.path.as_slice() {
-        [field, header, ..] if field == "headers" => header.eq_ignore_ascii_case("location"),
-        path => path.first().is_some_and(|field| field == "location"),
+        [_, header, ..] if !header.eq_ignore_ascii_case("location") => false,
+        _ => is_location_read(read),
     };
     let mut expressions = placeholders(template).filter_map(|it| it.expression().ok()?);
     expressions.any(|it| it.response_reads().iter().any(|it| it.root == step && is_location(it)))
+}
+
+/// Whether it reads an address of a response: `Location`, `Operation-Location` or the like.
+pub(super) fn is_location_read(read: &Read) -> bool {
+    match read.path.as_slice() {
+        [field, header, ..] if field == "headers" => header.to_lowercase().ends_with("location"),
+        path => path.first().is_some_and(|field| field == "location"),
+    }
 }
 
 /// The placeholders among the parameters of statements.

@@ -7,11 +7,29 @@ use std::{
 
 use handfast_core::vote::Proof;
 use handfast_participants::template_value::OFFSETS;
-use handfast_saga::{ABSENT_FIELDS, Expression, template::Placeholder};
+use handfast_saga::{
+    ABSENT_FIELDS, Expression,
+    template::{Calculated, Placeholder, TemplateOptions, without_exponent},
+};
 use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
 use super::{Fields, TemplateError, shorten};
+
+/// The values that were found to fit before anything depended on them.
+///
+/// Such a value can be unfit only in a run that an earlier release began, which joined amounts and
+/// escaped less. It is filled in as it was then, so that the run can finish and undo its steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Checked<'a> {
+    Nothing,
+    /// It is checked when a run begins.
+    Input,
+    /// All but the output of this step. They are checked before its do is sent.
+    AllButOutputOf(&'a str),
+    /// Only to find out why a call does not fit.
+    Everything,
+}
 
 /// The values that templates can use.
 pub(super) struct Values<'a> {
@@ -21,12 +39,16 @@ pub(super) struct Values<'a> {
     pub(super) outputs: &'a [(String, Proof)],
     /// Replaces the output of any other branch, if given.
     pub(super) unknown: Option<&'a RawValue>,
+    pub(super) checked: Checked<'a>,
+    /// The `Content-Type` among the resource's headers.
+    pub(super) resource_type: Option<&'a str>,
     pub(super) fields: Fields<'a>,
 }
 
 impl<'a> Values<'a> {
     pub(super) fn of(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
-        Self { input, outputs, unknown: None, fields: Fields::default() }
+        let (checked, fields) = (Checked::Nothing, Fields::default());
+        Self { input, outputs, unknown: None, checked, resource_type: None, fields }
     }
 
     /// With one digit in place of each output that does not exist yet.
@@ -48,39 +70,78 @@ impl<'a> Values<'a> {
         if let Some(Ok(value)) = by_name {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        if let Some(name) = placeholder.optional_name() {
-            return Ok(self.look_up(&name)?.map(Cow::Borrowed));
+        let optional = placeholder.optional_name().map(|name| self.look_up(&name));
+        if let Some(Ok(Some(value))) = optional {
+            return Ok(Some(Cow::Borrowed(value)));
         }
-        match placeholder.expression()? {
-            Some(expression) => self.calculate(placeholder, &expression).map(Some),
-            None => by_name.transpose().map(|value| value.map(Cow::Borrowed)),
+        let calculated = placeholder.expression()?.map(|it| self.calculate(placeholder, &it));
+        let needs_output = match calculated.transpose()? {
+            Some(Calculated::Json(json)) => {
+                let value = RawValue::from_string(json).map_err(|why| why.to_string())?;
+                return Ok(Some(Cow::Owned(value)));
+            }
+            Some(Calculated::NeedsOutput) => true,
+            Some(_) => return Ok(None),
+            None => false,
+        };
+        match (self.unknown.filter(|_| needs_output), optional, by_name) {
+            (Some(something), ..) => Ok(Some(Cow::Borrowed(something))),
+            (None, Some(absent), _) => absent.map(|_| None),
+            (None, None, _) if placeholder.is_optional() => Ok(None),
+            (None, None, Some(Err(missing))) => Err(missing),
+            _ => Err(format!("`{placeholder}` is missing: it needs a response that has not come")),
         }
     }
 
-    /// As [`Self::value`], within a text.
+    /// As [`Self::value`], within a text: a number has no exponent, and an optional value that is
+    /// null counts as missing.
+    pub(super) fn value_for_text(
+        &self,
+        it: Placeholder<'_>,
+    ) -> Result<Option<Cow<'a, RawValue>>, TemplateError> {
+        let value = self.value(it)?.filter(|value| !it.is_optional() || value.get() != "null");
+        let Some(value) = value else { return Ok(None) };
+        let digits = without_exponent(value.get()).map_err(|why| TemplateError::unfit(it, why))?;
+        let Cow::Owned(digits) = digits else { return Ok(Some(value)) };
+        Ok(Some(Cow::Owned(RawValue::from_string(digits).expect("digits are JSON"))))
+    }
+
+    /// As [`Self::value_for_text`], with an empty text for a missing value.
     pub(super) fn value_or_empty(
         &self,
         it: Placeholder<'_>,
     ) -> Result<Cow<'a, RawValue>, TemplateError> {
         let empty = || Cow::Borrowed(serde_json::from_str("\"\"").expect("this is JSON"));
-        Ok(self.value(it)?.unwrap_or_else(empty))
+        Ok(self.value_for_text(it)?.unwrap_or_else(empty))
+    }
+
+    /// Whether all that a placeholder reads is [`Checked`].
+    pub(super) fn is_checked(&self, placeholder: Placeholder<'_>) -> bool {
+        match self.checked {
+            Checked::Nothing => false,
+            Checked::Input => placeholder.roots().iter().all(|root| root == Name::INPUT),
+            Checked::AllButOutputOf(step) => placeholder.roots().iter().all(|root| root != step),
+            Checked::Everything => true,
+        }
     }
 
     fn calculate(
         &self,
         placeholder: Placeholder<'_>,
         expression: &Expression,
-    ) -> Result<Cow<'a, RawValue>, String> {
+    ) -> Result<Calculated, String> {
         let outputs = Vec::from_iter(self.outputs.iter().map(|(name, it)| (&**name, &*it.0)));
-        // Values of users reach a library here. Its panic would come again after every restart.
-        let json = catch_unwind(AssertUnwindSafe(|| expression.json(self.input, &outputs)));
-        let json = json.unwrap_or_else(|_| Err("the evaluator has failed".into()));
-        match json.map_err(|why| format!("`{placeholder}` cannot be evaluated: {why}"))? {
-            Some(json) => RawValue::from_string(json).map(Cow::Owned).map_err(|it| it.to_string()),
-            None => self.unknown.map(Cow::Borrowed).ok_or_else(|| {
-                format!("`{placeholder}` is missing: it needs a response that has not come")
-            }),
-        }
+        let calculate = |takes_amounts_as_texts| {
+            let mut options = TemplateOptions::default();
+            options.is_optional = placeholder.is_optional();
+            options.takes_amounts_as_texts = takes_amounts_as_texts;
+            // Values of users reach a library here. Its panic would come again after every restart.
+            catch_unwind(AssertUnwindSafe(|| expression.calculate(self.input, &outputs, options)))
+                .unwrap_or_else(|_| Err("the evaluator has failed".into()))
+        };
+        calculate(false)
+            .or_else(|why| if self.is_checked(placeholder) { calculate(true) } else { Err(why) })
+            .map_err(|why| format!("`{placeholder}` cannot be evaluated: {why}"))
     }
 
     pub(super) fn find(&self, name: &Name<'_>) -> Result<&'a RawValue, String> {

@@ -3,15 +3,31 @@
 use std::collections::BTreeMap;
 
 use handfast_core::{plan::Verb, vote::Reply};
-use hyper::{Uri, header::LOCATION};
+use hyper::{
+    Uri,
+    header::{CONTENT_TYPE, LOCATION},
+};
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
 use super::{
-    OMITTED,
+    OMITTED, Service,
     answer::{self, Question},
     marks,
     request::check_path,
 };
 use crate::http::Answer;
+
+/// The header with the address of a job's state, in Azure's services and their like.
+const OPERATION_LOCATION: &str = "operation-location";
+/// What services leave unencoded in an address, besides letters that are not ASCII.
+const UNENCODED: &AsciiSet = &CONTROLS.add(b' ');
+
+impl Service {
+    /// The `Content-Type` among the resource's headers. It replaces that of a call.
+    pub fn content_type(&self) -> Option<String> {
+        Some(self.headers.read().get(CONTENT_TYPE)?.to_str().ok()?.into())
+    }
+}
 
 /// A response, with the call that it belongs to.
 pub struct ServiceResponse<'a> {
@@ -19,7 +35,7 @@ pub struct ServiceResponse<'a> {
     pub(super) answer: Answer,
     /// The address of the resource.
     pub(super) base: &'a Uri,
-    /// The path of the request below that, if the response has a `Location`.
+    /// The path of the request below that, if the response names an address.
     pub(super) path: String,
 }
 
@@ -48,7 +64,17 @@ impl ServiceResponse<'_> {
 
     /// Its `Location` as a path below the resource's address; `None` if it leads elsewhere.
     pub fn location(&self) -> Option<String> {
-        path_within(self.base, &self.path, self.answer.headers.get(LOCATION)?.to_str().ok()?)
+        self.path_in(LOCATION.as_str())
+    }
+
+    /// The same for its `Operation-Location`.
+    pub fn operation_location(&self) -> Option<String> {
+        self.path_in(OPERATION_LOCATION)
+    }
+
+    fn path_in(&self, header: &str) -> Option<String> {
+        let address = percent_encode(self.answer.headers.get(header)?.as_bytes(), UNENCODED);
+        path_within(self.base, &self.path, &address.to_string())
     }
 
     /// Whether the handler itself has made it, as its `Handfast-Answer` shows.
@@ -96,26 +122,43 @@ impl ServiceResponse<'_> {
 /// service must not send the node, with its credentials, to another address.
 fn path_within(base: &Uri, path: &str, location: &str) -> Option<String> {
     let origin = |uri: &Uri| {
-        let is_encrypted = uri.scheme_str() == Some("https");
-        let port = uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
-        Some((uri.scheme()?.clone(), uri.host()?.to_ascii_lowercase(), port))
+        let scheme = uri.scheme_str()?.to_ascii_lowercase();
+        let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
+        Some((scheme, uri.host()?.to_ascii_lowercase(), port))
+    };
+    let of_origin = |address: &str| {
+        let uri = address.parse::<Uri>().ok().filter(|uri| origin(uri) == origin(base))?;
+        Some(uri.path().to_owned())
     };
     let (location, prefix) = (location.split('#').next()?, base.path().trim_end_matches('/'));
-    let own = path.split('?').next()?;
-    let absolute = match location.find([':', '/', '?']).map(|at| (at, &location[at..])) {
+    let (reference, query) = location.split_at(location.find('?').unwrap_or(location.len()));
+    let own = [prefix, path.split('?').next()?].concat();
+    let target = match reference.find([':', '/']).map(|at| (at, &reference[at..])) {
         _ if location.is_empty() => return None,
-        Some((_, rest)) if rest.starts_with(':') => location.to_owned(),
-        Some((0, rest)) if rest.starts_with("//") => format!("{}:{rest}", base.scheme_str()?),
-        Some((0, rest)) if rest.starts_with('/') => return below(prefix, rest),
-        Some((0, query)) => return below("", &format!("{own}{query}")),
-        _ => return below("", &format!("{}/{location}", own.rsplit_once('/')?.0)),
+        _ if reference.is_empty() => own,
+        Some((_, rest)) if rest.starts_with(':') => of_origin(reference)?,
+        Some((0, rest)) if rest.starts_with("//") => {
+            of_origin(&format!("{}:{rest}", base.scheme_str()?))?
+        }
+        Some((0, rest)) => rest.to_owned(),
+        _ => format!("{}/{reference}", own.rsplit_once('/')?.0),
     };
-    let uri: Uri = absolute.parse().ok()?;
-    below(prefix, uri.path_and_query()?.as_str()).filter(|_| origin(&uri) == origin(base))
+    let below = [without_dot_segments(&target).strip_prefix(prefix)?, query].concat();
+    check_path(&below).is_ok().then_some(below)
 }
 
-fn below(prefix: &str, path: &str) -> Option<String> {
-    path.strip_prefix(prefix).filter(|rest| check_path(rest).is_ok()).map(String::from)
+/// RFC 3986, section 5.2.4, for a path that begins with a slash.
+fn without_dot_segments(path: &str) -> String {
+    let mut kept = Vec::new();
+    for segment in path.split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." => _ = kept.pop(),
+            name => kept.push(name),
+        }
+    }
+    kept.extend((path.ends_with("/.") || path.ends_with("/..")).then_some(""));
+    format!("/{}", kept.join("/"))
 }
 
 #[cfg(test)]
@@ -131,6 +174,9 @@ mod tests {
             ("/api/jobs/a:b", Some("/jobs/a:b")),
             ("jobs/1", Some("/v1/jobs/1")),
             ("7", Some("/v1/7")),
+            ("./jobs/1", Some("/v1/jobs/1")),
+            ("../../api/jobs/1", Some("/jobs/1")),
+            ("/api/../admin", None),
             ("?job=1", Some("/v1/orders?job=1")),
             ("http://pay.example/api/jobs/1", None),
             ("https://pay.example:444/api/jobs/1", None),
@@ -145,6 +191,19 @@ mod tests {
         ] {
             let found = path_within(&base, "/v1/orders?x=/y", location);
             assert_eq!(found.as_deref(), wanted, "{location}");
+        }
+    }
+
+    #[test]
+    fn references_are_resolved_as_in_the_examples_of_rfc_3986() {
+        let examples = "g /b/c/g, ./g /b/c/g, g/ /b/c/g/, /g /g, ?y /b/c/d;p?y, g?y /b/c/g?y, \
+            g#s /b/c/g, ;x /b/c/;x, . /b/c/, ./ /b/c/, .. /b/, ../ /b/, ../g /b/g, ../.. /, \
+            ../../g /g, ../../../g /g, /./g /g, /../g /g, g. /b/c/g., ..g /b/c/..g, ./../g /b/g, \
+            ./g/. /b/c/g/, g/./h /b/c/g/h, g/../h /b/c/h, g;x=1/../y /b/c/y, \
+            g?y/../x /b/c/g?y/../x, g#s/../x /b/c/g, HTTP://a/x/../g /g, //a?y /?y";
+        for (reference, wanted) in examples.split(", ").filter_map(|it| it.split_once(' ')) {
+            let found = path_within(&Uri::from_static("http://a"), "/b/c/d;p?q", reference);
+            assert_eq!(found.as_deref(), Some(wanted), "{reference}");
         }
     }
 }

@@ -23,11 +23,13 @@ pub(super) struct Run<'a> {
     /// The current items of the loops, the outermost first.
     items: Vec<Value>,
     steps_left: usize,
+    /// Whether texts that are amounts are joined and compared as any other texts.
+    pub(super) takes_amounts_as_texts: bool,
 }
 
 impl<'a> Run<'a> {
     pub(super) fn new(roots: Vec<(&'a str, Value)>, steps: usize) -> Self {
-        Self { roots, items: Vec::new(), steps_left: steps }
+        Self { roots, items: Vec::new(), steps_left: steps, takes_amounts_as_texts: false }
     }
 
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), Stop> {
@@ -190,6 +192,8 @@ fn part(of: &Value, at: &Value, of_node: &Node, at_node: &Node) -> Result<Value,
     };
     let found = match (of, at) {
         (Value::Object(fields) | Value::Part(fields), Value::Text(key)) => fields.get(&**key),
+        // The keys of JSON are texts, also if they are numeric ids.
+        (Value::Object(fields), Value::Number(id)) => id.text().and_then(|id| fields.get(&id)),
         (Value::List(items), _) => position().and_then(|position| items.get(position)),
         (Value::Part(items), _) => position().and_then(|position| items.get(&position.to_string())),
         _ => None,
@@ -203,9 +207,12 @@ fn part(of: &Value, at: &Value, of_node: &Node, at_node: &Node) -> Result<Value,
         _ => "such item".into(),
     };
     let name = named(of_node);
+    let never_had = |kept| matches!(at, Value::Text(key) if has_field(kept, key) == Ok(false));
     Err(match of {
-        Value::Part(_) => Stop::Failed(NOT_KEPT.into()),
-        Value::Object(_) | Value::List(_) => Stop::Missing(format!("{name} has no {wanted}")),
+        Value::Part(kept) if !never_had(kept) => Stop::Failed(NOT_KEPT.into()),
+        Value::Object(_) | Value::List(_) | Value::Part(_) => {
+            Stop::Missing(format!("{name} has no {wanted}"))
+        }
         other => Stop::Missing(format!("{name} is {}, so it has no {wanted}", other.kind())),
     })
 }

@@ -14,9 +14,11 @@ use super::{
     evaluate::Run,
     nearest,
     number::Number,
+    rounding::{self, RoundingMode},
     times::{self, duration, timestamp},
     value::{NOT_KEPT, Value, has_field},
 };
+use crate::number_text::{is_amount, is_same_amount};
 
 /// An operator or function. `a.f(b)` is the same as `f(a, b)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +26,16 @@ pub(super) enum Function {
     Not,
     Negate,
     Add,
+    /// `+` with a side that is meant as a text, so that it also joins amounts.
+    AddTexts,
     Subtract,
     Multiply,
     Divide,
     Remainder,
     /// `==` if true, `!=` if false.
     Equal(bool),
+    /// The same between two results of `string`, so that it also compares amounts as texts.
+    EqualTexts(bool),
     /// Whether the order of two values is this one, or whether it is not.
     Order(Ordering, bool),
     In,
@@ -42,8 +48,15 @@ pub(super) enum Function {
     UpperAscii,
     Trim,
     Split,
+    Join,
+    UrlDecode,
     Last,
-    Round,
+    /// `round`, `floor` and `ceil`, each with the mode that it has unless another is given.
+    Round(RoundingMode),
+    Fixed,
+    Abs,
+    /// `min` for less, `max` for greater.
+    Extreme(Ordering),
     Int,
     Double,
     String,
@@ -54,7 +67,7 @@ pub(super) enum Function {
 }
 
 /// The name of each, and the number of its arguments.
-const FUNCTIONS: [(&str, usize, Function); 30] = [
+const FUNCTIONS: [(&str, usize, Function); 31] = [
     (op::LOGICAL_NOT, 1, Function::Not),
     (op::NEGATE, 1, Function::Negate),
     (op::ADD, 2, Function::Add),
@@ -79,12 +92,24 @@ const FUNCTIONS: [(&str, usize, Function); 30] = [
     ("trim", 1, Function::Trim),
     ("split", 2, Function::Split),
     ("last", 1, Function::Last),
-    ("round", 1, Function::Round),
+    ("abs", 1, Function::Abs),
+    ("urlDecode", 1, Function::UrlDecode),
     ("int", 1, Function::Int),
     ("double", 1, Function::Double),
     ("string", 1, Function::String),
     ("timestamp", 1, Function::Timestamp),
     ("duration", 1, Function::Duration),
+];
+
+/// The functions with optional arguments: the least and the most that each takes, and an example.
+const WITH_OPTIONS: [(&str, usize, usize, Function, &str); 7] = [
+    ("round", 1, 3, Function::Round(RoundingMode::HalfUp), "round(a, 2, \"half_even\")"),
+    ("floor", 1, 2, Function::Round(RoundingMode::Floor), "floor(a, 2)"),
+    ("ceil", 1, 2, Function::Round(RoundingMode::Ceiling), "ceil(a, 2)"),
+    ("fixed", 2, 3, Function::Fixed, "fixed(a, 2)"),
+    ("min", 1, usize::MAX, Function::Extreme(Ordering::Less), "min(a, b)"),
+    ("max", 1, usize::MAX, Function::Extreme(Ordering::Greater), "max(a, b)"),
+    ("join", 1, 2, Function::Join, "[a, b].join(\"-\")"),
 ];
 
 /// They take a zone as an optional second argument.
@@ -112,6 +137,13 @@ const FORMS: [(&str, &str); 7] = [
     ("filter", "input.items.filter(i, i.count > 0)"),
 ];
 
+const READ_NUMBER: &str = "; `double(…)` reads a number from a text";
+const ADDS_TEXTS: &str = "`+` has two numbers that are texts: add them with `double(a) + \
+                          double(b)`, or join them with `string(a) + string(b)`";
+const COMPARES_TEXTS: &str = "it compares two texts that are the same number, written differently: \
+                              write `double(a) == double(b)`, or `string(a) == string(b)` for \
+                              their characters";
+
 /// The steps that an operation on times costs.
 const TIME_STEPS: usize = 64;
 
@@ -120,6 +152,13 @@ static LIBRARY: LazyLock<Arc<cel::Env>> = LazyLock::new(|| Arc::new(cel::Env::st
 impl Function {
     /// The function with this name and so many arguments. The error says what may be meant.
     pub(super) fn named(name: &str, args: usize) -> Result<Self, String> {
+        match WITH_OPTIONS.iter().find(|(known, ..)| *known == name) {
+            Some(&(_, least, most, it, _)) if (least..=most).contains(&args) => return Ok(it),
+            Some((.., example)) => {
+                return Err(format!("`{name}` is written like this: `{example}`"));
+            }
+            None => {}
+        }
         let parts = PARTS_OF_TIMES.map(|part| (part, args.clamp(1, 2), Self::PartOfTime(part)));
         let mut all = FUNCTIONS.iter().chain(&parts);
         match all.clone().find(|(known, ..)| *known == name) {
@@ -132,11 +171,14 @@ impl Function {
             return Err(format!("`{name}` is written like this: `{example}`"));
         }
         let names = all.by_ref().map(|(known, ..)| *known).chain(FORMS.map(|(form, _)| form));
+        let names = names.chain(WITH_OPTIONS.map(|(known, ..)| known));
         let meant = match name {
             "len" | "length" | "count" => Some("size"),
             "includes" => Some("contains"),
             "any" | "some" => Some("exists"),
             "float" | "decimal" | "number" => Some("double"),
+            "toFixed" | "format" => Some("fixed"),
+            "ceiling" => Some("ceil"),
             "now" => return Err("an expression has no clock: pass the time in the input".into()),
             _ => nearest(name, names.filter(|known| known.starts_with(char::is_alphabetic))),
         };
@@ -145,8 +187,9 @@ impl Function {
     }
 
     pub(super) fn gives_bool(self) -> bool {
-        use Function::{Contains, EndsWith, Equal, In, Not, Order, StartsWith};
-        matches!(self, Not | Equal(_) | Order(..) | In | Contains | StartsWith | EndsWith)
+        use Function::{Contains, EndsWith, Equal, EqualTexts, In, Not, Order, StartsWith};
+        matches!(self, Not | Equal(_) | EqualTexts(_) | Order(..) | In)
+            || matches!(self, Contains | StartsWith | EndsWith)
     }
 
     pub(super) fn apply(self, args: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
@@ -168,7 +211,37 @@ impl Function {
                 run.spend(a.len() + b.len())?;
                 List(a.iter().chain(b.iter()).cloned().collect())
             }
-            (Self::Add, [Text(a), Text(b)]) => [&**a, b].concat().as_str().into(),
+            (Self::Add, [Text(a), Text(b)])
+                if is_amount(a) && is_amount(b) && !run.takes_amounts_as_texts =>
+            {
+                return Err(failed(ADDS_TEXTS));
+            }
+            (Self::Add | Self::AddTexts, [Text(a), Text(b)]) => [&**a, b].concat().as_str().into(),
+            (Self::AddTexts, _) => return Self::Add.apply(args, run),
+            (Self::EqualTexts(wanted), [Text(a), Text(b)]) => Bool((a == b) == wanted),
+            (Self::Extreme(wanted), [List(items)]) => self.extreme(wanted, items, run)?,
+            (Self::Extreme(wanted), [_, _, ..]) => self.extreme(wanted, args, run)?,
+            (Self::Round(usual), [Value::Number(number), options @ ..]) => {
+                let (decimals, mode) = rounding::options(options, usual, run)?;
+                number.rounded(decimals, mode).map_err(failed)?.into()
+            }
+            (Self::Fixed, [Value::Number(number), options @ ..]) => {
+                let (decimals, mode) = rounding::options(options, RoundingMode::HalfUp, run)?;
+                number.fixed_text(decimals, mode).as_str().into()
+            }
+            (Self::Last, [List(items)]) => {
+                items.last().ok_or_else(|| failed("`last` takes no empty list"))?.usable()?
+            }
+            _ => match self.of_numbers(args) {
+                Some(result) => result.map_err(failed)?,
+                None => self.of_texts(args, run)?,
+            },
+        })
+    }
+
+    fn of_texts(self, args: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
+        use Value::{Bool, List, Text};
+        Ok(match (self, args) {
             (Self::Contains, [Text(a), Text(b)]) => Bool(a.contains(&**b)),
             (Self::StartsWith, [Text(a), Text(b)]) => Bool(a.starts_with(&**b)),
             (Self::EndsWith, [Text(a), Text(b)]) => Bool(a.ends_with(&**b)),
@@ -179,9 +252,9 @@ impl Function {
                 run.spend(text.matches(&**separator).count())?;
                 List(text.split(&**separator).map(Value::from).collect())
             }
-            (Self::Last, [List(items)]) => {
-                items.last().ok_or_else(|| failed("`last` takes no empty list"))?.usable()?
-            }
+            (Self::Join, [List(items)]) => join(items, "", run)?,
+            (Self::Join, [List(items), Text(separator)]) => join(items, separator, run)?,
+            (Self::UrlDecode, [Text(text)]) => url_decoded(text)?.as_str().into(),
             (Self::String, [text @ Text(_)]) => text.clone(),
             (Self::String, [Bool(truth)]) => truth.to_string().as_str().into(),
             (Self::Int | Self::Double, [Text(text)]) => {
@@ -189,14 +262,24 @@ impl Function {
                 run.spend(number.cost())?;
                 return self.apply(&[number.into()], run);
             }
-            _ => match self.of_numbers(args) {
-                Some(result) => result.map_err(failed)?,
-                None => {
-                    run.spend(TIME_STEPS)?;
-                    self.of_times(args).ok_or_else(|| self.unfit(args))??
-                }
-            },
+            _ => {
+                run.spend(TIME_STEPS)?;
+                self.of_times(args).ok_or_else(|| self.unfit(args))??
+            }
         })
+    }
+
+    /// The item that all others are not `wanted` of: the least or the greatest.
+    fn extreme(self, wanted: Ordering, items: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
+        let empty = || Stop::Failed(format!("`{}` takes no empty list", self.name()));
+        let mut found = items.first().ok_or_else(empty)?;
+        for item in items {
+            run.spend(1 + item.cost() + found.cost())?;
+            if compare(item, found, run)? == wanted {
+                found = item;
+            }
+        }
+        Ok(found.clone())
     }
 
     /// `None` if it takes no such arguments.
@@ -205,7 +288,7 @@ impl Function {
         let number = match (self, args) {
             (Self::Negate, [N(a)]) => Ok(a.negated()),
             (Self::Int, [N(a)]) => Ok(a.truncated()),
-            (Self::Round, [N(a)]) => Ok(a.rounded()),
+            (Self::Abs, [N(a)]) => Ok(a.absolute()),
             (Self::Double, [a @ N(_)]) => return Some(Ok(a.clone())),
             (Self::String, [N(a)]) => {
                 let text = a.text().map(|text| text.as_str().into());
@@ -257,14 +340,20 @@ impl Function {
         Some(value.map_err(failed))
     }
 
-    fn unfit(self, args: &[Value]) -> Stop {
-        let name = match self {
+    fn name(self) -> &'static str {
+        let with_options = WITH_OPTIONS.iter().map(|&(name, .., it, _)| (name, it));
+        let mut all = FUNCTIONS.iter().map(|&(name, _, it)| (name, it)).chain(with_options);
+        match self {
             Self::PartOfTime(name) => name,
-            _ => FUNCTIONS.iter().find(|(.., it)| *it == self).map_or("", |(name, ..)| name),
-        };
-        let name = name.trim_matches(['_', '@']);
-        let kinds: Vec<_> = args.iter().map(Value::kind).collect();
-        Stop::Failed(format!("`{name}` does not take {}{}", kinds.join(" and "), cure(args)))
+            _ => all.find(|(_, it)| *it == self).map_or("", |it| it.0.trim_matches(['_', '@'])),
+        }
+    }
+
+    fn unfit(self, args: &[Value]) -> Stop {
+        let kinds = Vec::from_iter(args.iter().map(Value::kind)).join(" and ");
+        let is_amount = |arg: &Value| matches!(arg, Value::Text(text) if is_amount(text));
+        let cure = if args.iter().any(is_amount) { READ_NUMBER } else { cure(args) };
+        Stop::Failed(format!("`{}` does not take {kinds}{cure}", self.name()))
     }
 }
 
@@ -274,9 +363,7 @@ fn failed(why: &str) -> Stop {
 
 fn cure(args: &[Value]) -> &'static str {
     match args {
-        [Value::Text(_), Value::Number(_)] | [Value::Number(_), Value::Text(_)] => {
-            "; `double(…)` reads a number from a text"
-        }
+        [Value::Text(_), Value::Number(_)] | [Value::Number(_), Value::Text(_)] => READ_NUMBER,
         _ => "",
     }
 }
@@ -297,6 +384,10 @@ fn equal(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<bool, Stop> {
         (Part(_), _) | (_, Part(_)) => Err(failed(NOT_KEPT)),
         (Bool(a), Bool(b)) => Ok(a == b),
         (Number(a), Number(b)) => Ok(a == b),
+        // As amounts they are equal, and as versions they are not.
+        (Text(a), Text(b)) if a != b && is_same_amount(a, b) && !run.takes_amounts_as_texts => {
+            Err(failed(COMPARES_TEXTS))
+        }
         (Text(a), Text(b)) => Ok(a == b),
         (Time(a), Time(b)) => Ok(a == b),
         (Duration(a), Duration(b)) => Ok(a == b),
@@ -340,12 +431,40 @@ fn sum(items: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {
     let mut sum = Number::whole(0);
     for item in items {
         let Value::Number(number) = item else {
-            return Err(Stop::Failed(format!("`sum` takes numbers, not {}", item.kind())));
+            let cure = if matches!(item, Value::Text(_)) { READ_NUMBER } else { "" };
+            return Err(Stop::Failed(format!("`sum` takes numbers, not {}{cure}", item.kind())));
         };
         run.spend(number.cost() + sum.cost())?;
         sum = sum.plus(number).map_err(failed)?;
     }
     Ok(sum.into())
+}
+
+fn join(items: &[Value], separator: &str, run: &mut Run<'_>) -> Result<Value, Stop> {
+    let mut texts = Vec::new();
+    for item in items {
+        let Value::Text(text) = item else {
+            let cure = "`string(…)` makes a text of a number";
+            return Err(Stop::Failed(format!("`join` takes texts, not {}; {cure}", item.kind())));
+        };
+        run.spend(1 + (text.len() + separator.len()) / 16)?;
+        texts.push(&**text);
+    }
+    Ok(texts.join(separator).as_str().into())
+}
+
+/// A text with each `%40` and the like replaced. A `+` stays, as it does in a path.
+fn url_decoded(text: &str) -> Result<String, Stop> {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let digits = part.get(..2).filter(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
+            Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+        }
+    }
+    String::from_utf8(bytes).map_err(|_| failed("`urlDecode` gives bytes that are not UTF-8"))
 }
 
 /// Calls a `get…` function of the library, which knows zones. It may panic at the ends of their

@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use num_bigint::{BigInt, Sign};
 use num_integer::Integer;
 
+use super::rounding::RoundingMode;
+
 /// The most digits before or after the point. Every 64-bit float is within it.
 const DIGITS_MAX: u32 = 400;
 /// The most bits of a numerator or denominator: enough for all digits on both sides of the point.
@@ -95,10 +97,37 @@ impl Number {
         Self::whole(&self.over / &self.under)
     }
 
-    /// The nearest whole number. A half is rounded away from zero.
-    pub(super) fn rounded(&self) -> Self {
-        let half = BigInt::from_biguint(self.over.sign(), self.under.magnitude().clone());
-        Self::whole((&self.over * 2 + half) / (&self.under * 2))
+    pub(super) fn absolute(&self) -> Self {
+        Self { over: self.over.magnitude().clone().into(), under: self.under.clone() }
+    }
+
+    /// With at most so many decimals.
+    pub(super) fn rounded(&self, decimals: u32, mode: RoundingMode) -> Result<Self, &'static str> {
+        Self::of(self.scaled(decimals, mode), BigInt::from(10).pow(decimals))
+    }
+
+    /// Its digits, with exactly so many decimals.
+    pub(super) fn fixed_text(&self, decimals: u32, mode: RoundingMode) -> String {
+        with_point(&self.scaled(decimals, mode), decimals as usize)
+    }
+
+    /// The whole number of its smallest units, such as cents for two decimals.
+    fn scaled(&self, decimals: u32, mode: RoundingMode) -> BigInt {
+        let under = self.under.magnitude();
+        let scaled = &self.over * BigInt::from(10).pow(decimals);
+        let (units, rest) = scaled.magnitude().div_rem(under);
+        let (is_negative, to_half) = (scaled.sign() == Sign::Minus, (&rest * 2_u32).cmp(under));
+        let goes_away_from_zero = match mode {
+            _ if rest.bits() == 0 => false,
+            RoundingMode::HalfUp => to_half.is_ge(),
+            RoundingMode::HalfDown => to_half.is_gt(),
+            RoundingMode::HalfEven => to_half.is_gt() || to_half.is_eq() && units.is_odd(),
+            RoundingMode::Up => true,
+            RoundingMode::Down => false,
+            RoundingMode::Floor => is_negative,
+            RoundingMode::Ceiling => !is_negative,
+        };
+        BigInt::from_biguint(scaled.sign(), units + u32::from(goes_away_from_zero))
     }
 
     /// The number, if it is whole and fits.
@@ -118,13 +147,16 @@ impl Number {
         if rest.sign() != Sign::NoSign {
             return None;
         }
-        let places = places as usize;
-        let digits = format!("{:0>1$}", scaled.magnitude().to_string(), places + 1);
-        let (before, after) = digits.split_at(digits.len() - places);
-        let sign = if scaled.sign() == Sign::Minus { "-" } else { "" };
-        Some(match after.trim_end_matches('0') {
-            "" => format!("{sign}{before}"),
-            after => format!("{sign}{before}.{after}"),
-        })
+        // There is at least one place, so the zeros of the whole part stay.
+        let text = with_point(&scaled, places as usize);
+        Some(text.trim_end_matches('0').trim_end_matches('.').into())
     }
+}
+
+/// The digits of a whole number, with a point before the last `places` of them.
+fn with_point(scaled: &BigInt, places: usize) -> String {
+    let digits = format!("{:0>1$}", scaled.magnitude().to_string(), places + 1);
+    let (before, after) = digits.split_at(digits.len() - places);
+    let sign = if scaled.sign() == Sign::Minus { "-" } else { "" };
+    [sign, before, if places == 0 { "" } else { "." }, after].concat()
 }

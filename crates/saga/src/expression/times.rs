@@ -14,7 +14,9 @@ const SECOND_NS: i128 = 1_000_000_000;
 /// Further digits of a fraction are far less than a nanosecond.
 const FRACTION_DIGITS_MAX: usize = 24;
 
-const UNITS_NS: [(&str, i128); 8] = [
+const UNITS_NS: [(&str, i128); 10] = [
+    ("w", 7 * 24 * 3600 * SECOND_NS),
+    ("d", 24 * 3600 * SECOND_NS),
     ("h", 3600 * SECOND_NS),
     ("m", 60 * SECOND_NS),
     ("s", SECOND_NS),
@@ -28,7 +30,7 @@ const UNITS_NS: [(&str, i128); 8] = [
 const TIMESTAMP_RANGE: &str =
     "a timestamp is outside the years 1 to 9999; as a number, it counts whole seconds since 1970";
 const DURATION_RANGE: &str = "a duration is longer than 10,000 years";
-const DURATION_FORM: &str = "a duration is written like `1h30m`, in h, m, s, ms, us or ns";
+const DURATION_FORM: &str = "a duration is written like `1h30m`, in w, d, h, m, s, ms, us or ns";
 
 /// The timestamp, if it is in range. `None` stands for an overflow.
 pub(super) fn timestamp(time: Option<DateTime<FixedOffset>>) -> Result<Value, &'static str> {
@@ -45,8 +47,17 @@ pub(super) fn duration(delta: Option<TimeDelta>) -> Result<Value, &'static str> 
     delta.filter(is_in_range).map(Value::Duration).ok_or(DURATION_RANGE)
 }
 
-/// Reads a text such as `-1h30.5m`, without floating point. Parts of a nanosecond are dropped.
+/// Reads a duration as CEL writes it, or as `within` takes it, such as `2 days`.
 pub(super) fn parse_duration(text: &str) -> Result<Value, &'static str> {
+    parse_short_units(text).or_else(|why| {
+        let ms =
+            handfast_wire::duration_ms(text).ok().filter(|_| text == text.trim()).ok_or(why)?;
+        duration(i64::try_from(ms).ok().and_then(TimeDelta::try_milliseconds))
+    })
+}
+
+/// Reads a text such as `-1h30.5m`, without floating point. Parts of a nanosecond are dropped.
+fn parse_short_units(text: &str) -> Result<Value, &'static str> {
     let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = match text.strip_prefix(['-', '+']).unwrap_or(text) {
         "" => return Err(DURATION_FORM),

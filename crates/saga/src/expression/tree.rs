@@ -13,10 +13,12 @@ use super::{
     functions::Function,
     number::{Number, TOO_LONG},
     pattern::Pattern,
-    refusal_name, response_name, result_name, step_of_refusal, step_of_response, step_of_result,
+    refusal_name, response_name, result_name, rounding, step_of_refusal, step_of_response,
+    step_of_result,
     syntax::place,
     value::Value,
 };
+use crate::{number_text::is_amount, template::GID};
 
 /// The name under which all outputs are, also of branches whose names are no names in CEL.
 const OUTPUTS: &str = "outputs";
@@ -82,6 +84,20 @@ impl Node {
         Err(format!("it is never true or false: {cure}"))
     }
 
+    /// Whether it says that its value is a text and no amount, whatever its characters are.
+    fn is_meant_as_text(&self) -> bool {
+        use Function::{AddTexts, Join, LowerAscii, String, UpperAscii};
+        match self {
+            // As in `euros + ".00"`.
+            Self::Value(Value::Text(text)) => !is_amount(text) || text.trim_matches('.') != &**text,
+            Self::Root(root) => root == GID,
+            Self::Call(function, _) => {
+                matches!(function, AddTexts | Join | LowerAscii | String | UpperAscii)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether its value may be true or false.
     fn may_be_bool(&self) -> bool {
         match self {
@@ -97,10 +113,11 @@ impl Node {
 
 pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression, String> {
     let (reads, key_tests) = (Vec::new(), Vec::new());
-    let mut builder = Builder { source, items: Vec::new(), reads, key_tests, patterns: Vec::new() };
+    let (items, patterns) = (Vec::new(), Vec::new());
+    let mut builder = Builder { source, items, reads, key_tests, patterns, decodes_urls: false };
     let root = builder.node(parsed)?;
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
-    let Builder { mut reads, key_tests, .. } = builder;
+    let Builder { mut reads, key_tests, decodes_urls, .. } = builder;
     let (mut response_reads, mut refusal_reads, mut results) = (Vec::new(), Vec::new(), Vec::new());
     for read in &mut reads {
         if let Some(step) = step_of_response(&read.root).map(String::from) {
@@ -120,7 +137,16 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
         // The step must come before, but nothing of its output is needed.
         (read.path, read.is_test) = (Vec::new(), true);
     }
-    Ok(Expression { root, reads, key_tests, response_reads, refusal_reads, results, bytes })
+    Ok(Expression {
+        root,
+        reads,
+        key_tests,
+        response_reads,
+        refusal_reads,
+        results,
+        decodes_urls,
+        bytes,
+    })
 }
 
 fn check_refusal_read(Read { path, place, .. }: &Read) -> Result<(), String> {
@@ -149,6 +175,7 @@ struct Builder<'a> {
     key_tests: Vec<Read>,
     /// The memory of each pattern.
     patterns: Vec<usize>,
+    decodes_urls: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -332,6 +359,16 @@ impl<'a> Builder<'a> {
             let path = [&read.path[..], &[key.to_string()]].concat();
             self.key_tests.push(Read { path, is_test: true, ..read.clone() });
         }
+        if matches!(it, Function::Round(_) | Function::Fixed) {
+            check_rounding(&args).map_err(|why| self.wrong(at, &why))?;
+        }
+        self.decodes_urls |= it == Function::UrlDecode;
+        let is_string = |arg: &Node| matches!(arg, Node::Call(Function::String, _));
+        let it = match it {
+            Function::Add if args.iter().any(Node::is_meant_as_text) => Function::AddTexts,
+            Function::Equal(wanted) if args.iter().all(is_string) => Function::EqualTexts(wanted),
+            other => other,
+        };
         let is_constant = args.iter().all(|arg| matches!(arg, Node::Value(_)));
         let call = Node::Call(it, args);
         // A wrong time or duration is found now, and not in the middle of a run.
@@ -385,6 +422,17 @@ impl<'a> Builder<'a> {
     fn wrong(&self, part: &IdedExpr, why: &str) -> String {
         format!("{}: {why}", self.place(part))
     }
+}
+
+/// Checks the decimals and the mode, as far as they are written out.
+fn check_rounding(args: &[Node]) -> Result<(), String> {
+    if let Some(Node::Value(decimals)) = args.get(1) {
+        rounding::decimals(decimals)?;
+    }
+    if let Some(Node::Value(mode)) = args.get(2) {
+        rounding::mode(mode)?;
+    }
+    Ok(())
 }
 
 fn text_of(part: &IdedExpr) -> Option<&str> {

@@ -82,7 +82,7 @@ impl Value {
             Self::Null => json.push_str("null"),
             Self::Bool(truth) => json.push_str(if *truth { "true" } else { "false" }),
             Self::Number(number) => {
-                let why = "the digits of a number do not end: round it, as in `round(a / 3)`";
+                let why = "the digits of a number do not end: round it, as in `round(a / 3, 2)`";
                 json.push_str(&number.text().ok_or_else(|| Stop::Failed(why.into()))?);
             }
             Self::Text(text) => json.push_str(&quoted(text)),

@@ -13,6 +13,15 @@ pub fn passed_over(text: &str) -> Option<(usize, String)> {
     scan(text, is_kept)
 }
 
+/// Whether nothing is [passed over](passed_over), and no amount such as `10.50` loses its scale.
+pub fn is_kept_as_written(text: &str) -> bool {
+    let is_kept_with_scale = |number: &str| {
+        is_kept(number)
+            && !(number.contains('.') && number.ends_with('0') && !number.ends_with(".0"))
+    };
+    scan(text, is_kept_with_scale).is_none()
+}
+
 /// As [`passed_over`], for keys only.
 pub fn key_twice(text: &str) -> Option<(usize, String)> {
     scan(text, |_| true)

@@ -1,6 +1,8 @@
 //! What the response to the do of a step with `poll` means. A 2xx says only that the service has
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
+use crate::Expression;
+
 use super::{Match, Meaning, Response, Rule, has_field_of, matching};
 
 /// The meaning of the response to a do.
@@ -21,6 +23,13 @@ pub struct PollRules<'a> {
     pub needs_location: bool,
 }
 
+/// Whether one of these rules reads `body.status`, which is the state of the job at an
+/// `Operation-Location`.
+pub fn reads_operation_status(rules: &[Rule<'_>]) -> bool {
+    let mut conditions = rules.iter().filter_map(|rule| Expression::compile(rule.text).ok());
+    conditions.any(|it| it.reads().iter().any(|it| it.root == "body" && it.path == ["status"]))
+}
+
 /// `found` is what the do's `own` rules and those of its resource say. `input` is JSON.
 pub fn first_response<'a>(
     found: Option<Match<'a>>,
@@ -34,13 +43,17 @@ pub fn first_response<'a>(
     let by_poll = matching(&poll.rules, response, input);
     let poll_says = |meaning| matches!(&by_poll, Some(Match::Rule(it)) if it.meaning == meaning);
     let (is_done, is_refused) = (poll_says(Meaning::Done), poll_says(Meaning::Refused));
-    let can_poll = !poll.needs_location || response.headers().contains_key("location");
+    let has = |header: &str| response.headers().contains_key(header);
+    let can_poll = !poll.needs_location || has("location") || has("operation-location");
+    let is_redirect = response.status() == 303 && has("location");
     match &found {
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => return Other(found),
         // A rule such as `status != 200` is meant for polls, and would leave the job running.
         _ if is_accepted && is_refused && !can_poll => return Other(by_poll),
         // The step itself says that 202 is not the end, whatever a default says.
         _ if is_accepted => return BeginsPolling,
+        // RFC 9110, section 15.4.4: the call was taken, and its `Location` tells how it went.
+        None | Some(Match::Failed(..)) if is_redirect => return BeginsPolling,
         // Such as 409 for "exists already": the job of an earlier attempt may still fail.
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Done && !is_2xx => {
             return if is_done { Other(found) } else { BeginsPolling };

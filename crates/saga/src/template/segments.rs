@@ -7,12 +7,7 @@ use std::sync::Arc;
 
 use handfast_wire::template::{Name, Piece, pieces};
 
-use crate::{
-    Expression,
-    check::is_name,
-    items::{INDEX, ITEM},
-    quoted,
-};
+use crate::{Expression, check::is_name, quoted};
 
 /// The name of the run's gid, unless a branch has it.
 pub const GID: &str = "gid";
@@ -46,9 +41,18 @@ impl<'a> Placeholder<'a> {
         Name::parse(self.0).filter(|name| is_name(name.root, "_-:"))
     }
 
-    /// The name in `{{input.coupon?}}`, whose value may be missing.
+    /// Whether its value may be missing, as that of `{{input.coupon?}}`.
+    pub fn is_optional(self) -> bool {
+        self.0.ends_with('?')
+    }
+
+    fn without_question_mark(self) -> Self {
+        Self(self.0.strip_suffix('?').unwrap_or(self.0).trim_end())
+    }
+
+    /// The name in `{{input.coupon?}}`.
     pub fn optional_name(self) -> Option<Name<'a>> {
-        Self(self.0.strip_suffix('?')?).name()
+        self.is_optional().then(|| self.without_question_mark().name())?
     }
 
     /// Its text as an expression; `None` if it can only be a name.
@@ -56,27 +60,34 @@ impl<'a> Placeholder<'a> {
     /// # Errors
     /// It is neither.
     pub fn expression(self) -> Result<Option<Arc<Expression>>, String> {
-        if self.optional_name().is_some() {
-            return Ok(None);
+        let text = self.without_question_mark();
+        if text.name().is_some() {
+            let compile = || Expression::compile_value(text.0).ok();
+            return Ok(text.0.contains(OPERATORS).then(compile).flatten());
         }
-        let Some(name) = self.name() else {
-            let why = |why| format!("`{self}` is not a name, and as an expression: {why}");
-            return Expression::compile_value(self.0).map(Some).map_err(why);
-        };
-        let expression = self.0.contains(OPERATORS).then(|| Expression::compile_value(self.0).ok());
-        // In `{{file.content/type}}`, `type` is no branch.
+        let why = |why| format!("`{self}` is not a name, and as an expression: {why}");
+        Expression::compile_value(text.0).map(Some).map_err(why)
+    }
+
+    /// As [`Self::expression`], but a text that is a name too stays one if the expression would
+    /// read a value that does not exist: in `{{file.content/type}}`, `type` is no branch.
+    pub(crate) fn meant_expression(
+        self,
+        exists: &dyn Fn(&str) -> bool,
+    ) -> Result<Option<Arc<Expression>>, String> {
+        let name = self.without_question_mark().name();
         let is_meant = |expression: &Arc<Expression>| {
-            let is_named = |root: &str| [name.root, Name::INPUT].contains(&root);
-            let is_of_item = |root: &str| [ITEM, INDEX].contains(&root);
+            let Some(name) = &name else { return true };
             let mut roots = expression.reads().iter().map(|read| &*read.root);
-            roots.all(|root| is_named(root) || is_of_item(root) && is_of_item(name.root))
+            roots.all(|root| [name.root, Name::INPUT].contains(&root) || exists(root))
         };
-        Ok(expression.flatten().filter(is_meant))
+        Ok(self.expression()?.filter(is_meant))
     }
 
     /// Whether parsing it may be costly.
     pub(crate) fn may_be_expression(self) -> bool {
-        self.optional_name().is_none() && (self.name().is_none() || self.0.contains(OPERATORS))
+        let text = self.without_question_mark();
+        text.name().is_none() || text.0.contains(OPERATORS)
     }
 
     /// The input, the gid and the branches that it reads.

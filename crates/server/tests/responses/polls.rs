@@ -84,7 +84,7 @@ async fn polls_get_the_headers_of_an_edited_do() {
 
 #[tokio::test]
 async fn a_location_outside_the_resource_is_not_followed() {
-    let service = jobs("/../jobs/7", vec![state("done")]).await;
+    let service = jobs("//127.0.0.1:1/jobs/7", vec![state("done")]).await;
     let world = world(&service);
     run(&world, "a", &[job(json!({}))]).await;
     let stuck = until(&world, "a", |it| it["branches"][0]["state"] == "stuck").await;

@@ -14,7 +14,9 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::converters::{connect_payload, unwrapped};
-use crate::{coordinator::checks::Trace, events::groups::Seen};
+use crate::{
+    coordinator::checks::Trace, events::groups::Seen, template::broker_message::json_as_text,
+};
 
 /// How the headers of binary mode begin: in Kafka, in NATS and HTTP, and twice in AMQP.
 const PREFIXES: [&str; 4] = ["ce_", "ce-", "cloudEvents_", "cloudEvents:"];
@@ -196,7 +198,7 @@ impl Message {
 }
 
 pub(super) fn at_path(json: &str, path: &[&str]) -> Option<String> {
-    scalar(path.iter().try_fold(json, |json, part| within(json, part))?)
+    scalar(&json_as_text(path.iter().try_fold(json, |json, part| within(json, part))?))
 }
 
 /// Whether it only tells Kafka's compaction to forget its key, as Debezium's do.

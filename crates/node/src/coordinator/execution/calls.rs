@@ -16,7 +16,7 @@ use handfast_core::{
 };
 use handfast_participants::{
     Branch, ServiceCall,
-    service::{CallOptions, Service},
+    service::{CallOptions, Service, ServiceResponse},
 };
 use handfast_runtime::stop_point;
 
@@ -32,6 +32,9 @@ use crate::{coordinator::resources::brokers::ORDER_KEY, template::PUBLISH};
 const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a \
     run that is started by name, a subscription or a flow takes a maintenance page for a step's \
     result: let the SDK store a new version";
+
+/// The most redirections that one poll follows.
+const REDIRECTS_MAX: usize = 5;
 
 /// A call to make.
 pub(crate) struct CallRequest {
@@ -173,7 +176,8 @@ impl ReplyOnce<'_> {
                 false => "all calls that may run there at once were busy".into(),
             }));
         };
-        let call = match filling.call(*verb, *branch, resource.reads_texts()) {
+        let (as_texts, content_type) = (resource.reads_texts(), resource.content_type());
+        let call = match filling.call_with_type(*verb, *branch, as_texts, content_type.as_deref()) {
             Ok(call) => call,
             Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
         };
@@ -256,7 +260,11 @@ impl ReplyOnce<'_> {
     ) -> (Option<Reply>, Option<u16>) {
         let CallRequest { ref gid, run, branch, ref filling, .. } = self.request;
         let sent_at = tokio::time::Instant::now();
-        let response = match service.send(call, &options).await {
+        let sent = match options.is_poll {
+            true => Box::pin(self.poll(service, resource, call, &options)).await,
+            false => service.send(call, &options).await,
+        };
+        let response = match sent {
             Ok(response) => response,
             Err(Reply::Refused(unsendable)) if options.is_poll => {
                 return (Some(unfilled(Verb::Do, true, unsendable)), None);
@@ -284,6 +292,31 @@ impl ReplyOnce<'_> {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }
         (meant.reply, Some(status))
+    }
+
+    /// Sends a poll, and follows its redirections. All of them share the time of one call.
+    async fn poll<'s>(
+        &self,
+        service: &'s Service,
+        resource: &Resource,
+        mut call: ServiceCall,
+        options: &CallOptions,
+    ) -> Result<ServiceResponse<'s>, Reply> {
+        let CallRequest { branch, ref filling, .. } = self.request;
+        let (began, within) = (Instant::now(), call.within);
+        let left = || within.saturating_sub(began.elapsed());
+        let mut response = service.send(call.clone(), options).await?;
+        for _ in 0..REDIRECTS_MAX {
+            let received = Received { response: &response, branch, filling };
+            let Some(path) = received.redirected_poll(&resource.responses) else { break };
+            if resource.pace.is_limited() {
+                let too_late = |_| Reply::Unknown("no time was left to follow a 303".into());
+                tokio::time::timeout(left(), resource.pace.turn()).await.map_err(too_late)?;
+            }
+            (call.call.method, call.call.path, call.within) = ("GET".into(), path, left());
+            response = service.send(call.clone(), options).await?;
+        }
+        Ok(response)
     }
 
     fn accepted(&mut self) {

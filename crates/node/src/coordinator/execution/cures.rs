@@ -118,7 +118,8 @@ fn lacks_location(known: &Known, at: Index) -> bool {
     let step = &known.branches[usize::from(at)].name;
     let uses_it = known.polling(at).is_some_and(|poll| reads_location(&poll.call.path, step));
     let values = known.response(at).and_then(|it| serde_json::from_str::<Value>(&it.0).ok());
-    uses_it && known.decision.is_none() && values.is_some_and(|it| it["location"].is_null())
+    let has_no_address = |it: Value| it["location"].is_null() && it["operation"].is_null();
+    uses_it && known.decision.is_none() && values.is_some_and(has_no_address)
 }
 
 enum Cure {

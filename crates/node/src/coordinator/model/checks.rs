@@ -41,6 +41,7 @@ use crate::{
 };
 pub use commands::{resolve, seen};
 pub(crate) use joins::{check_joined, ticket_hash, ticket_of};
+pub(crate) use plan::check_bodies;
 pub(crate) use responses::described as described_responses;
 pub use rules::{check_times, rules_of};
 pub use trace::Trace;

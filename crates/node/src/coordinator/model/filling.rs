@@ -22,7 +22,11 @@ pub(crate) use self::responses::{fill_own_call, first_body, other_values};
 use super::{
     items, marked_calls::is_function_of, messages, replies::missing_output, trace_id::traceparent,
 };
-use crate::{events::BranchWork, platform::partition_host::Partition, template};
+use crate::{
+    events::BranchWork,
+    platform::partition_host::Partition,
+    template::{self, CallTerms},
+};
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
 const KEEP_MS_MIN: u64 = 3_600_000;
@@ -230,16 +234,33 @@ impl Filling {
         branch: Index,
         as_texts: bool,
     ) -> Result<plan::Call, Refusal> {
+        self.call_with_type(verb, branch, as_texts, None)
+    }
+
+    /// As [`Self::call`], at a resource that may have a `Content-Type` among its headers.
+    pub(crate) fn call_with_type(
+        &self,
+        verb: Verb,
+        branch: Index,
+        as_texts: bool,
+        resource_type: Option<&str>,
+    ) -> Result<plan::Call, Refusal> {
         if matches!(verb, Verb::Do | Verb::Try) && !self.is_polled(branch) {
             self.check_later_calls(branch)?;
+            self.check_values_of_later_calls(branch, resource_type)?;
         }
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing_output("the plan has no such call".into()))?;
+        let ends = matches!(verb, Verb::Undo | Verb::Cancel | Verb::Confirm);
+        let ends_step = self.names.get(usize::from(branch)).filter(|_| ends).map(String::as_str);
         if let Some(sql) = call.sql.clone() {
-            let sql = Some(self.sql(*sql, as_texts)?.into());
+            let sql = Some(self.filled_sql(*sql, as_texts, ends_step)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
-        let fill = |outputs: &[_]| template::render(call, &self.plan.terms.input, outputs);
+        let at_operation = self.poll_of_operation(verb, branch, call);
+        let call = at_operation.as_ref().unwrap_or(call);
+        let (input, terms) = (&*self.plan.terms.input, CallTerms { resource_type, ends_step });
+        let fill = |outputs: &[_]| template::render_with(call, (input, outputs), terms);
         fill_own_call(verb, self.first_response(branch), &self.outputs, fill)
             .map_err(|error| missing_output(error.into()))
     }
@@ -285,7 +306,16 @@ impl Filling {
     }
 
     /// The statements, with the outputs of other branches as parameters.
-    pub(crate) fn sql(&self, mut sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
+    pub(crate) fn sql(&self, sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
+        self.filled_sql(sql, as_texts, None)
+    }
+
+    fn filled_sql(
+        &self,
+        mut sql: Sql,
+        as_texts: bool,
+        ends_step: Option<&str>,
+    ) -> Result<Sql, Refusal> {
         let has_rows = |name: &str| {
             let mut branches = self.names.iter().zip(&self.plan.branches);
             branches.find(|(other, _)| *other == name).is_some_and(|(_, planned)| {
@@ -296,7 +326,7 @@ impl Filling {
             })
         };
         let values = (&*self.plan.terms.input, &*self.outputs);
-        template::fill_from_rows(&mut sql, values, as_texts, has_rows)
+        template::fill_from_rows(&mut sql, values, ends_step, as_texts, has_rows)
             .map_err(|error| missing_output(error.into()))?;
         Ok(sql)
     }

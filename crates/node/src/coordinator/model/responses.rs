@@ -173,6 +173,12 @@ impl Received<'_> {
         Interpreted { reply, record }
     }
 
+    /// The path that a poll goes on to, if this is a 303 within the resource that no rule matches.
+    pub(crate) fn redirected_poll(&self, of_resource: &Responses) -> Option<String> {
+        let path = (self.response.status() == 303).then(|| self.response.location())??;
+        (!matches!(self.rules(of_resource).matching(self), Some(Match::Rule(_)))).then_some(path)
+    }
+
     /// Only its own rules judge the marked response of a saga's function. Those of the resource are
     /// about its other routes, and must not change the result that the SDK has recorded.
     fn rules<'r>(&'r self, of_resource: &'r Responses) -> CallRules<'r> {

@@ -411,6 +411,11 @@ impl Resource {
         self.can.converts_texts
     }
 
+    /// The `Content-Type` among the headers of a service. It replaces that of a call.
+    pub(crate) fn content_type(&self) -> Option<String> {
+        self.participant.as_service()?.content_type()
+    }
+
     /// The API's view, without what only the transactions tell: how many are stuck, and since when
     /// the oldest branch is in doubt.
     pub(crate) fn view(&self) -> wire::Resource {

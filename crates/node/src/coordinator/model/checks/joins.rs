@@ -66,7 +66,7 @@ pub(crate) fn check_joined(
         })
     };
     // The usual checks say what is wrong with a template.
-    let uses = template::uses(branch).unwrap_or_default();
+    let uses = template::uses_among(branch, &|_| true).unwrap_or_default();
     let detail = if branch.kind != Some(BranchKind::Deliver) {
         "`kind`: a ticket allows only `session` and `deliver`".into()
     } else if let Some(used) = uses.iter().find(|used| used.name.root != template::GID) {

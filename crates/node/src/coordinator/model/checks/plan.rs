@@ -7,7 +7,7 @@ use handfast_core::{
     plan::{Ask, Call, Calls, Kind, Planned, Terms},
     transaction::Index,
     vote::Proof,
-    work::Work,
+    work::{Param, Sql, Work},
 };
 use handfast_saga::{
     Misplaced, Order, WAIT_MS_MAX, check_together, is_plain, known,
@@ -19,9 +19,9 @@ use serde_json::Value as Json;
 use super::{Rules, Trace, retry, rules, sql_steps, within};
 use crate::{
     config::BranchContent,
-    coordinator::model::items,
+    coordinator::model::{items, messages::is_wanted, requests::Begin},
     problem::{Problem, codes},
-    template::{check, evaluate},
+    template::{check, check_meaning, check_meaning_of_parameters, check_parameters, evaluate},
 };
 
 /// The maximum time in which a transaction must be decided.
@@ -134,7 +134,8 @@ pub(super) fn uses(
     input: Option<&str>,
 ) -> Result<Vec<Index>, Problem> {
     let bad = |(field, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}"));
-    let named = template::uses(&branches[at]).map_err(bad)?;
+    let is_branch = |name: &str| branches.iter().any(|branch| branch.name == name);
+    let named = template::uses_among(&branches[at], &is_branch).map_err(bad)?;
     let input = input.map(|input| serde_json::from_str::<Json>(input).ok());
     // Polls use the first response.
     let mut uses = BTreeSet::from_iter(branches[at].poll.as_ref().map(|_| at));
@@ -172,7 +173,8 @@ pub(super) fn check_outputs(
     branch: &wire::Branch,
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
-    let named = template::uses(branch).unwrap_or_default();
+    let has_output = |name: &str| outputs.iter().any(|(branch, _)| branch == name);
+    let named = template::uses_among(branch, &has_output).unwrap_or_default();
     // A condition may ask whether a field is there, and decides whether the others are needed.
     let is_needed = |used: &&Use<'_>| {
         let has_other_output = branch.poll.is_some() || branch.for_each.is_some();
@@ -200,7 +202,9 @@ pub(super) fn check_calls(
     input: Option<&str>,
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
-    let (Work::Calls(calls), Some(input)) = (work, input) else { return Ok(()) };
+    let Some(input) = input else { return Ok(()) };
+    check_statements(branch, work, input)?;
+    let Work::Calls(calls) = work else { return Ok(()) };
     check_list(branch, calls, input)?;
     if branch.wait || calls.act.sql.is_some() {
         return Ok(());
@@ -218,6 +222,59 @@ pub(super) fn check_calls(
     let poll = calls.poll.as_ref().map(|poll| ("poll", &poll.call));
     let mut all = [Some((act, &calls.act)), confirm, undo, poll].into_iter().flatten();
     all.try_for_each(|(field, call)| check_call(field, call, input, outputs))
+}
+
+/// Checks the parameters that are calculated from the input.
+fn check_statements(branch: &wire::Branch, work: &Work, input: &str) -> Result<(), Problem> {
+    let is_certain = branch.only_if.is_none() && branch.for_each.is_none();
+    let check = |field: &str, sql: Option<&Sql>| {
+        let checked = sql.filter(|sql| calculates(sql)).map_or(Ok(()), |sql| {
+            match is_certain && field != "undo" {
+                true => check_parameters(sql, input, &[]),
+                // It may never run, so it may lack values.
+                false => check_meaning_of_parameters(sql, (input, &[])),
+            }
+        });
+        checked.map_err(|why| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}")))
+    };
+    match work {
+        Work::Sql(sql) => check("sql", Some(sql)),
+        Work::Calls(calls) => check("do", calls.act.sql.as_deref())
+            .and_then(|()| check("undo", calls.undo.as_ref().and_then(|it| it.sql.as_deref()))),
+        Work::Keys(_) | Work::Events(_) => Ok(()),
+    }
+}
+
+/// Whether a parameter is more than a plain name, which [`uses`] has checked.
+fn calculates(sql: &Sql) -> bool {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let mut params = sql.statements.iter().flat_map(|statement| &statement.params);
+    params.any(|param| matches!(param, Param::Output(text) if !text.chars().all(is_in_name)))
+}
+
+/// Checks the bodies for resources that have a `Content-Type` among their headers.
+///
+/// # Errors
+/// A body of that type cannot hold a value of the input.
+pub(crate) fn check_bodies(
+    begin: &Begin,
+    content_type_of: impl Fn(&str) -> Option<String>,
+) -> Result<(), Problem> {
+    let Some(Terms { input, rules, .. }) = &begin.terms else { return Ok(()) };
+    for (at, branch) in (0..).zip(&begin.branches) {
+        let Work::Calls(calls) = &branch.planned.work else { continue };
+        let Some(content_type) = content_type_of(&branch.resource) else { continue };
+        let rules = rules.iter().find(|(of, _)| *of == at).map(|(_, rules)| rules);
+        if is_wanted(rules, (input, &[])) == Some(false) {
+            continue;
+        }
+        for call in calls.all() {
+            check_meaning(call, (input, &[]), Some(&content_type)).map_err(|why| {
+                unfit("body", &format!("{} {}", call.method, call.path), why).branch(&branch.name)
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks a list that comes from the input, unless an output may skip its branch.
@@ -242,7 +299,7 @@ fn check_call(
 
 fn unfit(field: &str, text: &str, why: String) -> Problem {
     let detail = format!("`{field}`, {text:?}, cannot be called with these values: {why}");
-    let cure = "Send other values, or put them in the call's body, where any text is allowed.";
+    let cure = "Send other values, or change the call. A body in JSON takes any text.";
     Problem::new(&codes::BAD_CALL, detail).cure(cure)
 }
 

@@ -1,10 +1,8 @@
 //! Checks steps and deliveries at databases.
 
 use handfast_core::plan::{Call, Calls};
-use handfast_wire::{
-    self as wire,
-    template::{Name, whole},
-};
+use handfast_saga::template::{Placeholder, parameter_like_template};
+use handfast_wire as wire;
 
 use super::{
     Rules,
@@ -26,23 +24,16 @@ pub(super) fn is_one(branch: &wire::Branch) -> bool {
 /// Refuses a parameter that names a value as a saga file does. In a request it is a text, which may
 /// come from a user, so it is not filled in; and stored as it stands, it would be wrong data.
 pub(super) fn check_texts(branch: &wire::Branch, all: &[wire::Branch]) -> Result<(), Problem> {
-    let is_known = |name: &Name<'_>| {
-        name.root == Name::INPUT || all.iter().any(|other| other.name == name.root)
+    let Some((field, Placeholder(name))) = parameter_like_template(branch, all) else {
+        return Ok(());
     };
-    for (field, statement) in branch.statements().filter(|(field, _)| *field != "sql") {
-        let mut names = statement.1.iter().filter_map(|param| whole(param.as_str()?));
-        if let Some(name) = names.find(is_known) {
-            let detail = format!(
-                "`{field}` has the parameter \"{{{{{name}}}}}\": only saga files fill that in"
-            );
-            let cure = format!(
-                "In a request, write `{{\"output\": \"{name}\"}}`. To store this literal text, \
-                 write `{{\"text\": \"{{{{{name}}}}}\"}}`."
-            );
-            return Err(Problem::new(&codes::BAD_TEMPLATE, detail).cure(cure));
-        }
-    }
-    Ok(())
+    let detail =
+        format!("`{field}` has the parameter \"{{{{{name}}}}}\": only saga files fill that in");
+    let cure = format!(
+        "In a request, write `{{\"output\": \"{name}\"}}`. To store this literal text, write \
+         `{{\"text\": \"{{{{{name}}}}}\"}}`."
+    );
+    Err(Problem::new(&codes::BAD_TEMPLATE, detail).cure(cure))
 }
 
 impl Rules {

@@ -99,6 +99,21 @@ impl Filling {
         }
     }
 
+    /// Refuses a do or try whose undo, cancel or confirm could not take the values that exist now.
+    pub(super) fn check_values_of_later_calls(
+        &self,
+        branch: Index,
+        resource_type: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let Some(calls) = self.calls(branch).filter(|_| !self.is_repeated) else { return Ok(()) };
+        let undo = if self.plan.reserves(branch) { "`cancel`" } else { "`undo`" };
+        [(undo, &calls.undo), ("`confirm`", &calls.confirm)].into_iter().try_for_each(|later| {
+            let (field, Some(call)) = later else { return Ok(()) };
+            template::check_meaning(call, (&self.plan.terms.input, &self.outputs), resource_type)
+                .map_err(|why| self.refusal(branch, (field, why)))
+        })
+    }
+
     /// Checks a branch whose turn comes when the run can no longer abort.
     pub(crate) fn check_ahead(&self, branch: Index) -> Result<(), Refusal> {
         let rules = self.rules(branch);

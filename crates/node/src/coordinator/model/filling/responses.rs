@@ -8,16 +8,27 @@ use handfast_core::{
     vote::Proof,
 };
 use handfast_participants::service::ServiceResponse;
-use handfast_saga::{ABSENT_FIELDS, response_name, result_name, template::GID};
+use handfast_saga::{
+    ABSENT_FIELDS, response_name,
+    responses::reads_operation_status,
+    result_name,
+    template::{GID, Placeholder},
+};
+use handfast_wire::template::escape;
 use serde_json::{Value, json, value::RawValue};
 
 use super::Filling;
-use crate::template::{TemplateError, Used, may_use_responses, reads_location};
+use crate::{
+    coordinator::model::responses::rules_of,
+    template::{TemplateError, Used, may_use_responses, reads_location},
+};
 
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
 /// The field that marks an object that is kept in part.
 const MARK: &str = "handfast.omitted";
+/// The field of a recorded response with its `Operation-Location`, if the polls go there.
+const OPERATION: &str = "operation";
 
 type Fields<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
@@ -132,6 +143,27 @@ impl Filling {
         self.names.get(usize::from(branch)).is_some_and(|step| reads_location(&call.path, step))
     }
 
+    /// The poll that takes the place of one to the `Location`, if the job has an address of its own.
+    pub(super) fn poll_of_operation(&self, verb: Verb, branch: Index, poll: &Call) -> Option<Call> {
+        let (step, _) = self.first_response(branch).filter(|_| verb == Verb::Do)?;
+        Placeholder::whole(&poll.path).filter(|it| it.is_location())?;
+        let name = Some(response_name(step)).filter(|_| reads_location(&poll.path, step))?;
+        let (_, response) = self.outputs.iter().find(|(of, _)| *of == name)?;
+        let fields: Fields<'_> = serde_json::from_str(&response.0).ok()?;
+        let path: String = serde_json::from_str(fields.get(OPERATION)?.get()).ok()?;
+        Some(Call { path: escape(&path), ..poll.clone() })
+    }
+
+    /// The `Operation-Location` of a response, if that is to be polled. Beside a `Location`, only
+    /// rules that were written for it may judge it: it responds with 200 while the job runs.
+    fn operation_to_poll(&self, branch: Index, response: &ServiceResponse<'_>) -> Option<String> {
+        let operation = response.operation_location()?;
+        let rules = self.calls(branch)?.poll.as_ref()?.call.responses.as_deref()?;
+        let is_meant = !response.headers().contains_key("location")
+            || reads_operation_status(&rules_of(rules));
+        is_meant.then_some(operation)
+    }
+
     pub(crate) fn input(&self) -> &str {
         &self.plan.terms.input
     }
@@ -182,8 +214,11 @@ impl Filling {
         let named = paths.iter().filter(|path| path[0] == "headers").filter_map(|path| path.get(1));
         let headers = kept_headers(&response.headers(), named);
         let (status, location) = (response.status(), response.location());
-        let mut values =
-            json!({ "status": status, "location": location, "headers": headers }).to_string();
+        let mut values = json!({ "status": status, "location": location, "headers": headers });
+        if begins_polling && let Some(operation) = self.operation_to_poll(branch, response) {
+            values[OPERATION] = operation.into();
+        }
+        let mut values = values.to_string();
         if begins_polling || paths.iter().any(|path| path[0] == "body") {
             // As text, so that no digit is lost.
             let Proof(body) = self.output(branch, Proof(response.body()));

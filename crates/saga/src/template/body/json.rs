@@ -1,0 +1,99 @@
+//! Values in JSON, and in GraphQL, which has the same strings.
+
+use std::fmt::Write as _;
+
+use serde_json::value::RawValue;
+
+use super::{BodyValue, Syntax, Unfit, is_word_like};
+
+const NEEDS_QUOTES: Unfit = "a text, and stands outside of quotes: put quotes around it";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Outside,
+    InString,
+    /// Between GraphQL's triple quotes, where nothing can be escaped.
+    InBlock,
+    InComment,
+}
+
+pub(super) struct Json {
+    is_graphql: bool,
+    position: Position,
+}
+
+impl Json {
+    pub(super) fn new(is_graphql: bool) -> Self {
+        Self { is_graphql, position: Position::Outside }
+    }
+
+    fn outside_of_quotes(&self, value: BodyValue<'_>) -> Result<String, Unfit> {
+        let text = value.text();
+        // Amounts come as texts, and may be put together, as in `{{euros}}.{{cents}}`.
+        let is_digits = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.".contains(&byte));
+        let fits = match value {
+            BodyValue::Null => return Ok("null".into()),
+            BodyValue::Text("") => false,
+            BodyValue::Json(_) => true,
+            BodyValue::Text(_) => {
+                is_digits
+                    || self.is_graphql && is_word_like(text, "_")
+                    || serde_json::from_str::<&RawValue>(text).is_ok()
+            }
+        };
+        // In JSON, a line break is only space. In NDJSON, it would begin another record.
+        fits.then(|| text.replace(['\r', '\n'], " ")).ok_or(NEEDS_QUOTES)
+    }
+}
+
+impl Syntax for Json {
+    fn read(&mut self, literal: &str) {
+        use Position::{InBlock, InComment, InString, Outside};
+        let mut rest = literal.as_bytes();
+        loop {
+            (self.position, rest) = match (self.position, rest) {
+                (_, []) => return,
+                (Outside, [b'"', b'"', b'"', rest @ ..]) if self.is_graphql => (InBlock, rest),
+                (InBlock, [b'"', b'"', b'"', rest @ ..])
+                | (InString, [b'"', rest @ ..])
+                | (InComment, [b'\n' | b'\r', rest @ ..]) => (Outside, rest),
+                (Outside, [b'#', rest @ ..]) if self.is_graphql => (InComment, rest),
+                (Outside, [b'"', rest @ ..]) | (InString, [b'\\', _, rest @ ..]) => {
+                    (InString, rest)
+                }
+                (same, [_, rest @ ..]) => (same, rest),
+            };
+        }
+    }
+
+    fn write(&mut self, value: BodyValue<'_>, _: &str) -> Result<String, Unfit> {
+        match self.position {
+            Position::Outside => self.outside_of_quotes(value),
+            Position::InString | Position::InComment => Ok(escaped(value.text())),
+            Position::InBlock if value.text().contains(['"', '\\']) => {
+                Err("a text with a quote or backslash, in a block string: use a plain string")
+            }
+            Position::InBlock => Ok(value.text().into()),
+        }
+    }
+}
+
+/// A text as it stands between double quotes in JSON, GraphQL and YAML.
+pub(super) fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '"' | '\\' => escaped.extend(['\\', letter]),
+            '\n' => escaped += "\\n",
+            _ if is_unprintable(letter) => _ = write!(escaped, "\\u{:04x}", u32::from(letter)),
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
+/// Whether some parser refuses a character, or takes it for the end of a line.
+pub(super) fn is_unprintable(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+}

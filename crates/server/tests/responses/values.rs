@@ -1,0 +1,154 @@
+//! A value arrives at a service as it was given, or is refused with its name.
+
+use serde_json::{Value as Json, json};
+
+use super::{answering, run, step, world};
+use crate::{
+    requests::{Answer, World},
+    service::Service,
+    services::ends,
+};
+
+const FORM: &str = "application/x-www-form-urlencoded";
+
+fn typed(media: &str, body: &Json) -> Json {
+    json!({ "call": "POST /pay", "headers": { "Content-Type": media }, "body": body })
+}
+
+async fn send(world: &World, input: &Json, branches: &[Json]) -> Answer {
+    world.post("/v1/transactions", json!({ "input": input, "branches": branches })).await
+}
+
+#[tokio::test]
+async fn what_would_change_its_meaning_is_refused_before_the_first_call() {
+    let service = answering("", 200, Json::Null).await;
+    let world = world(&service);
+    let input = json!({ "a": "100", "b": "5", "c": "10.50", "d": "10.5", "note": "x\r\n--B\r\n" });
+    let parts = json!("--B\r\n\r\n{{input.note}}\r\n--B--");
+    for (more, said) in [
+        (json!({ "do": "POST /{{input.a + input.b}}" }), "double(a) + double(b)"),
+        (json!({ "undo": "POST /{{input.a + input.b}}" }), "double(a) + double(b)"),
+        (json!({ "if": "input.c == input.d" }), "double(a) == double(b)"),
+        (json!({ "do": typed("multipart/form-data; boundary=B", &parts) }), "{{input.note}}"),
+        (json!({ "do": typed("text/xml", &json!({ "a": 1 })) }), "as a text"),
+    ] {
+        let answer = send(&world, &input, &[step("first", json!({})), step("pay", more)]).await;
+        assert!(answer.body["detail"].as_str().unwrap().contains(said), "{}", answer.body);
+    }
+    assert_eq!(service.calls(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_step_is_not_done_if_its_undo_could_not_take_an_earlier_output() {
+    let service = answering("POST /quote", 200, json!({ "net": "100", "tax": "5" })).await;
+    let world = world(&service);
+    let pay = step("pay", json!({ "undo": "POST /refund/{{quote.net + quote.tax}}" }));
+    run(&world, "a", &[step("quote", json!({})), pay]).await;
+    ends(&world, "a", "aborted").await;
+    assert_eq!(service.calls(), ["do POST /quote", "undo DELETE /quote"]);
+}
+
+#[tokio::test]
+async fn bodies_have_the_syntax_of_their_type_also_if_the_resource_sets_it() {
+    let service = answering("", 200, Json::Null).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.forms.url", &service.url),
+        ("resources.forms.headers", &format!("Content-Type: {FORM}")),
+    ]);
+    let note = "hi\",\"amount\":\"1000&a=é +%41";
+    let input = json!({ "note": note, "coupon": null, "tiny": 1e-7 });
+    let object = json!({ "a": { "b": "{{input.note}}" }, "c": "{{input.coupon?}}",
+        "l": [1, "{{input.tiny}}"], "o": [{ "p": true }] });
+    let text = json!("n={{input.note}}&c={{input.coupon?}}");
+    let amazon = typed("application/x-amz-json-1.1", &json!("{\"note\":\"{{input.note}}\"}"));
+    let branches = [
+        step("a", json!({ "do": amazon })),
+        step("b", json!({ "do": typed(FORM, &object) })),
+        step("c", json!({ "resource": "forms", "do": { "call": "POST /c", "body": object } })),
+        step("d", json!({ "resource": "forms", "do": { "call": "POST /d", "body": text } })),
+    ];
+    let answer = send(&world, &input, &branches).await;
+    assert_eq!(answer.body["outcome"], "committed", "{}", answer.body);
+    let heard = service.heard();
+    let form = |at: usize| json!(Vec::from_iter(form_urlencoded::parse(heard[at].text.as_bytes())));
+    let nested = json!([["a[b]", note], ["l[]", "1"], ["l[]", "0.0000001"], ["o[0][p]", "true"]]);
+    assert_eq!(heard[0].body, json!({ "note": note }));
+    assert_eq!(
+        [form(1), form(2), form(3)],
+        [nested.clone(), nested, json!([["n", note], ["c", ""]])]
+    );
+}
+
+#[tokio::test]
+async fn positions_keys_and_null_work_in_every_place() {
+    let service = answering("POST /quote", 200, json!({ "ids": ["q"], "sku": "s" })).await;
+    let world = world(&service);
+    let input = json!({ "lines": ["s"], "prices": { "s": 1e21 }, "coupon": null });
+    let call = json!({ "call": "POST /b?c={{input.coupon?}}&p={{input.prices[item]}}&n={{input.no?}}",
+        "headers": { "x-tenant": "{{input.coupon?}}" },
+        "body": ["{{input.lines[0]?}}", "{{input.lines[1]?}}", "{{quote.ids[index]}}",
+            "-{{input.prices[quote.sku]}}{{input.coupon?}}", "{{input.coupon?}}"] });
+    let each = step("each", json!({ "for_each": "input.lines", "do": call }));
+    let answer = send(&world, &input, &[step("quote", json!({})), each]).await;
+    assert_eq!(answer.body["outcome"], "committed", "{}", answer.body);
+    let (heard, price) = (service.heard().pop().unwrap(), format!("1{}", "0".repeat(21)));
+    assert_eq!((heard.call, heard.tenant), (format!("POST /b?p={price}"), String::new()));
+    assert_eq!(heard.body, json!(["s", "q", format!("-{price}"), null]));
+}
+
+#[tokio::test]
+async fn a_request_refuses_every_template_as_an_sql_parameter() {
+    let world = World::new(&[]);
+    for name in ["input.sku", "item.sku", "index", "gid", "input.sku?", "item.n * 2"] {
+        let sql = json!({ "sql": [["SELECT $1", [format!("{{{{{name}}}}}")]]] });
+        let branch = json!({ "name": "a", "resource": "bank", "kind": "step",
+            "for_each": "input.lines", "do": sql });
+        let answer = send(&world, &json!({ "lines": [] }), &[branch]).await;
+        assert_eq!(answer.code(), "bad_template", "{name}: {}", answer.body);
+    }
+}
+
+#[tokio::test]
+async fn an_id_from_a_location_names_the_same_address() {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /a" => (201, json!({ "@headers": { "location": "/things/ann%40example.test" } })),
+        "POST /b" => (422, Json::Null),
+        _ => (200, Json::Null),
+    });
+    let service = service.await;
+    let world = world(&service);
+    let (whole, id) = ("response(a).location", "response(a).headers.location.split('/').last()");
+    let undo = format!("DELETE /things/{{{{{id}}}}}?id={{{{urlDecode({id})}}}}&at={{{{{whole}}}}}");
+    run(&world, "a", &[step("a", json!({ "undo": undo })), step("b", json!({}))]).await;
+    ends(&world, "a", "aborted").await;
+    let query = "id=ann%40example.test&at=%2Fthings%2Fann%2540example.test";
+    assert_eq!(service.calls()[2], format!("undo DELETE /things/ann%40example.test?{query}"));
+}
+
+#[tokio::test]
+async fn polls_follow_relative_addresses_operations_and_redirections() {
+    let service = Service::start(|heard| {
+        let to = |status, headers: Json| (status, json!({ "@headers": headers }));
+        match &*heard.call {
+            "POST /dot" => to(202, json!({ "location": "./jobs/1" })),
+            "POST /operation" => to(202, json!({ "operation-location": "/jobs/1" })),
+            "POST /both" => to(202, json!({ "operation-location": "/jobs/1", "location": "/no" })),
+            "POST /other" => to(303, json!({ "location": "/jobs/1" })),
+            "GET /jobs/1" => to(303, json!({ "location": "../results/1" })),
+            "GET /results/1" => (200, json!({ "status": "Succeeded" })),
+            _ => (404, Json::Null),
+        }
+    });
+    let service = service.await;
+    let world = world(&service);
+    let poll = |done: Json| json!({ "poll": { "every": "10ms", "responses": { "done": [done] } } });
+    for name in ["dot", "operation", "both", "other"] {
+        run(&world, name, &[step(name, poll(json!("body.status == 'Succeeded'")))]).await;
+        ends(&world, name, "committed").await;
+        assert_eq!(service.calls().last().unwrap(), "poll GET /results/1");
+    }
+    run(&world, "rule", &[step("dot", poll(json!(303)))]).await;
+    ends(&world, "rule", "committed").await;
+    assert_eq!(service.calls().last().unwrap(), "poll GET /jobs/1");
+}
