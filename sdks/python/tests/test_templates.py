@@ -113,3 +113,18 @@ class TestParameters:
             strict.apply_saga({"name": "s", "version": 1, "branches": list(branches)})
         strict.run_saga("s", {"id": "x"}, ack="applied")
         assert postgres.run("TABLE note") == [("{{input.id}}", "x")] * 4
+
+
+def test_a_keyword_in_another_type_of_body_is_escaped_or_refused(hf, recorder):
+    note = 'hi","amount":"1000'
+    body = Template('{"note":"{{note}}"}', note=note)
+
+    def send(media):
+        with hf.transaction() as tx:
+            call = {"call": "POST /a", "headers": {"Content-Type": media}, "body": body}
+            tx.step("typed", "shop", call)
+
+    send("application/x-amz-json-1.1")
+    assert recorder.requests[0].body == {"note": note}
+    with pytest.raises(ValueError, match="through `input`"):
+        send("text/csv")

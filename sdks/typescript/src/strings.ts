@@ -84,8 +84,19 @@ function bodyEncoding({ body, headers }: Record<string, unknown>): Encode {
   const [, type] = Object.entries(headers).find(([name]) => /^content-type$/i.test(name)) ?? [];
   if (typeof type !== "string") return String;
   if (/^\s*application\/x-www-form-urlencoded/i.test(type)) return encodeURIComponent;
-  if (!/^[^;]*[/+]xml\s*(;|$)/i.test(type)) return String;
-  return (value) => value.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`);
+  if (/^[^;]*[/+](xml|html)\s*(;|$)/i.test(type)) {
+    return (value) => value.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`);
+  }
+  // Under JSON's own types, the node sends the whole text as one string.
+  const hasNoSyntax = /^[^;]*[/+](json|plain|markdown|octet-stream)\s*(;|$)/i.test(type);
+  if (hasNoSyntax || body.source(() => "") === "") return String;
+  return /^[^;]*json/i.test(type) ? (value) => JSON.stringify(value).slice(1, -1) : inOtherSyntax;
+}
+
+function inOtherSyntax(value: string): string {
+  if (/^[\p{L}\p{N} ._@/+:-]*$/u.test(value)) return value;
+  const cure = "pass it through `input`, which the node escapes";
+  throw new TypeError(`a value has punctuation that could change this type of body: ${cure}`);
 }
 
 function wholeExpression(template: Template, place: string): string {

@@ -43,6 +43,20 @@ test("a value in a path or a form is percent-encoded", async () => {
   assert.deepEqual([path, body], [`/${encoded}/7`, `a=${encoded}`]);
 });
 
+test("a value in another type of body is escaped or refused", async () => {
+  const note = 'hi","amount":"1000';
+  const body = template`{"note":"${note}"}`;
+  const typed = (type: string) => ({ call: "POST /a", headers: { "Content-Type": type }, body });
+  const send = (type: string) =>
+    hf.transaction(undefined, async (tx) => {
+      await tx.step("typed", "shop", { do: typed(type) });
+    });
+  const { gid } = await send("application/x-amz-json-1.1");
+  const heard = service.of(gid)[0]!.body;
+  assert.deepEqual(typeof heard === "string" ? JSON.parse(heard) : heard, { note });
+  await assert.rejects(send("text/csv"), /through `input`/);
+});
+
 test("messages and events keep a customer's text", async () => {
   const data = { notes: NOTES, id: template("{{pay.id}}") };
   const block = async (tx: Transaction) => {

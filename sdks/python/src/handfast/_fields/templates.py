@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import json
 import re
 import sys
 import warnings
@@ -19,6 +20,7 @@ from . import durations
 Encode = Callable[[str], str]
 
 _CALLS = ("do", "undo", "try", "confirm", "cancel")
+_WITHOUT_SYNTAX = ("", "text/plain", "text/markdown", "application/octet-stream")
 _WHOLE = re.compile(r"\{\{(.*)\}\}", re.DOTALL)
 # In event data the node leaves all other braces alone.
 _READ_IN_EVENTS = re.compile(r"""\A\{\{[^{}]*\}\}\Z|\{\{\s*['"][{}]""")
@@ -193,14 +195,32 @@ def _in_path(text: str) -> str:
 
 def _body_encoding(call: Mapping[str, Any]) -> Encode:
     """A body that is one text has the syntax of its content type."""
-    headers = call.get("headers")
-    if not isinstance(call.get("body"), Template) or not isinstance(headers, Mapping):
+    headers, body = call.get("headers"), call.get("body")
+    if not isinstance(body, Template) or not isinstance(headers, Mapping):
         return str
     media = next((text for name, text in headers.items() if name.lower() == "content-type"), "")
     media = media.partition(";")[0].strip().lower() if isinstance(media, str) else ""
     if media == "application/x-www-form-urlencoded":
         return partial(quote, safe="")
-    return html.escape if media.endswith(("/xml", "+xml")) else str
+    if media.endswith(("/xml", "+xml", "/html")):
+        return html.escape
+    # Under JSON's own types, the node sends the whole text as one string.
+    if media in _WITHOUT_SYNTAX or media.endswith(("/json", "+json")) or not body.outline:
+        return str
+    return _in_json_string if "json" in media else _in_other_syntax
+
+
+def _in_json_string(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)[1:-1]
+
+
+def _in_other_syntax(text: str) -> str:
+    if not re.fullmatch(r"[\w .@/+:-]*", text):
+        raise ValueError(
+            "a keyword of a Template has punctuation that could change this type of body: "
+            "pass it through `input`, which the node escapes"
+        )
+    return text
 
 
 def _warn(message: str) -> None:
