@@ -36,7 +36,7 @@ pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
         if let Some(Err(fault)) = schema.map(|schema| conditions::check_schema(branch, schema)) {
             return Some(fault.into());
         }
-        let why = shape(branch).err()?;
+        let why = shape(branch).and_then(|()| body_types(branch)).err()?;
         Some(error("bad_branch", Some(branch), why))
     }));
     match Order::of(&definition.branches) {
@@ -182,13 +182,16 @@ fn shape(branch: &Branch) -> Result<(), String> {
     if branch.message.as_ref().is_some_and(|it| it.to.is_some() && it.path.is_some()) {
         return Err("a message has `to` at a broker, or `path` at a service, not both".into());
     }
-    crate::fields::calls(branch).try_for_each(|(field, call)| {
-        template::body::check_type(call).map_err(|why| format!("`{field}`: {why}"))
-    })?;
     let is_request = |call: &&Call| call.sql.is_none() && call.message.is_none();
     let lines = calls.into_iter().flatten().filter(is_request).map(|call| &call.call);
     let poll = branch.poll.as_ref().and_then(|poll| poll.call.as_ref());
     lines.chain(poll).try_for_each(|line| request_line(line))
+}
+
+fn body_types(branch: &Branch) -> Result<(), String> {
+    crate::fields::calls(branch).try_for_each(|(field, call)| {
+        template::body::check_type(call).map_err(|why| format!("`{field}`: {why}"))
+    })
 }
 
 fn request_line(line: &str) -> Result<(), String> {

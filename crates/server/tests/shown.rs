@@ -287,7 +287,7 @@ async fn numbers_of_requests_are_whole_ones_of_64_bits_or_floats() {
         "price": 1.10, "big": 12345678901234567890123.50, "text": "12345678901234567890123.50" }"#;
     let body = body.to_string().replacen('{', &format!("{{ {input}, "), 1);
     assert_eq!(world.post("/v1/transactions", body).await.status.as_u16(), 200);
-    let sent = "do PUT /18446744073709551615/-9223372036854775808/1.1/1.2345678901234568e%2B22\
+    let sent = "do PUT /18446744073709551615/-9223372036854775808/1.1/12345678901234568000000\
                 /12345678901234567890123.50";
     assert_eq!(service.calls(), [sent]);
 }

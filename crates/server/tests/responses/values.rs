@@ -85,8 +85,8 @@ async fn positions_keys_and_null_work_in_every_place() {
     let service = answering("POST /quote", 200, json!({ "ids": ["q"], "sku": "s" })).await;
     let world = world(&service);
     let input = json!({ "lines": ["s"], "prices": { "s": 1e21 }, "coupon": null });
-    let call = json!({ "call": "POST /b?c={{input.coupon?}}&p={{input.prices[item]}}&n={{input.no?}}",
-        "headers": { "x-tenant": "{{input.coupon?}}" },
+    let line = "POST /b?c={{input.coupon?}}&p={{input.prices[item]}}&n={{input.no?}}";
+    let call = json!({ "call": line, "headers": { "x-tenant": "{{input.coupon?}}" },
         "body": ["{{input.lines[0]?}}", "{{input.lines[1]?}}", "{{quote.ids[index]}}",
             "-{{input.prices[quote.sku]}}{{input.coupon?}}", "{{input.coupon?}}"] });
     let each = step("each", json!({ "for_each": "input.lines", "do": call }));

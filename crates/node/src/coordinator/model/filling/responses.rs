@@ -143,7 +143,7 @@ impl Filling {
         self.names.get(usize::from(branch)).is_some_and(|step| reads_location(&call.path, step))
     }
 
-    /// The poll that takes the place of one to the `Location`, if the job has an address of its own.
+    /// The poll that replaces one to the `Location`, if the job has an address of its own.
     pub(super) fn poll_of_operation(&self, verb: Verb, branch: Index, poll: &Call) -> Option<Call> {
         let (step, _) = self.first_response(branch).filter(|_| verb == Verb::Do)?;
         Placeholder::whole(&poll.path).filter(|it| it.is_location())?;
