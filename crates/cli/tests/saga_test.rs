@@ -1,5 +1,8 @@
 //! `saga test`, with the files of the manual.
 
+mod comparison;
+mod failures;
+
 use serde_json::{Value, json};
 
 use crate::run;
@@ -93,6 +96,36 @@ fn an_output_is_judged_as_a_node_judges_it() {
         let (_, out) = test(saga, "", &["--refuse", "label", "--output", undo, "--json"]);
         let report: Value = serde_json::from_str(&out).unwrap();
         assert_eq!(report["outcome"], outcome, "{out}");
+    }
+}
+
+#[test]
+fn refusals_and_whole_responses_go_through_the_rules() {
+    let saga = "name: s\nversion: 1\nbranches:\n\
+        - {name: card, resource: r, kind: step, do: POST /card, \
+           undo: 'DELETE /{{response(card).headers.etag}}', without_output: continue, \
+           responses: {refused: [body.state == 'no'], retry: [body.state == 'later']}}\n\
+        - {name: job, resource: r, kind: step, do: POST /job, undo: DELETE /job, \
+           poll: {responses: {done: [200], refused: [body.state == 'failed']}}}";
+    let tagged = r#"card={"status": 201, "headers": {"ETag": "e7"}, "body": {"state": "ok"}}"#;
+    let long = format!("card={}", json!({ "state": "no", "text": "x".repeat(70_000) }));
+    for (flags, code, words) in [
+        (&["--refuse", "card"][..], 0, r#"refused {"state":"no"}"#),
+        (&["--refuse", r#"card={"state": "later"}"#], 1, "[step_timeout]"),
+        (&["--refuse", &long], 0, "is cut here"),
+        (&["--output", r#"job={"state": "failed"}"#], 0, "aborted: job"),
+        (&["--output", r#"job.poll={"state": "failed"}"#], 0, "aborted: job"),
+        (&["--respond", tagged, "--refuse", "job"], 0, "DELETE /e7"),
+        (&["--respond", "job=503", "--respond", "job.undo=404"], 1, "job needs an operator"),
+        (&["--respond", "job=503", "--respond", "job.undo=[404, 204]"], 0, "; then done"),
+        (&["--respond", "job=99"], 2, "from 200 to 599"),
+        (&["--unmet", "job"], 2, "job has no `require`"),
+        (&["--cases", "CASES"], 0, "1 passed"),
+    ] {
+        let cases = "cases: [{name: away, respond: {job: [503]}, \
+                     expect: {outcome: aborted, reason: step_timeout}}]";
+        let (ended, out) = test(saga, cases, flags);
+        assert!(ended == code && out.contains(words), "{words}: {ended}\n{out}");
     }
 }
 

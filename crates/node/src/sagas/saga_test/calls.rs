@@ -209,13 +209,22 @@ impl<'a> Run<'a> {
         fitted.unwrap_or_else(|| self.test.needed.output(branch, &name, self.now_ms))
     }
 
+    /// The script's next response to a call, and whether it has another after that.
+    fn next_scripted(&mut self, target: Target, role: CallRole) -> (Option<HttpResponse>, bool) {
+        let scripted = self.script.responses(target, role).unwrap_or_default();
+        let used = self.responses_used.entry((target, role)).or_default();
+        let response = scripted.get(*used).or(scripted.last()).cloned();
+        *used += 1;
+        (response, *used < scripted.len())
+    }
+
     fn over_http(&mut self, wanted: &WantedCall, exchange: &Exchange<'_>) -> AttemptResult {
         let (target @ (branch, item), role) = (wanted.target, wanted.role());
-        let made = self.responses_used.entry((target, role)).or_default();
-        let scripted = self.script.responses(target, role).unwrap_or_default();
-        let response = scripted.get(*made).or(scripted.last()).cloned();
-        *made += 1;
-        let has_more = *made < scripted.len();
+        let (mut response, mut has_more) = self.next_scripted(target, role);
+        let redirects = |it: &HttpResponse| role == CallRole::Poll && exchange.is_redirect(it);
+        while has_more && response.as_ref().is_some_and(redirects) {
+            (response, has_more) = self.next_scripted(target, role);
+        }
         self.branch_states[usize::from(branch)].has_more_responses = has_more;
         let response = response.unwrap_or_else(|| self.made_up_response(wanted, exchange));
         let (mut reply, record) = exchange.interpret(&response);

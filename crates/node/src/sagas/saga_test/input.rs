@@ -225,7 +225,8 @@ impl InputSchema<'_> {
         }
         if let Some(items) = value.as_array_mut().filter(|_| flat["uniqueItems"] == true) {
             let of_item = self.standalone(inner(&flat, "0"));
-            let distinct = handfast_schema::examples(&of_item, items);
+            let hints = (1..=items.len()).flat_map(|at| [json!(at), json!(format!("item-{at}"))]);
+            let distinct = handfast_schema::examples(&of_item, &Vec::from_iter(hints));
             items.iter_mut().zip(distinct).for_each(|(item, other)| *item = other);
         }
         let all = handfast_schema::examples(&self.standalone(schema), std::slice::from_ref(value));

@@ -144,14 +144,24 @@ impl<'a> Exchange<'a> {
         &self,
         response: &HttpResponse,
     ) -> (Option<Reply>, Option<Box<Response>>) {
-        let Self { filling, service, call } = self;
-        let (branch, (headers, body)) = (call.branch.index, response.encoded());
-        let status = StatusCode::from_u16(response.status).unwrap_or_default();
-        let response = ServiceResponse::simulated(call, &service.address, status, headers, body);
-        let may_reply_later = filling.later_reply(call.verb, branch).is_some();
-        let received = Received { response: &response, branch, filling };
-        let meaning = received.interpret(&service.rules, may_reply_later);
+        let (filling, branch) = (self.filling, self.call.branch.index);
+        let may_reply_later = filling.later_reply(self.call.verb, branch).is_some();
+        let received = Received { response: &self.received(response), branch, filling };
+        let meaning = received.interpret(&self.service.rules, may_reply_later);
         (meaning.reply, meaning.record)
+    }
+
+    /// Whether a poll follows this response with another request.
+    pub(super) fn is_redirect(&self, response: &HttpResponse) -> bool {
+        let (filling, branch) = (self.filling, self.call.branch.index);
+        let received = Received { response: &self.received(response), branch, filling };
+        received.redirected_poll(&self.service.rules).is_some()
+    }
+
+    fn received(&self, response: &HttpResponse) -> ServiceResponse<'a> {
+        let (headers, body) = response.encoded();
+        let status = StatusCode::from_u16(response.status).unwrap_or_default();
+        ServiceResponse::simulated(&self.call, &self.service.address, status, headers, body)
     }
 
     /// Whether this is the request that begins the job of a step with `poll`.
