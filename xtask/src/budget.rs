@@ -3,7 +3,6 @@
 //! Lower a limit when the program gets lighter. New weight needs room that was made elsewhere.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -60,15 +59,8 @@ fn check(weights: &[Weight]) -> Result<()> {
 
 /// How many crates the program is built from, with these options of cargo.
 fn crates(features: &[&str]) -> Result<u64> {
-    let mut tree = repo::cargo();
-    // If features are unified over the workspace, cargo lists the packages of all members.
-    tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-    tree.args(["tree", "--package=handfast-cli", "--edges=no-dev", "--prefix=none"]);
-    let tree = output(tree.args(["--target", COUNTED_TARGET]).args(features))?;
-    // Each line is `name version …`, and a crate has one for each of its users.
-    let versions: BTreeSet<Vec<&str>> =
-        tree.lines().map(|line| line.split(' ').take(2).collect()).collect();
-    Ok(versions.len() as u64)
+    let options = [&["--edges=no-dev", "--target", COUNTED_TARGET], features].concat();
+    Ok(repo::package_tree("handfast-cli", &options)?.len() as u64)
 }
 
 /// The bytes of code and constants, without symbols and debug information.

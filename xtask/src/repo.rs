@@ -81,13 +81,19 @@ pub fn files() -> Result<Vec<File>> {
 /// The packages with which `package` of the workspace is built on this machine, up to `depth` steps
 /// away, with all its features. What only its tests need is left out.
 pub fn built_with(package: &str, depth: u32) -> Result<BTreeSet<String>> {
-    let depth = depth.to_string();
+    let options = ["--all-features", "--edges=no-dev", "--depth", &depth.to_string()];
+    let names = package_tree(package, &options)?.into_iter().map(|(name, _)| name);
+    Ok(names.filter(|name| name != package).collect())
+}
+
+/// The name and version of each package that `cargo tree` lists with these options, once.
+pub fn package_tree(package: &str, options: &[&str]) -> Result<BTreeSet<(String, String)>> {
     let mut tree = cargo();
     // If features are unified over the workspace, cargo lists the packages of all members.
     tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-    tree.args(["tree", "--all-features", "--edges=no-dev", "--prefix=none"]);
-    let tree = process::output(tree.args(["--package", package, "--depth", &depth]))?;
-    // Each line is `name version …`.
-    let names = tree.lines().filter_map(|line| line.split(' ').next());
-    Ok(names.filter(|name| *name != package).map(Into::into).collect())
+    tree.args(["tree", "--prefix=none", "--color=never", "--package", package]);
+    let tree = process::output(tree.args(options))?;
+    // Each line is `name vVERSION …`.
+    let lines = tree.lines().map(|line| line.split(' ').map(String::from));
+    Ok(lines.filter_map(|mut words| words.next().zip(words.next())).collect())
 }

@@ -47,12 +47,8 @@ pub fn of_dependencies() -> Result<String> {
 
 /// The crates in the binary, each as `name vVERSION`.
 fn linked() -> Result<BTreeSet<String>> {
-    let mut tree = repo::cargo();
-    // If features are unified over the workspace, cargo lists the packages of all members.
-    tree.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
-    tree.args(["tree", "--locked", "--package=handfast-cli", "--edges=normal,no-proc-macro"]);
-    let lines = output(tree.args(["--prefix=none", "--color=never"]))?;
-    Ok(lines.lines().map(|line| line.split(" (").next().unwrap_or(line).to_owned()).collect())
+    let tree = repo::package_tree("handfast-cli", &["--locked", "--edges=normal,no-proc-macro"])?;
+    Ok(tree.into_iter().map(|(name, version)| format!("{name} {version}")).collect())
 }
 
 /// Notices in deeper directories count too: they belong to bundled C code.
