@@ -31,7 +31,7 @@ export const BARRIER = {
       "INSERT INTO handfast_barrier (gid, branch, seen_ms) VALUES (?, ?, ?)\n    ON DUPLICATE KEY UPDATE calls = calls + 1, seen_ms = ?"
     ],
     "read": [
-      "SELECT begun, begun_answer, ended, ended_answer FROM handfast_barrier WHERE gid = ? AND branch = ?"
+      "SELECT begun, begun_answer, ended, ended_answer FROM handfast_barrier WHERE gid = ? AND branch = ?\n    FOR UPDATE"
     ],
     "mark": [
       "SAVEPOINT handfast_barrier"

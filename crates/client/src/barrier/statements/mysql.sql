@@ -6,9 +6,10 @@ INSERT INTO handfast_barrier (gid, branch, seen_ms) VALUES (?, ?, ?)
     ON DUPLICATE KEY UPDATE calls = calls + 1, seen_ms = ?;
 
 -- name: read
--- After a claim that updated. It sees the newest state even if the transaction's snapshot is older,
--- because the transaction itself has updated the row.
-SELECT begun, begun_answer, ended, ended_answer FROM handfast_barrier WHERE gid = ? AND branch = ?;
+-- After a claim that updated. A plain read would take the transaction's snapshot, and the work
+-- would then miss what is committed while it waits for its own locks.
+SELECT begun, begun_answer, ended, ended_answer FROM handfast_barrier WHERE gid = ? AND branch = ?
+    FOR UPDATE;
 
 -- name: mark
 SAVEPOINT handfast_barrier;
