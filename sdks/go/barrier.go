@@ -98,6 +98,15 @@ func (l *local[T]) claim(ctx context.Context, call *ServiceCall) (*barrierRow, e
 	return r, nil
 }
 
+// claimAgain is for a transaction that has begun again, while another call could take the row.
+func (l *local[T]) claimAgain(ctx context.Context, call *ServiceCall, begun, ended string) error {
+	row, err := l.claim(ctx, call)
+	if err == nil && (row.begun != begun || row.ended != ended) {
+		return errors.New("another call of this branch has ended meanwhile")
+	}
+	return err
+}
+
 func (r *barrierRow) write(ctx context.Context) error {
 	count, err := r.writeWith(ctx, r.endedAnswer)
 	if err == nil && count != 1 {
@@ -111,6 +120,12 @@ func (r *barrierRow) writeWith(ctx context.Context, endedAnswer []byte) (count i
 	ended := sql.NullString{String: r.ended, Valid: r.ended != ""}
 	return r.raw.Exec(ctx, r.statement("write"),
 		begun, r.begunAnswer, ended, endedAnswer, r.gid, r.branch)
+}
+
+// mark sets the savepoint to which a refusal rolls back.
+func (r *barrierRow) mark(ctx context.Context) error {
+	_, err := r.raw.Exec(ctx, r.statement("mark"))
+	return err
 }
 
 // markUnfinished writes a mark that later calls see only if the work commits by itself. MySQL would
@@ -177,9 +192,13 @@ func (d *Database[T]) settle(
 		} else if result.verdict != "" {
 			return nil
 		}
-		if _, err := row.raw.Exec(ctx, row.statement("mark")); err != nil {
+		if err := row.mark(ctx); err != nil {
 			return err
 		}
+		l.guard.AddOpening(func(ctx context.Context) error {
+			return l.claimAgain(ctx, call, row.begun, row.ended)
+		})
+		l.guard.AddOpening(row.mark)
 		l.guard.BeforeOpaque = func() error { return row.markUnfinished(ctx) }
 		var begunAnswer []byte
 		if row.begun == "done" {

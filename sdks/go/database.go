@@ -145,7 +145,7 @@ func (d *Database[T]) Fenced(
 	ctx context.Context, fence Fence, work func(ctx context.Context, db T) error,
 ) error {
 	return d.inLocal(ctx, func(l *local[T]) error {
-		if err := passFence(ctx, l.conn, l.dialect, fence); err != nil {
+		if err := l.enterFence(ctx, fence); err != nil {
 			return err
 		}
 		err := l.use(ctx, work)

@@ -27,6 +27,12 @@ type Fence struct {
 
 func (f Fence) isValid() bool { return f.Lock != "" && f.Token >= 1 && f.Token <= fenceTokenMax }
 
+func (l *local[T]) enterFence(ctx context.Context, fence Fence) error {
+	pass := func(ctx context.Context) error { return passFence(ctx, l.conn, l.dialect, fence) }
+	l.guard.AddOpening(pass)
+	return pass(ctx)
+}
+
 // passFence waits while another transaction with the same lock is open.
 func passFence(ctx context.Context, raw conn.Raw, dialect conn.Dialect, fence Fence) error {
 	// So the table's only other constraint cannot be the one that fails.

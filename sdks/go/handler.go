@@ -60,7 +60,7 @@ func (d *Database[T]) settleWork(
 	return d.settle(ctx, call, func(l *local[T], _ []byte) ([]byte, error) {
 		// Behind the barrier, so that a repeated call gets its answer whoever holds the lock.
 		if fence != (Fence{}) {
-			if err := passFence(ctx, l.conn, l.dialect, fence); err != nil {
+			if err := l.enterFence(ctx, fence); err != nil {
 				return nil, err
 			}
 		}

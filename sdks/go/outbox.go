@@ -47,7 +47,8 @@ func (b *outbox[T]) work(
 	ctx context.Context, l *local[T], work func(context.Context, T, *Tx) error,
 ) error {
 	// First, so that the mark ends with the work, whatever ends the transaction.
-	row, err := l.claim(ctx, &ServiceCall{GID: b.opener.gid, Branch: localBranch})
+	call := &ServiceCall{GID: b.opener.gid, Branch: localBranch}
+	row, err := l.claim(ctx, call)
 	if err != nil {
 		return err
 	}
@@ -59,6 +60,8 @@ func (b *outbox[T]) work(
 		return err
 	}
 	b.isMarked = true
+	l.guard.AddOpening(func(ctx context.Context) error { return l.claimAgain(ctx, call, "", "") })
+	l.guard.AddOpening(row.write)
 	tx := &Tx{gid: b.opener.gid, member: b.opener, guards: []*conn.Guard{l.guard}}
 	err = tx.work(ctx, func(ctx context.Context, tx *Tx) error {
 		db, err := l.conn.Handle(ctx, l.guard)

@@ -15,8 +15,9 @@ type session struct {
 	// The *Database that has joined.
 	database any
 
-	begun  sync.Once
-	err    error
+	begun sync.Once
+	err   error
+	// It is a func(context.Context) T.
 	handle any
 	// It is nil unless the branch has begun on it, and has not been prepared or rolled back.
 	raw        conn.Raw
@@ -24,7 +25,8 @@ type session struct {
 }
 
 // Join makes the database a branch of the transaction, under the name of the node's resource, and
-// returns a handle for the block's statements. Joining it again returns the same handle.
+// returns a handle for the block's statements. Joining it again returns a handle on the same
+// connection.
 //
 // Each statement on the handle belongs to the transaction or fails. Do not commit or roll back the
 // handle: that aborts the transaction. A statement on the pool itself commits alone, as always.
@@ -50,7 +52,7 @@ func (d *Database[T]) JoinAs(ctx context.Context, tx *Tx, name, resource string)
 		}
 		s.begun.Do(func() { s.handle, s.err = d.beginSession(ctx, tx, s) })
 		if s.err == nil {
-			db = s.handle.(T)
+			db = s.handle.(func(context.Context) T)(ctx)
 		}
 		return s.err
 	})
@@ -66,25 +68,35 @@ func (tx *Tx) session(name string) *session {
 	return nil
 }
 
-func (d *Database[T]) beginSession(ctx context.Context, tx *Tx, s *session) (db T, err error) {
+func (d *Database[T]) beginSession(
+	ctx context.Context, tx *Tx, s *session,
+) (_ func(context.Context) T, err error) {
 	if s.statements, err = tx.member.addSession(ctx, s.name, s.resource); err != nil {
-		return db, err
+		return nil, err
 	}
 	taken, err := d.pool(ctx)
 	if err != nil {
-		return db, err
+		return nil, err
 	}
 	s.raw = taken
 	if err := s.send(ctx, s.statements.Begin); err != nil {
-		return db, mistake("the session at `%s`, a %s database, did not begin: %w",
+		return nil, mistake("the session at `%s`, a %s database, did not begin: %w",
 			s.resource, s.statements.Database, err)
 	}
 	guard := conn.NewGuard(taken, s.dialect())
 	guard.OnLateStatement = tx.onLateWork
+	guard.AddOpening(func(ctx context.Context) error {
+		// The first statement is BEGIN.
+		return conn.Send(ctx, taken, conn.Postgres, s.statements.Begin[1:]...)
+	})
 	tx.mu.Lock()
 	tx.guards = append(tx.guards, guard)
 	tx.mu.Unlock()
-	return taken.Handle(ctx, guard)
+	db, err := taken.Handle(ctx, guard)
+	if bound, ok := taken.(conn.ContextBound[T]); ok {
+		return bound.HandleFor, err
+	}
+	return func(context.Context) T { return db }, err
 }
 
 func (s *session) dialect() conn.Dialect { return conn.Dialect(s.statements.Database) }

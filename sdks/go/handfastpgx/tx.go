@@ -85,7 +85,7 @@ func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 func (t *tx) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource,
 ) (count int64, _ error) {
-	err := t.run(ctx, "", func() (err error) {
+	err := t.run(ctx, "COPY", func() (err error) {
 		count, err = t.pinned.real.CopyFrom(ctx, table, columns, source)
 		return err
 	})

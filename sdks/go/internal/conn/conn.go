@@ -39,6 +39,12 @@ type Conn[T any] interface {
 	Handle(ctx context.Context, guard *Guard) (T, error)
 }
 
+// ContextBound is a Conn whose handles keep a context.
+type ContextBound[T any] interface {
+	// HandleFor returns a further handle, after Handle.
+	HandleFor(ctx context.Context) T
+}
+
 // Pool takes a connection out of a driver's pool.
 type Pool[T any] func(ctx context.Context) (Conn[T], error)
 

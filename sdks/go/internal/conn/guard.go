@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -33,12 +34,15 @@ type Guard struct {
 	// It may have been a rollback to a savepoint.
 	hasMissedStatement atomic.Bool
 
-	// It has a value while a statement runs, and protects the next three fields.
+	// It has a value while a statement runs, and protects the fields of this group.
 	turn        chan struct{}
 	isSealed    bool
 	hasConflict bool
 	// Why the transaction must not commit.
 	failure error
+	// It is nil once the application has sent a query.
+	openings []func(context.Context) error
+	prelude  prelude
 
 	// It is never held during a statement, whose callbacks may add deliveries.
 	mu         sync.Mutex
@@ -88,7 +92,7 @@ func (g *Guard) run(ctx context.Context, sql string, send func() error) error {
 			return g.failure
 		}
 	}
-	if err := send(); err != nil {
+	if err := g.sendAfterLocks(ctx, sql, send); err != nil {
 		g.hasConflict = g.hasConflict || IsConflict(err)
 		if statement.kind == rollbackTo {
 			// The application wants that work undone, and ORMs ignore this error.
@@ -141,7 +145,7 @@ func (g *Guard) RunAll(ctx context.Context, statements []string, send func() err
 			return g.Forbid("a statement for transactions or savepoints in a batch")
 		}
 	}
-	return g.Run(ctx, "", send)
+	return g.Run(ctx, strings.Join(statements, "\n;"), send)
 }
 
 // Read calls read, which takes more of a statement's result, unless the block has ended.

@@ -14,6 +14,12 @@ type proxy struct {
 	guard *conn.Guard
 }
 
+// IsProxy reports whether db is the pool of a transaction that this package has made.
+func IsProxy(db *sql.DB) bool {
+	_, is := db.Driver().(*proxy)
+	return is
+}
+
 func (p *proxy) Connect(context.Context) (driver.Conn, error) { return p, nil }
 func (p *proxy) Open(string) (driver.Conn, error)             { return p, nil }
 func (p *proxy) Driver() driver.Driver                        { return p }
