@@ -25,6 +25,7 @@ mod postgres;
 #[cfg(any(feature = "barrier-sqlx-postgres", feature = "barrier-tokio-postgres"))]
 mod read_only;
 mod savepoint;
+mod table_locks;
 #[cfg(feature = "barrier-tokio-postgres")]
 mod tokio_postgres;
 
@@ -116,7 +117,7 @@ impl Open {
     /// [`savepoint`](Self::savepoint).
     ///
     /// Use it in [`run_with`](crate::Transaction::run_with), which keeps a second run under the
-    /// same gid out.
+    /// same gid out. For `LOCK TABLE`, use [`join_with_lock`](Self::join_with_lock).
     ///
     /// # Errors
     /// No work can be done. Abort the transaction.
@@ -126,13 +127,49 @@ impl Open {
         resource: &str,
         database: D,
     ) -> Result<Joined<D::Local>, Error> {
-        let session = self.session(branch, resource).await?;
+        self.begin_session(branch, resource, database, None).await
+    }
+
+    /// As [`join`](Self::join), but first sends `lock`: PostgreSQL's `LOCK TABLE`, after any
+    /// `SET LOCAL`. At repeatable read and serializable, the join takes the snapshot, so a later
+    /// lock would not show what others have committed meanwhile.
+    ///
+    /// # Errors
+    /// No work can be done. Abort the transaction.
+    pub async fn join_with_lock<D: Database>(
+        &self,
+        branch: &str,
+        resource: &str,
+        database: D,
+        lock: &str,
+    ) -> Result<Joined<D::Local>, Error> {
+        self.begin_session(branch, resource, database, Some(lock)).await
+    }
+
+    async fn begin_session<D: Database>(
+        &self,
+        branch: &str,
+        resource: &str,
+        database: D,
+        lock: Option<&str>,
+    ) -> Result<Joined<D::Local>, Error> {
+        let mut session = self.session(branch, resource).await?;
         self.progress.lock().unprepared_sessions += 1;
         if session.database != D::DIALECT {
             let (resource, dialect) = (resource.into(), session.database);
             return Err(Error::OtherDialect { resource, dialect });
         }
+        if let Some(lock) = lock {
+            if D::DIALECT != "postgres" {
+                let why = "`join_with_lock` is for PostgreSQL: use `join`, and `FOR UPDATE`";
+                return Err(NotDone::from(crate::Error::Setup(why.into())).into());
+            }
+            session.begin = table_locks::begin_after(lock, &session);
+        }
         let local = database.start(&session.begin).await.inspect_err(|e| self.note_error(e))?;
+        if local.has_snapshot && lock.is_none() {
+            session.prepare.insert(0, table_locks::REFUSE_LATE_LOCK.into());
+        }
         Ok(Joined { open: self.clone(), local, session })
     }
 }

@@ -34,6 +34,20 @@ impl Callee {
         self.0.join(branch, resource, database).await
     }
 
+    /// As [`Open::join_with_lock`].
+    ///
+    /// # Errors
+    /// As [`join`](Self::join).
+    pub async fn join_with_lock<D: Database>(
+        &self,
+        branch: &str,
+        resource: &str,
+        database: D,
+        lock: &str,
+    ) -> Result<Joined<D::Local>, session::Error> {
+        self.0.join_with_lock(branch, resource, database, lock).await
+    }
+
     /// As [`Open::session`]. Prepare the session before you respond.
     ///
     /// # Errors

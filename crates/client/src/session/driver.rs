@@ -40,6 +40,8 @@ pub struct Borrowed<L> {
     local: Option<L>,
     /// Ends the work, and leaves the connection to others only as it was found.
     release: fn(L),
+    /// Whether Handfast's statements have taken the snapshot that the work will read.
+    pub has_snapshot: bool,
 }
 
 const PRESENT: &str = "it is taken only at the end";
@@ -47,7 +49,7 @@ const PRESENT: &str = "it is taken only at the end";
 #[allow(dead_code, reason = "only the drivers use all of it")]
 impl<L: Local> Borrowed<L> {
     pub fn new(local: L, release: fn(L)) -> Self {
-        Self { local: Some(local), release }
+        Self { local: Some(local), release, has_snapshot: false }
     }
 
     pub fn connection(&self) -> &L::Connection {

@@ -3,13 +3,13 @@
 //! The branch is a transaction of sqlx, so that sqlx makes a savepoint of a `begin` in the work.
 //! Otherwise the `commit` of that would commit the branch.
 
-use sqlx::{Connection as _, PgConnection, PgPool, Postgres, Transaction};
+use sqlx::{Connection as _, PgConnection, PgPool, Postgres, Row as _, Transaction};
 use tokio::runtime::Handle;
 
 use super::{
     Error,
     driver::{Borrowed, Local, Source, Statements as _},
-    failed, read_only,
+    failed, read_only, table_locks,
 };
 use crate::wire::Session;
 
@@ -27,7 +27,10 @@ impl Source for &PgPool {
         let pool = self.clone();
         let begun = tokio::spawn(async move { pool.begin().await });
         let mut tx = Borrowed::new(begun.await.map_err(failed)?.map_err(failed)?, release);
-        tx.connection_mut().send(&read_only::begin(IS_DIRECT, sql)).await?;
+        let begin = sqlx::raw_sql(sqlx::AssertSqlSafe(read_only::begin(IS_DIRECT, sql)));
+        let rows = sqlx::Executor::fetch_all(tx.connection_mut(), begin).await.map_err(failed)?;
+        let level = rows.last().and_then(|row| row.try_get::<&str, _>(0).ok());
+        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
         Ok(tx)
     }
 }

@@ -13,9 +13,11 @@ const UNGUARD: &str = "BEGIN; \
     WHERE current_setting('handfast.guard', true) = 'on'; COMMIT AND CHAIN";
 
 /// One query with the guard and a session's `begin`. The driver has sent its own `BEGIN`.
+/// Its last row has the isolation level.
 pub(super) fn begin(is_direct: &str, statements: &[String]) -> String {
     let statements = statements.iter().filter(|statement| *statement != "BEGIN");
     statements.fold(guard(is_direct), |query, statement| query + "; " + statement)
+        + "; SHOW transaction_isolation"
 }
 
 /// One query with a session's `prepare` and the end of the guard.

@@ -2,12 +2,12 @@
 //! before any later statement of the client.
 
 use futures_util::FutureExt as _;
-use tokio_postgres::{Client, Transaction};
+use tokio_postgres::{Client, SimpleQueryMessage, Transaction};
 
 use super::{
     Error,
     driver::{Borrowed, Local, Source, Statements},
-    failed, read_only,
+    failed, read_only, table_locks,
 };
 use crate::wire::Session;
 
@@ -20,7 +20,13 @@ impl<'c> Source for &'c mut Client {
 
     async fn start(self, sql: &[String]) -> Result<Borrowed<Transaction<'c>>, Error> {
         let mut tx = Borrowed::new(self.transaction().await.map_err(failed)?, release);
-        tx.connection_mut().send(&read_only::begin(IS_DIRECT, sql)).await?;
+        let begin = read_only::begin(IS_DIRECT, sql);
+        let messages = tx.connection_mut().simple_query(&begin).await.map_err(failed)?;
+        let level = messages.iter().rev().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0),
+            _ => None,
+        });
+        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
         Ok(tx)
     }
 }

@@ -87,7 +87,11 @@ async fn block(
         let name = join.resource.as_str();
         match pools.of(&join.database)? {
             Pool::Postgres(pool) => {
-                let mut db = on_either_side!(tx, tx => tx.join(name, name, &pool).await)?;
+                let lock = join.sql.first().filter(|sql| sql.starts_with("LOCK"));
+                let mut db = on_either_side!(tx, tx => match lock {
+                    Some(lock) => tx.join_with_lock(name, name, &pool, lock).await,
+                    None => tx.join(name, name, &pool).await,
+                })?;
                 work(command, join, &mut *db).await?;
                 postgres.insert(name, db);
             }

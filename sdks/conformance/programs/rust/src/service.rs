@@ -73,6 +73,9 @@ async fn step(
     let verdict = if body.refuse { Verdict::Refused(answer) } else { Verdict::Done(answer) };
     either!(pool, pool => {
         let mut tx = pool.begin().await?;
+        // The barrier's query takes the snapshot, so a table's lock must come before it.
+        let lock = body.sql.first().filter(|sql| sql.starts_with("LOCK")).cloned();
+        execute!(tx, Vec::from_iter(lock));
         let settled = barrier::run(&call, &mut tx, async |db| -> Result<Verdict, Failed> {
             execute!(db, body.sql);
             Ok(verdict)

@@ -1,0 +1,38 @@
+//! Keeps `LOCK TABLE` before the snapshot of a PostgreSQL session.
+//!
+//! Above read committed, the first query takes the transaction's snapshot, and Handfast's `begin`
+//! is a query. After a later `LOCK TABLE`, the work would not see what the lock's last holder has
+//! committed. The drivers do not show their statements, so the application names the lock when it
+//! joins, and the prepare refuses any other.
+
+use crate::wire::Session;
+
+/// Fails if the transaction has locked a table that it has not created, altered or truncated.
+pub(super) const REFUSE_LATE_LOCK: &str = "DO $$DECLARE locked regclass = (\
+    SELECT relation FROM pg_locks JOIN pg_class ON pg_class.oid = relation \
+    WHERE pid = pg_backend_pid() AND relkind IN ('r', 'p') AND age(pg_class.xmin) > 0 AND mode IN \
+    ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1); \
+    BEGIN IF locked IS NOT NULL THEN RAISE USING MESSAGE = concat('Handfast: the table ', locked, \
+    ' was locked after the snapshot of this ', current_setting('transaction_isolation'), \
+    ' transaction was taken; give the LOCK statement to `join_with_lock`'); END IF; END$$";
+
+/// `ACCESS EXCLUSIVE` gives the transaction its id. If that precedes a serializable snapshot,
+/// PostgreSQL never sees the prepared transaction end, and fails later ones until it restarts.
+const REFUSE_EARLY_ID: &str = "DO $$BEGIN IF txid_current_if_assigned() IS NOT NULL \
+    AND current_setting('transaction_isolation') = 'serializable' THEN RAISE 'Handfast: a \
+    serializable session cannot begin with an ACCESS EXCLUSIVE lock; add IN EXCLUSIVE MODE'; \
+    END IF; END$$";
+
+/// The session's `begin`, after the lock. The name lets the node end a connection that waits.
+pub(super) fn begin_after(lock: &str, session: &Session) -> Vec<String> {
+    let name = format!("SET LOCAL application_name = '{} session'", session.id);
+    // The line break ends a comment.
+    let first = [name, format!("{lock}\n"), REFUSE_EARLY_ID.into()];
+    first.into_iter().chain(session.begin.iter().cloned()).collect()
+}
+
+/// Whether all queries of a transaction at this level read one snapshot.
+#[allow(dead_code, reason = "only the drivers for PostgreSQL use it")]
+pub(super) fn has_one_snapshot(level: &str) -> bool {
+    matches!(level, "repeatable read" | "serializable")
+}
