@@ -50,6 +50,8 @@ PRUNE_MAX = 1000
 
 State = Literal["done", "refused", "empty", "late", "missing", "contradicted", "accepted"]
 _STATUS = {"done": 200, "empty": 200, "refused": 409, "late": 409, "accepted": 202}
+# Repeats the barrier's statements in a transaction that has begun again, with this savepoint.
+_Reopen = Callable[[Db, str], Awaitable[None]]
 # Is in `ended_answer` while work runs, so others see it only if the work commits by itself.
 _UNFINISHED = b"unfinished"
 
@@ -213,7 +215,7 @@ async def _install(db: Db) -> None:
 
 
 async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
-    async def run(_: bytes | None) -> object:
+    async def run(*_: object) -> object:
         # Work that is committed without its record would run again.
         with db.refusing("commit"):
             return await resolved(work())
@@ -222,18 +224,28 @@ async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:
 
 
 async def _run_step(
-    call: Call, db: Db, work: Callable[[bytes | None], Awaitable[object]], *, marks: bool = False
+    call: Call,
+    db: Db,
+    work: Callable[[bytes | None, _Reopen], Awaitable[object]],
+    *,
+    marks: bool = False,
 ) -> Settled:
-    """The work gets the recorded response of the branch's do, if that is done.
+    """The work gets the recorded response of the branch's do, if that is done, and `reopen`.
 
     With `marks`, a commit that no guard can see, as in a procedure, stops all later calls.
     """
+
+    async def reopen(again: Db, savepoint: str) -> None:
+        if await _claim(call, again) != row:
+            raise BarrierError("another call of this branch has ended meanwhile")
+        await again.run([f"SAVEPOINT {savepoint}"])
+        await _write(call, again, replace(row, ended_answer=_UNFINISHED) if marks else row)
 
     async def run() -> object:
         async with db.savepoint():
             if marks:
                 await _write(call, db, replace(row, ended_answer=_UNFINISHED))
-            answer = await work(row.begun_answer if row.begun == "done" else None)
+            answer = await work(row.begun_answer if row.begun == "done" else None, reopen)
             return answer if answer is LATER else _encoded(answer)
 
     row = await _claim(call, db)

@@ -113,6 +113,10 @@ class Db:
         """Whether the statement that has just run is part of a transaction that is still open."""
         return _in_transaction(self.connection)
 
+    async def has_sent(self) -> bool:
+        """Whether the driver has begun the transaction, which most do at its first statement."""
+        return await self.in_transaction()
+
     async def require_transaction(self) -> None:
         if not await self.in_transaction():
             raise RuntimeError(
@@ -155,6 +159,10 @@ class Db:
         """What the library's hooks attach to."""
         return self.connection
 
+    async def for_hooks(self) -> tuple[Db, str]:
+        """Inside `savepoint`: the connection as a hook can use it, and that savepoint's name."""
+        return self, "handfast_barrier"
+
 
 def _in_transaction(driver: Any) -> bool:
     if hasattr(driver, "in_transaction"):
@@ -175,6 +183,12 @@ class _Django(Db):
 
     async def in_transaction(self) -> bool:
         return bool(self.connection.in_atomic_block or not self.connection.get_autocommit())
+
+    async def has_sent(self) -> bool:
+        return _in_transaction(self.connection.connection)
+
+    async def for_hooks(self) -> tuple[Db, str]:
+        return self, self.connection.ops.quote_name(self.connection.savepoint_ids[-1])
 
     @contextmanager
     def refusing(self, *methods: str, error: object = None) -> Iterator[None]:
@@ -233,6 +247,10 @@ class _Alchemy(Db):
         core = getattr(core, "sync_connection", core)
         session = getattr(self.connection, "sync_session", self.connection)
         return session if self._is_session else core, core
+
+    async def for_hooks(self) -> tuple[Db, str]:
+        _, core = await self.blocking_objects()
+        return _Alchemy(core), core.get_nested_transaction()._savepoint
 
 
 def _vendor(name: str) -> str:

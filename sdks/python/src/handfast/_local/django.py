@@ -11,7 +11,16 @@ from django.db import DEFAULT_DB_ALIAS, connection, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .. import wire
-from .interface import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
+from .._db.connection import adapt
+from .interface import (
+    AskOutcome,
+    Local,
+    as_one_query,
+    begin_statements,
+    has_reset,
+    in_use,
+    table_locks_of,
+)
 from .running import RunningStep, address
 from .watch import ENDED, Watch
 
@@ -62,7 +71,9 @@ class _Django:
         self._driver, self._must_close = self.db.connection, bool(session and session["close"])
         # First, because `execute_wrapper` removes the last one, whoever has added it.
         self.db.execute_wrappers.insert(0, self._execute)
+        is_first = not await adapt(self.db).has_sent()
         self._send_together(begin_statements(session))
+        self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
 
     def _execute(self, execute: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
         if self.db.connection is not self._driver:

@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from .. import wire
+from .._db.connection import adapt
+from .table_locks import TableLocks
 from .watch import Watch
 
 _log = logging.getLogger("handfast")
@@ -90,6 +92,14 @@ def in_use(cure: str) -> ValueError:
 def begin_statements(session: wire.Session | None) -> list[str]:
     """Without PostgreSQL's `BEGIN`, which the libraries send themselves."""
     return [text for text in session["begin"] if text != "BEGIN"] if session else []
+
+
+def table_locks_of(session: wire.Session | None, db: Any, *, is_first: bool) -> TableLocks | None:
+    """`db` is the connection on which the session has begun."""
+    if not session or session["database"] != "postgres":
+        return None
+    begin = begin_statements(session)
+    return TableLocks(adapt(db), lambda again: again.run(begin), is_first=is_first)
 
 
 def as_one_query(statements: list[str]) -> list[str]:

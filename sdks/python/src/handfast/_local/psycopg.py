@@ -16,7 +16,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from .. import wire
-from .interface import AskOutcome, Local, as_one_query, begin_statements, in_use
+from .interface import AskOutcome, Local, as_one_query, begin_statements, in_use, table_locks_of
 from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
 from .writes import needs_commit
@@ -35,15 +35,18 @@ async def _done(result: Any) -> None:
         await result
 
 
-@contextlib.contextmanager
-def _statement(connection: Any, query: Any) -> Iterator[None]:
-    # A cursor can outlive its block.
-    watch, step = _watches.get(connection), running_step()
+def _text(connection: Any, query: Any) -> str:
     if isinstance(query, psycopg.sql.Composable):
         query = query.as_string(connection)
     elif isinstance(query, bytes):
         query = query.decode(errors="replace")
-    text = query if isinstance(query, str) else ""
+    return query if isinstance(query, str) else ""
+
+
+@contextlib.contextmanager
+def _statement(connection: Any, text: str) -> Iterator[None]:
+    # A cursor can outlive its block.
+    watch, step = _watches.get(connection), running_step()
     if step and connection.info.transaction_status == TransactionStatus.IDLE:
         step.uncommitted.pop(connection, None)
     if watch:
@@ -79,11 +82,14 @@ def _watched_cursor(base: type, is_async: bool) -> type:
         original = getattr(base, name)
 
         def run(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-            with _statement(self.connection, query):
+            with _statement(self.connection, _text(self.connection, query)):
                 return original(self, query, *arguments, **options)
 
         async def run_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-            with _statement(self.connection, query):
+            text = _text(self.connection, query)
+            if watch := _watches.get(self.connection):
+                await watch.lock_first(text)
+            with _statement(self.connection, text):
                 return await original(self, query, *arguments, **options)
 
         return run_async if is_async else run
@@ -141,6 +147,20 @@ def _savepoint(watch: Watch) -> Iterator[list[Any]]:
         watch.end_savepoint(key, is_rolled_back=is_rolled_back)
 
 
+@contextlib.contextmanager
+def _noted_for_locks(watch: Watch, block: Any) -> Iterator[None]:
+    """Inside a nested `transaction()`, whose statements no cursor shows."""
+    note = watch.table_locks.note_sent if watch.table_locks else lambda _: None
+    name = psycopg.sql.Identifier(block.savepoint_name).as_string(block.connection)
+    is_rolled_back = True
+    note(f"SAVEPOINT {name}")
+    try:
+        yield
+        is_rolled_back = block.force_rollback
+    finally:
+        note(f"ROLLBACK TO {name}; RELEASE {name}" if is_rolled_back else f"RELEASE {name}")
+
+
 class _Psycopg:
     database = "postgres"
 
@@ -163,6 +183,7 @@ class _Psycopg:
         self._block, self._session = block, session
         self._add_hooks()
         await self._send_together(begin_statements(session))
+        self.watch.table_locks = table_locks_of(session, self.db, is_first=True)
 
     def _add_hooks(self) -> None:
         """psycopg has no events, and `transaction()` sends its statements without a cursor."""
@@ -171,14 +192,16 @@ class _Psycopg:
         @contextlib.contextmanager
         def nested(*arguments: Any, **options: Any) -> Iterator[Any]:
             with _savepoint(self.watch) as completed, original(*arguments, **options) as block:
-                yield block
+                with _noted_for_locks(self.watch, block):
+                    yield block
                 completed.append(block)
 
         @contextlib.asynccontextmanager
         async def nested_async(*arguments: Any, **options: Any) -> AsyncIterator[Any]:
             with _savepoint(self.watch) as completed:
                 async with original(*arguments, **options) as block:
-                    yield block
+                    with _noted_for_locks(self.watch, block):
+                        yield block
                     completed.append(block)
 
         _watches[db], db.transaction = self.watch, nested_async if self._is_async else nested

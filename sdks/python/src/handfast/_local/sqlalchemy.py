@@ -19,8 +19,17 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
+from .._db.connection import _in_transaction
 from . import session_hooks
-from .interface import AskOutcome, Local, as_one_query, begin_statements, has_reset, in_use
+from .interface import (
+    AskOutcome,
+    Local,
+    as_one_query,
+    begin_statements,
+    has_reset,
+    in_use,
+    table_locks_of,
+)
 from .session_hooks import ignore, replaced, run_logged
 from .sqlalchemy_guards import Guards
 from .watch import ENDED, Watch
@@ -128,7 +137,10 @@ class _SqlAlchemy:
         self._guards = Guards(self.watch, connection, self._must_close)
         if isinstance(target, Session):
             self._guards.add_session(target)
+        # The drivers send `BEGIN` only with the first statement, which may be a listener's.
+        is_first = not _in_transaction(connection.connection.driver_connection)
         self._send_together(begin_statements(self._session))
+        self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
 
     def _drop_guards(self) -> None:
         if self._guards:

@@ -13,6 +13,10 @@ from sqlalchemy.orm import Session, SessionTransaction
 from .watch import COMMITS, ENDED, Watch
 
 _SECOND_DATABASE = "this session uses a second database: join one session for each"
+_OTHER_LEVEL = (
+    "the transaction has begun with another isolation level: "
+    "bind the session to `engine.execution_options(isolation_level=...)`"
+)
 
 # The guards of the sessions that this task or thread has joined or closed.
 _in_context: ContextVar[tuple[Guards, ...]] = ContextVar("handfast_guards", default=())
@@ -32,7 +36,7 @@ class Guards:
     def __init__(self, watch: Watch, connection: Connection, must_close: bool) -> None:
         self._watch, self._connection, self._must_close = watch, connection, must_close
         self._removals = contextlib.ExitStack()
-        self._is_removed = self._is_flushing = False
+        self._is_removed = self._is_flushing = self._is_used = False
         self._closed: Session | None = None
         self._released: SessionTransaction | None = None
         self._guard_statements(connection)
@@ -58,6 +62,23 @@ class Guards:
 
         vars(session)["close"] = noted_close
         self._removals.callback(vars(session).pop, "close", None)
+        self._accept_first_options(session)
+
+    def _accept_first_options(self, session: Session) -> None:
+        """A session ignores `execution_options` once it has a connection, and the SDK took one."""
+        original = session.connection
+
+        def connection(bind_arguments: Any = None, execution_options: Any = None) -> Connection:
+            if self._is_used:
+                return original(bind_arguments, execution_options)
+            self._is_used, options = True, dict(execution_options or {})
+            found, level = original(bind_arguments), options.pop("isolation_level", None)
+            if level and level.replace("_", " ").upper() != found.get_isolation_level():
+                raise self._watch.refuse(_OTHER_LEVEL)
+            return found.execution_options(**options) if options else found
+
+        vars(session)["connection"] = connection
+        self._removals.callback(vars(session).pop, "connection", None)
 
     def run_before_commit(self, session: Session) -> None:
         """Runs the application's listeners, for the commit at the end of the block."""
@@ -98,6 +119,7 @@ class Guards:
         self._watch.before_statement(sql)
 
     def _after_statement(self, _: Connection, __: Any, sql: str, *___: Any) -> None:
+        self._is_used |= not self._watch.is_paused
         self._watch.after_statement(sql)
 
     def _before_savepoint_rollback(self, _: Connection, name: str, __: Any) -> None:

@@ -74,6 +74,12 @@ def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
     return statements
 
 
+def texts(sql: str) -> list[str]:
+    """The statements of a string for PostgreSQL, without comments."""
+    parts = _split(sql, is_mysql=False, keeps_strings=True)
+    return list(filter(None, (part.strip() for part in parts)))
+
+
 def _classify(code: str, is_mysql: bool) -> Statement:
     if found := _SAVEPOINT.match(code):
         kind = "savepoint" if found["begin"] else "release" if found["release"] else "rollback_to"
@@ -84,7 +90,7 @@ def _classify(code: str, is_mysql: bool) -> Statement:
     return Statement("end" if ends else "work")
 
 
-def _split(sql: str, is_mysql: bool) -> Iterator[str]:
+def _split(sql: str, is_mysql: bool, *, keeps_strings: bool = False) -> Iterator[str]:
     """The parts between semicolons, without comments and with empty strings."""
     tokens = _MYSQL_TOKENS if is_mysql else _POSTGRES_TOKENS
     pieces, at = [], 0
@@ -95,7 +101,8 @@ def _split(sql: str, is_mysql: bool) -> Iterator[str]:
             yield "".join(pieces)
             pieces = []
         else:
-            pieces.append(" " if token["comment"] else "''" if token["string"] else token[0])
+            is_emptied = token["string"] and not keeps_strings
+            pieces.append(" " if token["comment"] else "''" if is_emptied else token[0])
     yield "".join(pieces) + sql[at:]
 
 

@@ -9,7 +9,9 @@ import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from .._db.connection import finish
 from .statements import Statement, parse
+from .table_locks import TableLocks
 
 ENDED = (
     "the local transaction ended inside the block or step, so its work is lost: "
@@ -56,18 +58,20 @@ class Watch:
         self.savepoints: list[Savepoint] = []
         self.refusal: str | None = None
         """Why the transaction takes no more work. Once set, it stays."""
+        self.table_locks: TableLocks | None = None
+        """For a transaction in PostgreSQL that begins with a query of the SDK's."""
         self._is_mysql = database == "mysql"
-        self._is_paused = False
+        self.is_paused = False
         self._are_savepoints_unknown = False
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
         """For the SDK's own statements."""
-        self._is_paused = True
+        self.is_paused = True
         try:
             yield
         finally:
-            self._is_paused = False
+            self.is_paused = False
 
     def refuse(self, why: str) -> Misuse:
         """Ends the transaction's work, and returns the error to raise."""
@@ -80,10 +84,19 @@ class Watch:
         if self.refusal:
             raise Misuse(self.refusal)
 
+    async def lock_first(self, sql: str) -> None:
+        """An asynchronous driver awaits this before `before_statement`."""
+        if self.table_locks and not self.is_paused and self.table_locks.is_needed_for(sql):
+            self.check()
+            with self.paused():
+                await self.table_locks.lock_first(sql, self.refuse)
+
     def before_statement(self, sql: str) -> None:
         """Raises if the string would end the transaction, or run outside it."""
-        if self._is_paused:
+        if self.is_paused:
             return
+        if self.table_locks and not self.table_locks.db.is_async:
+            finish(self.lock_first(sql))
         if self._are_savepoints_unknown:
             self.refuse(_SAVEPOINTS_UNKNOWN)
         statements = parse(sql, is_mysql=self._is_mysql)
@@ -101,8 +114,10 @@ class Watch:
 
     def after_statement(self, sql: str) -> None:
         """Notes a string that has succeeded."""
-        if self._is_paused:
+        if self.is_paused:
             return
+        if self.table_locks:
+            self.table_locks.note_sent(sql)
         self._are_savepoints_unknown = False
         statements = parse(sql, is_mysql=self._is_mysql)
         for kind, name in statements[len(_leading_savepoints(statements)) :]:

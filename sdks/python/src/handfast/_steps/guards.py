@@ -10,8 +10,9 @@ from typing import Any
 
 from .._db.connection import ENDS_EARLY, Db, _libraries
 from .._local.running import RunningStep, running
+from .._local.table_locks import TableLocks
 from .._local.watch import Watch
-from ..barrier import Refused
+from ..barrier import Refused, _Reopen
 from ..fence import FencedOff
 
 # The module of `_local` with the `guard` for a library's connections.
@@ -35,10 +36,20 @@ def watch_other_connections(source: Any) -> None:
         _module("psycopg").watch_pool(source)
 
 
+async def is_unused(db: Db, source: Any) -> bool:
+    """Whether no listener or function of the application has used this new transaction."""
+    return "psycopg_pool" in _libraries(source) or not await db.has_sent()
+
+
 @contextlib.asynccontextmanager
-async def guarded(db: Db) -> AsyncIterator[None]:
+async def guarded(db: Db, reopen: _Reopen, *, is_first: bool) -> AsyncIterator[None]:
     """Inside the barrier's savepoint. Raises if a part of the function's work would be lost."""
     step = RunningStep(Watch(db.dialect))
+    if db.dialect == "postgres":
+        hooked, savepoint = await db.for_hooks()
+        step.watch.table_locks = TableLocks(
+            hooked, lambda again: reopen(again, savepoint), is_first=is_first
+        )
     name = next((_MODULES[one] for one in _libraries(db.connection) if one in _MODULES), "drivers")
     async with running(step):
         step.has_failed = True

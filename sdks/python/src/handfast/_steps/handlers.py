@@ -30,7 +30,7 @@ from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
 from . import deployment, responses
 from .external_call import ExternalCall
-from .guards import guarded, watch_other_connections
+from .guards import guarded, is_unused, watch_other_connections
 from .row_lease import InProgress, RowLease, spawn
 
 if TYPE_CHECKING:
@@ -215,13 +215,14 @@ class BaseSteps:
         return await self._run_guarded(call, self._database, lambda db, _: work and work(call, db))
 
     async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
-        async def run(output: bytes | None) -> object:
-            async with guarded(db):
+        async def run(output: bytes | None, reopen: barrier._Reopen) -> object:
+            async with guarded(db, reopen, is_first=is_first):
                 return await resolved(work(connection, output))
 
         watch_other_connections(source)
         async with transaction_async(source) as connection:
             db = adapt(connection)
+            is_first = await is_unused(db, source)
             return await barrier._run_step(call, db, run, marks=True)
 
     def _too_long(self) -> Response:
