@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { AbortedError, Handfast, UnknownError, outsideTransaction } from "handfast";
 
+import { compareWithOwnTransactions } from "./comparison.js";
 import { because, gate, onEachDatabase, openDrizzle, openPrisma, openTypeorm } from "./support.js";
 
 const fail = () => assert.fail("no credit");
@@ -17,6 +18,8 @@ async function using(t, opening) {
 }
 
 onEachDatabase((stage) => {
+  compareWithOwnTransactions(stage);
+
   for (const name of ["typeorm", "typeorm-0.3"]) {
     test(`${name}: subscribers write inside, and hear only a known outcome`, async (t) => {
       const { orm, put } = await using(t, openTypeorm(stage, name));

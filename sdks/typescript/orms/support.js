@@ -78,7 +78,7 @@ export async function openTypeorm({ dialect, db }, name = "typeorm", options = {
 }
 
 /** With `ownsPool`, the adapter gets an address, as in Prisma's manual. */
-export function openPrisma({ dialect, db }, ownsPool = false) {
+export function openPrisma({ dialect, db }, ownsPool = false, transactionOptions = {}) {
   const { PrismaClient } = require(`./node_modules/.generated/${dialect}`);
   const url = db.url.replace(/^mysql:/, "mariadb:");
   const create = () =>
@@ -88,7 +88,7 @@ export function openPrisma({ dialect, db }, ownsPool = false) {
   // Prisma's own time limits are too short for a busy machine.
   const orm = new PrismaClient({
     adapter,
-    transactionOptions: { maxWait: 60_000, timeout: 60_000 },
+    transactionOptions: { maxWait: 60_000, timeout: 60_000, ...transactionOptions },
   });
   return {
     orm,

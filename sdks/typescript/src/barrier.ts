@@ -23,6 +23,7 @@ import {
   requireTransaction,
   text,
   transaction,
+  withOpening,
 } from "./database.js";
 import { BARRIER } from "./sql.js";
 
@@ -89,7 +90,7 @@ export async function run(
   if (!row.ended && text(row.endedAnswer) === UNFINISHED) {
     throw new BarrierError("ended", COMMITTED_EARLY);
   }
-  const isMysql = dialectOf(db) === "mysql";
+  const [claimed, isMysql] = [{ ...row }, dialectOf(db) === "mysql"];
   const isForced = alwaysUndo && call.kind === "undo" && !row.ended;
   if (isForced) row.begun ??= "barred";
   const known = isForced ? undefined : meet(row, call.kind);
@@ -101,7 +102,12 @@ export async function run(
   const takeBack = (): Promise<unknown> => db.query(BARRIER[dialectOf(db)].take_back[0]);
   try {
     if (isMysql) await write(db, call, { ...row, endedAnswer: Buffer.from(UNFINISHED) });
-    const verdict = await work(row.begun === "done" ? (row.begunAnswer ?? NOTHING) : null);
+    const done = row.begun === "done" ? (row.begunAnswer ?? NOTHING) : null;
+    const verdict = await withOpening(
+      db,
+      () => reopen(db, call, claimed),
+      () => work(done),
+    );
     const { result } = verdict;
     const answer = "answer" in verdict ? checkAnswer(verdict).answer : NOTHING;
     // After a deadlock that the work has swallowed, MySQL would write outside a transaction.
@@ -162,6 +168,15 @@ export async function prune(db: Connection, olderThanMs: number): Promise<number
   if (!(olderThanMs >= 0)) throw new RangeError("`olderThanMs` must be 0 or more");
   const before = Math.floor(Date.now() - olderThanMs);
   return (await execute(db, BARRIER[dialectOf(db)].prune[0], [before, PRUNE_MAX])).count;
+}
+
+/** For a transaction that has begun again, while another call could take the row. */
+async function reopen(db: Connection, call: BarrierCall, claimed: Row): Promise<void> {
+  const { begun, ended } = await claim(db, call);
+  if (begun !== claimed.begun || ended !== claimed.ended) {
+    throw new BarrierError("ended", "another call of this branch has ended meanwhile");
+  }
+  await db.query(BARRIER.postgres.mark[0]);
 }
 
 /** The result of a call that needs no work, and the row if that changes. */

@@ -7,6 +7,7 @@ import { PostgresConnection } from "./session/drivers/postgres.js";
 import { outsideTransaction } from "./session/scope.js";
 import { SharedConnection } from "./session/shared.js";
 import type { Dialect } from "./session/statements.js";
+import type { Opening } from "./session/table-locks.js";
 
 export type { Dialect };
 
@@ -133,12 +134,31 @@ function driverOf(db: Connection): DriverConnection {
   return isMariadb(db) ? new MariadbConnection(db) : new Mysql2Connection(db);
 }
 
+/** How to repeat what the SDK has sent in the open transaction of a connection. */
+const openings = new WeakMap<Connection, Opening[]>();
+
+/** Runs `work`. If that confines `db`, its transaction can begin again, with this opening. */
+export async function withOpening<T>(
+  db: Connection,
+  opening: Opening,
+  work: () => Promise<T>,
+): Promise<T> {
+  const earlier = openings.get(db) ?? [];
+  openings.set(db, [...earlier, opening]);
+  try {
+    return await work();
+  } finally {
+    openings.set(db, earlier);
+  }
+}
+
 /** Gives `work` a connection on which it cannot end the transaction, nor go on afterwards. */
 export async function confine<C extends Connection, T>(
   db: C,
   work: (db: C, shared: SharedConnection) => T,
 ): Promise<T> {
   const shared = new SharedConnection(driverOf(db));
+  shared.openedBy(...(openings.get(db) ?? []));
   try {
     const value = await work(shared.join() as C, shared);
     await shared.idle();

@@ -49,6 +49,12 @@ async function commitLocally<T>(
     await borrowed.send(["BEGIN"]);
     // First, so that the mark ends with the work, whatever ends the transaction.
     await mark(borrowed.client as Connection, gid);
+    // `client` would make the mark wait for the statement that repeats it.
+    const unqueued = borrowed.shared.driver.joined({
+      run: (_, send) => send(),
+      release: undefined,
+    });
+    borrowed.shared.openedBy(() => mark(unqueued as Connection, gid));
     progress.isMarked = true;
     block.capture(target.pool, () => Promise.resolve(borrowed.shared));
     const db = await target.handle(block, borrowed);

@@ -13,9 +13,16 @@ import { NOTHING } from "./barrier-row.js";
 import * as barrier from "./barrier.js";
 import { BadCall, type ServiceCall } from "./call.js";
 import type { Handfast } from "./client.js";
-import { confine, type ConnectionOf, type Pool, transaction } from "./database.js";
+import {
+  confine,
+  type Connection,
+  type ConnectionOf,
+  type Pool,
+  transaction,
+  withOpening,
+} from "./database.js";
 import { TooLateError } from "./errors.js";
-import { guard, readFence } from "./fence.js";
+import { type Fence, guard, readFence } from "./fence.js";
 import { Declaration } from "./sagas/declaration.js";
 import { Mounted } from "./sagas/mounted.js";
 import { watchPools } from "./sagas/other-pools.js";
@@ -85,6 +92,11 @@ export interface Steps<P extends Pool, R, H> {
   register(hf: Handfast): Promise<Registered>;
 }
 
+async function behindFence<T>(db: Connection, fence: Fence, work: () => Promise<T>): Promise<T> {
+  await guard(db, fence);
+  return withOpening(db, () => guard(db, fence), work);
+}
+
 /** Makes the handlers for a framework, which `adapt` stands for. `isOwn` tells their paths. */
 export function makeSteps<P extends Pool, R extends object, H>(
   options: StepOptions<P>,
@@ -115,8 +127,8 @@ export function makeSteps<P extends Pool, R extends object, H>(
             transaction(options.pool, (db) =>
               barrier.run(db, call, () =>
                 verdict(async () => {
-                  if (fence) await guard(db, fence);
-                  return perform(db, call, (db) => work({ db, body, call, request }));
+                  const run = () => perform(db, call, (db) => work({ db, body, call, request }));
+                  return fence ? behindFence(db, fence, run) : run();
                 }),
               ),
             ).then(respond);

@@ -53,8 +53,11 @@ export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
     for (const other of ORMS) if (other !== orm) other.watchPool?.(pool);
     return {
       pool: withRefusals(pool),
-      handle: async (block, { client }) =>
-        orm ? await block.enter(() => orm.handle(source, block)) : client,
+      handle: async (block, { client, shared }) => {
+        if (!orm) return client;
+        await shared.requireLevel(orm.levelOf?.(source));
+        return await block.enter(() => orm.handle(source, block));
+      },
     };
   };
   const pool = orm ? orm.poolOf(source) : source;

@@ -78,6 +78,8 @@ export class Session {
     borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
     await this.#send(statements.begin);
+    // The first statement is BEGIN.
+    borrowed.shared.openedBy(() => borrowed.send(statements.begin.slice(1)));
     return borrowed;
   }
 

@@ -16,8 +16,9 @@ import {
 } from "./drivers/driver.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
-import { split } from "./split.js";
+import { type Statement, split } from "./split.js";
 import { type Control, LEVELS, controlOf, hidesStatements } from "./statements.js";
+import { type Opening, TableLocks } from "./table-locks.js";
 import { currentTrail, withTrail } from "./trail.js";
 
 const ENDED =
@@ -55,8 +56,15 @@ export class SharedConnection {
   #failure: Error | undefined;
   /** The error that has left PostgreSQL's transaction failed. */
   #statementError: unknown;
+  #tableLocks: TableLocks | undefined;
 
   constructor(readonly driver: DriverConnection) {}
+
+  /** Tells how to repeat what the SDK has sent, before the application sends anything. */
+  openedBy(...openings: Opening[]): void {
+    if (this.driver.dialect !== "postgres" || openings.length === 0) return;
+    this.#tableLocks = new TableLocks(this.driver, openings, (error) => (this.#failure = error));
+  }
 
   /** A guarded connection for the application, which cannot return it to the pool. */
   join(): object {
@@ -147,7 +155,7 @@ export class SharedConnection {
     const controls = statements.map(({ code }) => controlOf(code, dialect));
     const control = controls.find((one) => one !== undefined);
     if (!control) {
-      const result = await this.#work(sender, send);
+      const result = await this.#work(sender, this.#afterLocks(statements, send));
       const mayHaveEnded = dialect === "mysql" && statements.some((s) => hidesStatements(s.code));
       if (!mayHaveEnded || (await this.driver.isInTransaction())) return result;
       throw (this.#failure = new UsageError(ENDED_BY_STATEMENT));
@@ -159,10 +167,23 @@ export class SharedConnection {
     }
     // As node-postgres does, this returns a list of results.
     const results: T[] = [];
-    for (const [at, { text }] of statements.entries()) {
-      results.push(await this.#statement(controls[at], sender, (sql) => send(sql ?? text)));
+    for (const [at, one] of statements.entries()) {
+      const sendOne: Send<T> = (sql) => send(sql ?? one.text);
+      const ordered = controls[at] ? sendOne : this.#afterLocks([one], sendOne);
+      results.push(await this.#statement(controls[at], sender, ordered));
     }
     return results as T;
+  }
+
+  #afterLocks<T>(statements: Statement[], send: () => Promise<T>): () => Promise<T> {
+    const locks = this.#tableLocks;
+    return locks ? () => locks.sendAfterLocks(statements, send) : send;
+  }
+
+  async #sendSavepoint<T>(sql: string, send: (sql: string) => Promise<T>): Promise<T> {
+    const result = await send(sql);
+    this.#tableLocks?.noteSavepoint(sql);
+    return result;
   }
 
   async #statement<T>(control: Control | undefined, sender: Sender, send: Send<T>): Promise<T> {
@@ -173,11 +194,11 @@ export class SharedConnection {
       case "forbidden":
         throw refusal();
       case "isolation":
-        await this.#requireLevel(control.level);
+        await this.requireLevel(control.level);
         return send(this.#nothing());
       case "begin":
         if (find()) throw new Error("this connection is in a nested transaction already");
-        await this.#requireLevel(control.level);
+        await this.requireLevel(control.level);
         return this.#begin(undefined, sender, send);
       case "savepoint":
         return this.#begin(control.name, sender, send);
@@ -190,7 +211,10 @@ export class SharedConnection {
     if (control.kind.startsWith("rollback")) return this.#rollBack(savepoint, sender, send);
     const isLast = this.#savepoints.othersAbove(savepoint).length === 0;
     this.#savepoints.noteStatement(sender, savepoint);
-    const result = await send(isLast ? `RELEASE SAVEPOINT ${savepoint.id}` : this.#nothing());
+    const result = await this.#sendSavepoint(
+      isLast ? `RELEASE SAVEPOINT ${savepoint.id}` : this.#nothing(),
+      send,
+    );
     this.#savepoints.remove(savepoint);
     return result;
   }
@@ -215,7 +239,9 @@ export class SharedConnection {
 
   async #begin<T>(name: string | undefined, sender: Sender, send: Send<T>): Promise<T> {
     const savepoint = this.#savepoints.create(name, sender);
-    const result = await this.#work(sender, () => send(`SAVEPOINT ${savepoint.id}`));
+    const result = await this.#work(sender, () =>
+      this.#sendSavepoint(`SAVEPOINT ${savepoint.id}`, send),
+    );
     this.#savepoints.push(savepoint);
     sender.opened.push(savepoint);
     return result;
@@ -227,13 +253,15 @@ export class SharedConnection {
       const endsOthers = others.some(({ name }) => name === undefined);
       if (savepoint.wouldLoseWork(sender) || endsOthers) throw new UsageError(OVERLAP);
       this.#savepoints.noteStatement(sender, savepoint);
-      const result = await send(`ROLLBACK TO SAVEPOINT ${savepoint.id}`);
+      const result = await this.#sendSavepoint(`ROLLBACK TO SAVEPOINT ${savepoint.id}`, send);
       // A delivery may have been added meanwhile.
       if (savepoint.wouldLoseWork(sender)) throw new UsageError(OVERLAP);
       this.#statementError = undefined;
       this.#savepoints.rolledBack(savepoint);
       if (savepoint.name !== undefined) return result;
-      await this.driver.query(`RELEASE SAVEPOINT ${savepoint.id}`);
+      await this.#sendSavepoint(`RELEASE SAVEPOINT ${savepoint.id}`, (sql) =>
+        this.driver.query(sql),
+      );
       this.#savepoints.remove(savepoint);
       return result;
     } catch (error) {
@@ -243,7 +271,7 @@ export class SharedConnection {
   }
 
   /** The transaction has begun, so its level can only be checked. A stronger one is enough. */
-  async #requireLevel(wanted: string | undefined): Promise<void> {
+  async requireLevel(wanted: string | undefined): Promise<void> {
     if (wanted === undefined) return;
     const rows = await this.driver.query(
       this.driver.dialect === "postgres"

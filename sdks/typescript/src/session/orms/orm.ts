@@ -12,6 +12,8 @@ export interface Orm {
   poolOf(source: object): unknown;
   /** An object that works in the block's transaction, wherever it is called from, or a promise. */
   handle(source: object, block: Block): unknown;
+  /** The isolation level that its options give to its own transactions, in lower case. */
+  levelOf?(source: object): string | undefined;
   /** Prepares for its use of a pool that has joined without it. */
   watchPool?(pool: DriverPool): void;
   /** Why the code that now asks a joined pool for a connection must get none. */

@@ -30,11 +30,26 @@ interface Loader {
 
 interface Client {
   _engine?: { name?: string };
-  _engineConfig?: { adapter?: AdapterFactory };
+  _engineConfig?: { adapter?: AdapterFactory; transactionOptions?: { isolationLevel?: string } };
   _requestHandler: { dataloader: Loader };
   $connect?(): Promise<void>;
   $transaction: Method;
   $extends(extension: object): Client;
+  $parent: Client;
+  /** Of the extension for read replicas. */
+  $replica?: unknown;
+}
+
+/** The extension for replicas keeps reads at the primary only in Prisma's own transactions. */
+function withoutReplicas(client: Client): Client {
+  if (typeof client.$replica !== "function") return client;
+  if (typeof client.$parent.$replica === "function") {
+    throw new TypeError("this Prisma client would read from a replica: apply `readReplicas` last");
+  }
+  function $primary(this: unknown): unknown {
+    return this;
+  }
+  return client.$parent.$extends({ client: { $primary } });
 }
 
 /** The scope of a transaction that is started only to see which adapter gets it. */
@@ -116,8 +131,13 @@ export const prisma: Orm = {
 
   watchPool: separateTicks,
 
+  levelOf: (source) =>
+    (source as Client)._engineConfig?.transactionOptions?.isolationLevel
+      ?.replace(/\B[A-Z]/, " $&")
+      .toLowerCase(),
+
   handle(source, block) {
-    const client = source as Client;
+    const client = withoutReplicas(source as Client);
     const $allOperations = ({ args, query }: { args: unknown; query: Method }) =>
       block.enter(async () => await query(args));
     const joined = client.$extends({ name: "handfast", query: { $allOperations } });
