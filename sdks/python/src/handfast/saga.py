@@ -213,6 +213,7 @@ class Saga(Adds[None]):
             options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
         step._branch, self._steps[name] = self._branches[-1], step
+        step._functions["do"].is_optional = _null_if(step._branch) is not None
         if not is_after_abort and not self._follows_a_function(step._branch):
             step._functions["do"].input_schema = self._fields.get("input")
         if earlier and "undo" in earlier._functions:

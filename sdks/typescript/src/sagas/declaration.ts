@@ -94,7 +94,9 @@ export class Declaration {
         : { kind: "step", retry: this.#retry(fields.retry), undo: undo && call };
     const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
-    this.functions.set(name, { kind, needs, do: work, undo, checksInput, faults: {} });
+    const isOptional = fields.if !== undefined || fields.on_refusal === "continue";
+    const run = isOptional && kind !== "delivery" ? withEmptyOutput(work) : work;
+    this.functions.set(name, { kind, needs, do: run, undo, checksInput, faults: {} });
   }
 
   /** Whether a function may get this step's output. */
@@ -150,6 +152,13 @@ export class Declaration {
   #mistake(why: string): TypeError {
     return new TypeError(`saga ${this.label}: ${why}`);
   }
+}
+
+/** A function that never returns a value gets `{}`, because null says that it was left out. */
+function withEmptyOutput(work: Served["do"]): Served["do"] {
+  const source = String(work);
+  const mayReturn = !source.endsWith("}") || /\breturn\b(?!\s*[;}])|\[native code\]/.test(source);
+  return mayReturn ? work : async (call) => (await work(call)) ?? {};
 }
 
 function bodyOf(needs: readonly string[], fields: Pick<Branch, "for_each" | "when">): object {

@@ -129,6 +129,25 @@ suite("with a node", needsPostgres, () => {
     };
   }
 
+  test("a step that never returns a value differs from a skipped one", async () => {
+    const step = steps({ pool: db.pool, secret: false });
+    const work = ({ gid }: { gid: string }) => {
+      assert.ok(gid);
+    };
+    const nulls = "skipped == null && no_row == null && always == null";
+    const saga = step
+      .saga("optional", { version: 1, resource: "shop" })
+      .transaction("card", { do: work, on_refusal: "continue" })
+      .transaction("gift", { do: work, if: "true" })
+      .transaction("skipped", { do: work, if: "false" })
+      .transaction("no_row", { do: () => ([] as string[])[0], if: "true" })
+      .transaction("always", { do: work })
+      .wait("check", { require: `card != null && gift != null && ${nulls}` });
+    handler = step.mount(saga);
+    await step.register(node.client);
+    await node.client.saga(saga, { gid: "optional", input: {} });
+  });
+
   test("random values arrive unchanged", async () => {
     const play = await echo("order", Order);
     for (const [at, order] of [...randomOrders(10)].entries()) {

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import dis
 import inspect
+import itertools
 import types
 import typing
 from collections.abc import Callable, Mapping
@@ -51,6 +53,8 @@ class Function:
         self.readers: list[values.Reader] = []
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
+        self.is_optional = False
+        """Whether the run can go on without this step, whose output is then null."""
         self._sources = sources
         self._hints: dict[str, Any] = {}
         for one in signature.parameters.values():
@@ -118,12 +122,27 @@ class Function:
                 f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
                 "an output, and let the saga `wait` for a signal that the job sends when it ends"
             )
+        if result is None and self.is_optional and self._never_returns_a_value():
+            # Null would say that the step was skipped or refused.
+            return b"{}"
         try:
             place = f"the result of {self.name}"
             return values.write_output(self.returns, result, self.readers, place).encode()
         except losses.Loss as loss:
             # Its text has no values, so the node may show it.
             raise Misuse(str(loss)) from loss
+
+    def _never_returns_a_value(self) -> bool:
+        code = getattr(inspect.unwrap(self.work), "__code__", None)
+        if self.returns is not Any or code is None:
+            return self.returns is type(None)
+        for before, one in itertools.pairwise(dis.get_instructions(code)):
+            if one.opname == "RETURN_CONST" and one.argval is not None:
+                return False
+            is_none = "CONST" in before.opname and before.argval is None
+            if one.opname == "RETURN_VALUE" and (one.is_jump_target or not is_none):
+                return False
+        return True
 
     def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
         body = call.json

@@ -82,6 +82,12 @@ final class Definition {
     return firstFunctions.contains(function);
   }
 
+  /** Whether the run can go on without this branch, whose output is then null. */
+  boolean isOptional(Output<?> branch) {
+    Map<String, Object> fields = branches.get(branch);
+    return fields.containsKey("if") || "continue".equals(fields.get("on_refusal"));
+  }
+
   /** Whether an undo or a later function gets the output. */
   boolean isRead(Output<?> branch) {
     return readOutputs.contains(branch);

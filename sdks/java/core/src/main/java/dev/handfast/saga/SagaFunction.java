@@ -72,7 +72,10 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
 
   final Settled done(O output, Definition definition) {
     if (type == Void.class) {
-      return doneWithoutOutput();
+      // Null would say that an optional step was skipped or refused.
+      return definition.isOptional(this)
+          ? new Settled(Verdict.DONE, "{}".getBytes(UTF_8))
+          : doneWithoutOutput();
     }
     checkIsOutput(output);
     // Once the step is done, an output that cannot be read would make its undo stuck.

@@ -169,6 +169,19 @@ class TypedValuesTest {
     assertEquals(List.of(booking.guest().token, booking.id()), seen);
   }
 
+  @Test
+  void aStepWithoutOutputDiffersFromASkippedOne() {
+    Saga<Approved> saga = saga(Approved.class);
+    saga.transaction("gift", database, (db, call) -> seen.add("gift"))
+        .with(branch -> branch.onlyIf("true"));
+    saga.transaction("skipped", database, (db, call) -> seen.add("skipped"))
+        .with(branch -> branch.onlyIf("false"));
+    saga.add(Branch.waiting("check").require("gift != null && skipped == null"));
+    deploy(saga);
+    saga.run(client, name, new Approved(BigDecimal.ONE));
+    assertEquals(List.of("gift"), seen);
+  }
+
   private static void assertRefused(String path, Executable work) {
     String message = assertThrows(IllegalArgumentException.class, work).getMessage();
     assertTrue(message.contains("`" + path + "`"), message);
