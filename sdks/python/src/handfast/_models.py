@@ -5,13 +5,20 @@ from __future__ import annotations
 import base64
 import copy
 import dataclasses
+import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
 # Comes before the Base64 of bytes that are no UTF-8.
 _BYTES = "handfast-bytes:"
 MASK = "**********"
+_LOCAL_TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{6})?")
+# The node needs a zone. RFC 3339 has -00:00 for an unknown one, and the zeros tell it from UTC
+# that another program has written so.
+_NO_ZONE = "000000-00:00"
+_MARKED_TIME = re.compile(_LOCAL_TIME.pattern + _NO_ZONE)
 
 
 def is_model(kind: Any) -> bool:
@@ -84,12 +91,24 @@ def with_bytes_as_text(value: Any) -> Any:
     return value
 
 
-def with_bytes(tree: Any) -> Any:
-    """Reads the bytes that `with_bytes_as_text` has written."""
+def with_unknown_zone(text: str) -> str:
+    """Writes a time that has no zone so that the node accepts it."""
+    found = _LOCAL_TIME.fullmatch(text)
+    return found[1] + (found[2] or ".000000") + _NO_ZONE if found else text
+
+
+def unmarked(tree: Any) -> Any:
+    """Reads what `with_bytes_as_text` and `with_unknown_zone` have written."""
     if isinstance(tree, dict):
-        return {key: with_bytes(item) for key, item in tree.items()}
+        return {key: unmarked(item) for key, item in tree.items()}
     if isinstance(tree, list):
-        return [with_bytes(item) for item in tree]
+        return [unmarked(item) for item in tree]
     if isinstance(tree, str) and tree.startswith(_BYTES):
-        return base64.b64decode(tree.removeprefix(_BYTES), validate=True)
+        with suppress(ValueError):
+            data = base64.b64decode(tree.removeprefix(_BYTES), validate=True)
+            # A user's text may begin in the same way.
+            if with_bytes_as_text(data) == tree.encode():
+                return data
+    if isinstance(tree, str) and _MARKED_TIME.fullmatch(tree):
+        return tree.removesuffix(_NO_ZONE)
     return tree

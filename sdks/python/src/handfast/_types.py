@@ -211,7 +211,15 @@ def load(hint: Any, value: Any, place: str) -> Any:
     except Misfit:
         raise
     except (ValueError, TypeError, ArithmeticError) as error:
-        raise Misfit(f"`{place}` does not fit: {error}") from error
+        raise Misfit(f"`{place}` does not fit: {_without_values(error)}") from None
+
+
+def _without_values(error: Any) -> str:
+    """The text of pydantic's error has the JSON that it has read, with the content of secrets."""
+    if not hasattr(error, "error_count"):
+        return str(error)
+    faults = ((".".join(map(str, one["loc"])), one["msg"]) for one in error.errors())
+    return "; ".join(f"{name}: {why}" if name else why for name, why in faults)
 
 
 def _load(kind: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
@@ -223,7 +231,7 @@ def _load(kind: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
         return kind(value)
     if is_model(kind):
         # A strict model would refuse the text of a date.
-        return kind.model_validate(_models.with_bytes(value), strict=False)
+        return kind.model_validate(_models.unmarked(value), strict=False)
     if kind is typing.Literal:
         for one in arguments:
             if plain(one) == value:
@@ -317,7 +325,7 @@ def _scalar(kind: Any, value: Any) -> Any:
     if isinstance(value, str):
         if kind in (date, datetime):
             # Python 3.10 does not read `Z`.
-            return kind.fromisoformat(value.upper().replace("Z", "+00:00"))
+            return kind.fromisoformat(_models.unmarked(value).upper().replace("Z", "+00:00"))
         if kind is uuid.UUID or (kind is Decimal and Decimal(value).is_finite()):
             return kind(value)
     raise ValueError(f"it is no {kind.__name__}")

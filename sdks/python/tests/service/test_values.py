@@ -230,3 +230,61 @@ def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve)
     steps = Steps(test._steps._database, secret=None)
     steps.mount(flask.Flask(__name__), saga)
     assert steps.register(test.hf) == []
+
+
+def test_a_step_that_never_returns_a_value_differs_from_a_skipped_one(serve):
+    def declared() -> None:
+        return print()
+
+    def bare(gid):
+        print(gid)
+
+    saga = Saga("optional", version=1, resource="shop")
+    saga.transaction(declared, on_refusal="continue")
+    saga.transaction(bare, only_if="true")
+    saga.transaction(bare, only_if="false", name="skipped")
+    saga.transaction(lambda gid: None if gid else 1, only_if="true", name="no_row")
+    saga.transaction(bare, name="always")
+    nulls = "skipped == null && no_row == null && always == null"
+    saga.wait("check", require=f"declared != null && bare != null && {nulls}")
+    serve(saga).hf.run_saga(saga, {})
+
+
+class Stamped(BaseModel):
+    at: datetime = Field(default_factory=datetime.now)
+    text: str = Field(default_factory=lambda: datetime.now().isoformat())
+
+
+@dataclass
+class Stay:
+    start: date
+    stamp: Stamped
+    end: date | None = None
+    booked: datetime = field(default_factory=datetime.now)
+
+    def __post_init__(self):
+        self.end = self.end or self.start + timedelta(7)
+
+
+def test_a_default_can_be_a_time_without_a_zone_or_follow_from_the_input(serve):
+    seen, today = [], date.today().isoformat()
+    test = serve(saga := echo(Stay, seen))
+    for _ in range(2):
+        assert play(test, saga, {"start": today, "stamp": {}}, "a").code == "require_failed"
+    assert seen == [seen[0]] * 5
+    times = seen[0].booked, seen[0].stamp.at, datetime.fromisoformat(seen[0].stamp.text)
+    assert [one.tzinfo for one in times] == [None] * 3
+    at = "2020-01-02T00:00:00Z"
+    whole = {"start": today, "stamp": {"at": at, "text": ""}, "booked": at}
+    assert play(test, "Stay", whole, "b").code == "require_failed"
+
+
+@pytest.mark.parametrize("text", ["handfast-bytes:aGk=", "handfast-bytes: é"])
+def test_a_text_is_not_taken_for_bytes(text):
+    assert load(Hidden, {"name": text}, "input").name == text
+
+
+def test_a_refusal_does_not_show_a_secret():
+    with pytest.raises(ValueError, match="image: Field required") as refused:
+        load(Card, {"number": "4242"}, "input")
+    assert "4242" not in str(refused.value)

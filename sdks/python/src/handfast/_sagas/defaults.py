@@ -6,15 +6,18 @@ import re
 import time
 from collections.abc import Iterator
 from decimal import Decimal
+from functools import reduce
 from typing import Any
 
-from .. import _types
+from .. import _models, _types
 from . import losses
 
 Path = tuple[str | int, ...]
 
 _MISSING: Any = object()
 _YEAR_S = 366 * 86_400
+# After so many years, weekdays and leap days repeat.
+_CALENDAR_YEARS = 28
 _DATE = re.compile(r"(\d{4})-\d\d-\d\d")
 
 
@@ -31,10 +34,25 @@ def completed(given: Any, whole: Any, schemas: list[Any], paths: set[Path], path
     if isinstance(given, list) and isinstance(whole, list) and len(given) == len(whole):
         return [part(at) for at in range(len(given))]
     if any(one[: len(path)] == path for one in paths):
-        return whole
+        return _with_zones(whole, schemas)
     # The node adds the constants itself, and must not store a secret that nobody has sent.
     is_left = any("default" in one or one.get("writeOnly") for one in [*schemas, *fits] if one)
     return whole if given is _MISSING and fits and not is_left else given
+
+
+def _with_zones(tree: Any, schemas: list[Any]) -> Any:
+    """The node would refuse the result of `datetime.now`, which has no zone."""
+    fits = _types.alternatives(schemas)
+
+    def part(key: str | int) -> Any:
+        return _with_zones(tree[key], [_types.inner_schema(one, key) for one in fits])
+
+    if isinstance(tree, dict):
+        return {key: part(key) for key in tree}
+    if isinstance(tree, list):
+        return [part(at) for at in range(len(tree))]
+    is_time = isinstance(tree, str) and any(one.get("format") == "date-time" for one in fits)
+    return _models.with_unknown_zone(tree) if is_time else tree
 
 
 def varying(given: Any, first: Any, second: Any, path: Path = ()) -> Iterator[Path]:
@@ -75,7 +93,9 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str) -> None:
     except (TypeError, ValueError, RuntimeError):
         # A type that is only read need not be writable.
         first = second = None
-    if (path := next(varying(tree, first, second), None)) is not None:
+    for path in varying(tree, first, second):
+        if _follows_input(hint, tree, path, first, second):
+            continue
         name = ".".join(map(str, [place, *path]))
         raise losses.Loss(
             f"`{name}` is made by a function, so each step and undo would get another value: "
@@ -83,6 +103,27 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str) -> None:
         )
     # This finds the fields that the JSON leaves out.
     losses.check(hint, loaded, again, place)
+
+
+def _follows_input(hint: Any, tree: Any, path: Path, first: Any, second: Any) -> bool:
+    """Whether a time near the present comes from a time in `tree`, and not from the clock."""
+    if reduce(_at, path, first) != reduce(_at, path, second):
+        return False
+    try:
+        moved = _types.write(_types.load(hint, _years_later(tree), ""))
+    except (TypeError, ValueError, RuntimeError):
+        return False
+    return not _is_near_now(reduce(_at, path, moved))
+
+
+def _years_later(tree: Any) -> Any:
+    if isinstance(tree, dict):
+        return {key: _years_later(item) for key, item in tree.items()}
+    if isinstance(tree, list):
+        return [_years_later(item) for item in tree]
+    if isinstance(tree, str) and (found := _DATE.match(tree)):
+        return f"{int(found[1]) + _CALENDAR_YEARS:04}{tree[4:]}"
+    return tree * 2 if _is_near_now(tree) else tree
 
 
 def adopted(sent: Any, given: Any, stored: Any, paths: set[Path], path: Path = ()) -> Any:

@@ -87,8 +87,10 @@ def check(hint: Any, sent: Any, got: Any, place: str) -> None:
         _check_fields(kind, hints, sent, got, place)
     elif isinstance(sent, abc.Mapping) and isinstance(got, abc.Mapping):
         key, item = arguments if len(arguments) == 2 else (Any, Any)
-        if len(sent) != len(got) or (parts(key)[0] is Any and not _are_texts(sent)):
+        if parts(key)[0] is Any and not _are_texts(sent):
             raise _keys_lost(place)
+        if len(sent) != len(got):
+            raise _changed(place)
         for (name, one), (got_name, got_one) in zip(sent.items(), got.items(), strict=True):
             check(key, name, got_name, f"a key of {place}")
             check(item, one, got_one, f"{place}.{name}")
