@@ -3,6 +3,7 @@ package dev.handfast;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 
@@ -164,6 +165,11 @@ public final class Branch extends Fields {
   /** {@code abort} or {@code continue}. */
   public Branch onRefusal(String choice) {
     return new Branch(plus("on_refusal", choice));
+  }
+
+  /** What follows the step's refusal. */
+  public Branch onRefusal(OnRefusal choice) {
+    return onRefusal(choice.name().toLowerCase(Locale.ROOT));
   }
 
   /** What an undo does that lacks its step's output: {@code wait} or {@code continue}. */

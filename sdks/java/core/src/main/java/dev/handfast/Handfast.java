@@ -14,7 +14,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Function;
 import java.util.function.Supplier;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * The client of a node. Make one for the application: it is safe for concurrent use.
@@ -32,6 +36,7 @@ import java.util.function.Supplier;
  * known yet, and another {@link HandfastException} if it has not started. An interrupt ends every
  * wait, and stays set.
  */
+@NullMarked
 public final class Handfast {
   // After so many tries of others, the latest one is looked up.
   private static final int SKIP_EVERY = 8;
@@ -107,6 +112,31 @@ public final class Handfast {
     }
   }
 
+  /**
+   * Is {@link #transaction}, but returns the block's value after the commit.
+   *
+   * @throws AlreadyCommittedException if the block did not run, because an earlier run under this
+   *     gid has committed
+   */
+  public <T extends @Nullable Object> T compute(Request request, ValueBlock<T> block) {
+    return valueOf(block, keeping -> transaction(request, keeping));
+  }
+
+  /** Is {@link #retry}, and returns as {@link #compute(Request, ValueBlock)} does. */
+  public <T extends @Nullable Object> T compute(
+      Request request, int attempts, ValueBlock<T> block) {
+    return valueOf(block, keeping -> retry(request, attempts, keeping));
+  }
+
+  private static <T> T valueOf(ValueBlock<T> block, Function<Block, Result> run) {
+    AtomicReference<T> value = new AtomicReference<>();
+    Result result = run.apply(tx -> value.set(block.run(tx)));
+    if (result.repeated()) {
+      throw new AlreadyCommittedException(result);
+    }
+    return value.get();
+  }
+
   /** The highest try that the node lists, from a number on. All tries before that have aborted. */
   private int latestTry(String key, int from) {
     String prefix = Names.gidOfTry(key, from).replaceFirst("[0-9]+$", "");
@@ -164,12 +194,13 @@ public final class Handfast {
    * @param ticket the request's header {@code Handfast-Join}, or null if it has none
    * @throws CallRefusedException if that is missing or malformed
    */
-  public JoinedTransaction join(String ticket) {
+  public JoinedTransaction join(@Nullable String ticket) {
     return join(ticket, null, null);
   }
 
   /** Joins, and continues the trace in the request's headers, unless there is a current span. */
-  public JoinedTransaction join(String ticket, String traceparent, String tracestate) {
+  public JoinedTransaction join(
+      @Nullable String ticket, @Nullable String traceparent, @Nullable String tracestate) {
     return new JoinedTransaction(new Callee(this, ticket, Trace.headers(traceparent, tracestate)));
   }
 
@@ -219,7 +250,7 @@ public final class Handfast {
    *
    * @throws ProblemException with the code {@code too_late} if the run no longer waits for it
    */
-  public Receipt signal(String gid, String name, Object data) {
+  public Receipt signal(String gid, String name, @Nullable Object data) {
     Map<String, Object> body = new HashMap<>(Map.of("name", name));
     body.put("data", Json.parse(Values.plainJson(codec, data)));
     return command(gid, ":signal", body);
@@ -299,7 +330,7 @@ public final class Handfast {
      * The bearer token. The default, also for null, is the token in the file that {@code
      * HANDFAST_TOKEN_FILE} names, or else none.
      */
-    public Builder token(String token) {
+    public Builder token(@Nullable String token) {
       String checked = Transport.checkToken(token);
       return tokenSupplier(token == null ? null : () -> checked);
     }
@@ -310,7 +341,7 @@ public final class Handfast {
     }
 
     /** Gives the token for each request, on its thread. If it throws, the request is not sent. */
-    public Builder tokenSupplier(Supplier<String> token) {
+    public Builder tokenSupplier(@Nullable Supplier<@Nullable String> token) {
       this.token = token;
       return this;
     }
@@ -342,7 +373,7 @@ public final class Handfast {
     }
 
     /** Sends the requests, for example with other certificates. It must not follow redirects. */
-    public Builder httpClient(HttpClient http) {
+    public Builder httpClient(@Nullable HttpClient http) {
       this.http = http;
       return this;
     }
@@ -351,7 +382,7 @@ public final class Handfast {
      * Gives {@code traceparent} and {@code tracestate} (W3C Trace Context) for each request, on its
      * thread. The default is OpenTelemetry's current span, if that library is on the class path.
      */
-    public Builder trace(Supplier<Map<String, String>> headers) {
+    public Builder trace(@Nullable Supplier<Map<String, String>> headers) {
       this.trace = headers;
       return this;
     }

@@ -4,6 +4,9 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Guard;
+import java.sql.SQLException;
 import java.util.Map;
 
 /** Loading this class gives {@link Internals} its instance. */
@@ -20,6 +23,13 @@ final class InternalAccess extends Internals {
   @Override
   public int errorStatus(Transaction transaction) {
     return transaction.errorStatus;
+  }
+
+  @Override
+  public void adopt(
+      Transaction transaction, String resource, BorrowedConnection connection, Guard guard)
+      throws SQLException {
+    transaction.adopt(resource, connection, guard);
   }
 
   @Override

@@ -6,12 +6,15 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * One request to a service that joins the transaction, for any HTTP client. Send the {@link
  * #headers}, and report each response. The transaction commits only if the last one has {@code
  * Handfast-Joined}, so after a gateway's 307 or 503 you may repeat the request with these headers.
  */
+@NullMarked
 public final class JoinCall {
   /** The header of the request that has the ticket. */
   public static final String JOIN_HEADER = "Handfast-Join";
@@ -57,7 +60,7 @@ public final class JoinCall {
    * @throws IllegalStateException if a successful response lacks the header, or the header belongs
    *     to another call
    */
-  public void responded(int status, List<String> joined) {
+  public void responded(int status, @Nullable List<String> joined) {
     List<String> values =
         Arrays.stream((joined == null ? "" : String.join(",", joined)).split(","))
             .map(String::strip)

@@ -6,12 +6,15 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * The part of a called service in its caller's transaction. It takes sessions, deliveries and
  * further calls. Call {@link #prepare} or {@link #end} before any byte of the response is sent.
  * Later work, as in a streamed body, throws, and aborts the transaction unless that has committed.
  */
+@NullMarked
 public final class JoinedTransaction extends Transaction implements AutoCloseable {
   private final Callee callee;
   private final ReentrantLock ending = new ReentrantLock();
@@ -98,7 +101,7 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
    *
    * @param cause the reason, or null. After a deadlock, the caller may try again.
    */
-  public void abort(Throwable cause) {
+  public void abort(@Nullable Throwable cause) {
     ending.lock();
     try {
       if (!hasEnded) {

@@ -1,11 +1,14 @@
 package dev.handfast;
 
 import java.util.concurrent.locks.ReentrantLock;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A transaction that you end yourself, from any thread. Only the first {@link #commit} or {@link
  * #abort} has an effect, and later ones repeat its result.
  */
+@NullMarked
 public final class OpenTransaction extends Transaction implements AutoCloseable {
   private final Opener opener;
   private final ReentrantLock ending = new ReentrantLock();
@@ -68,7 +71,7 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
    * @throws UnknownOutcomeException if an earlier commit has an unknown outcome
    * @throws IllegalStateException if the transaction has committed
    */
-  public AbortedException abort(Throwable cause) {
+  public AbortedException abort(@Nullable Throwable cause) {
     ending.lock();
     try {
       if (!hasEnded()) {

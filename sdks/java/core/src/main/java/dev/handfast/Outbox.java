@@ -88,10 +88,8 @@ public final class Outbox {
     private void runLocally(Work work) throws Exception {
       try (LocalTransaction local = LocalTransaction.begin(database.dataSource())) {
         // First, so that the mark ends with the work, whatever ends the transaction.
-        isMarked = Barrier.mark(local, opener.gid());
-        if (!isMarked) {
-          throw new SQLException("the local transaction comes after the node has asked for it");
-        }
+        mark(local);
+        local.guard().addOpening(() -> mark(local));
         tx.watch(local.guard());
         local.commitAfter(
             connection -> {
@@ -103,6 +101,13 @@ public final class Outbox {
               local.checkNotFailed();
               hasWorked = true;
             });
+      }
+    }
+
+    private void mark(LocalTransaction local) throws SQLException {
+      isMarked = Barrier.mark(local, opener.gid());
+      if (!isMarked) {
+        throw new SQLException("the local transaction comes after the node has asked for it");
       }
     }
 

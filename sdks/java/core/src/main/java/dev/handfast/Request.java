@@ -5,14 +5,17 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.stream.Collectors;
+import org.jspecify.annotations.NullMarked;
 
 /**
  * Describes a transaction, with the fields of the HTTP API. It is immutable: each method returns a
  * copy.
  */
+@NullMarked
 public final class Request extends Fields {
   // The node's defaults.
   static final Duration DEFAULT_VOTES = Duration.ofSeconds(5);
@@ -65,6 +68,16 @@ public final class Request extends Fields {
   /** {@code serializable}, or for a whole transaction that only reads, {@code snapshot}. */
   public Request isolation(String isolation) {
     return new Request(plus("isolation", isolation));
+  }
+
+  /** The isolation across its databases. */
+  public Request isolation(Isolation isolation) {
+    return isolation(isolation.name().toLowerCase(Locale.ROOT));
+  }
+
+  /** When the node responds to the commit. */
+  public Request ack(Ack ack) {
+    return ack(ack.name().toLowerCase(Locale.ROOT));
   }
 
   /**

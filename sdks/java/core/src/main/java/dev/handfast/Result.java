@@ -7,8 +7,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Stream;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.NullUnmarked;
+import org.jspecify.annotations.Nullable;
 
 /** A transaction that has committed. */
+@NullMarked
 public final class Result {
   /**
    * The rows of a statement.
@@ -16,7 +20,7 @@ public final class Result {
    * @param columns their names
    * @param rows each with a string, number, boolean, list or null for each column
    */
-  public record Rows(List<String> columns, List<List<Object>> rows) {}
+  public record Rows(List<String> columns, List<List<@Nullable Object>> rows) {}
 
   private final String gid;
   private final boolean repeated;
@@ -41,11 +45,13 @@ public final class Result {
   }
 
   /** The output of a step, wait or reservation, with all digits. It is null if there is none. */
+  @NullUnmarked
   public <T> T output(String branch, Class<T> type) {
     return output(branch, (Type) type);
   }
 
   /** The output as a generic type. */
+  @NullUnmarked
   public <T> T output(String branch, Type type) {
     JsonObject found = Outcome.branchOf(view, branch);
     if (found == null) {

@@ -14,32 +14,44 @@ final class Session {
   private final BorrowedConnection connection;
   private final JsonObject statements;
 
-  /** Begins the branch. After a failure, it has given the connection up. */
-  Session(String resource, DataSource pool, int isolation, JsonObject statements)
+  /** Begins the branch in a new transaction. After a failure, it has given the connection up. */
+  Session(String resource, BorrowedConnection connection, int isolation, JsonObject statements)
       throws SQLException {
-    this.resource = resource;
-    this.pool = pool;
-    this.statements = statements;
-    this.connection = BorrowedConnection.take(pool);
+    this(resource, connection, new Guard(connection), statements);
     boolean hasBegun = false;
+    try {
+      connection.begin(isolation);
+      sendBegin();
+      guard.addOpening(this::sendBegin);
+      hasBegun = true;
+    } finally {
+      if (!hasBegun) {
+        connection.destroy();
+      }
+    }
+  }
+
+  /** For a transaction that is running already, and needs {@link #sendBegin}. */
+  Session(String resource, BorrowedConnection connection, Guard guard, JsonObject statements) {
+    this.resource = resource;
+    this.pool = connection.pool();
+    this.statements = statements;
+    this.connection = connection;
+    this.guard = guard;
+  }
+
+  void sendBegin() throws SQLException {
     try {
       String database = statements.text("database");
       if (!connection.dialect().name().equalsIgnoreCase(database)) {
         throw new SQLException(
             "the resource is a " + database + " database, and the DataSource is not");
       }
-      connection.begin(isolation);
       // With autocommit off, PostgreSQL's driver sends its own.
       connection.send(
           statements.texts("begin").stream().filter(sql -> !sql.equals("BEGIN")).toList());
-      guard = new Guard(connection);
-      hasBegun = true;
     } catch (SQLException e) {
       throw failure("begin", e);
-    } finally {
-      if (!hasBegun) {
-        connection.destroy();
-      }
     }
   }
 

@@ -1,6 +1,8 @@
 package dev.handfast;
 
 import dev.handfast.internal.Interrupts;
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
 import dev.handfast.internal.jdbc.SqlErrors;
 import java.io.IOException;
@@ -27,6 +29,8 @@ import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.NullUnmarked;
 
 /**
  * An open transaction, as its block sees it. It is safe for concurrent use.
@@ -34,6 +38,7 @@ import javax.sql.DataSource;
  * <p>If one of its methods fails, the transaction aborts, even if the block catches the exception.
  * After the block, they throw {@link IllegalStateException}.
  */
+@NullMarked
 public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   /** A branch that was added in a savepoint. The node cannot take one back, so it waits here. */
   private record HeldBranch(Branch branch, Map<String, Object> body, AtomicBoolean isDropped) {}
@@ -104,10 +109,9 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
             Session session = sessions.get(name);
             if (session == null) {
               Objects.requireNonNull(pool, "the DataSource is null");
-              session = new Session(resource, pool, isolation, member.addSession(name, resource));
-              sessions.put(name, session);
-              session.guard.onLateSql(this::noteLateWork);
-              guards.add(session.guard);
+              JsonObject statements = member.addSession(name, resource);
+              session = new Session(resource, BorrowedConnection.take(pool), isolation, statements);
+              register(name, session);
             } else if (session.pool != pool || !session.resource.equals(resource)) {
               throw new IllegalArgumentException(
                   "`"
@@ -124,10 +128,49 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
         });
   }
 
+  private void register(String name, Session session) {
+    sessionsLock.lock();
+    try {
+      sessions.put(name, session);
+    } finally {
+      sessionsLock.unlock();
+    }
+    session.guard.onLateSql(this::noteLateWork);
+    guards.add(session.guard);
+  }
+
+  /** See {@code Internals.adopt}. */
+  final void adopt(String resource, BorrowedConnection connection, Guard guard)
+      throws SQLException {
+    track(
+        () -> {
+          Session session =
+              new Session(resource, connection, guard, member.addSession(resource, resource));
+          register(resource, session);
+          beginLate(session);
+          guard.addOpening(session::sendBegin);
+          return null;
+        });
+  }
+
+  /** The rollback of an open savepoint takes the branch's mark away, so that is written again. */
+  private void beginLate(Session session) throws SQLException {
+    session.sendBegin();
+    session.guard.onRollback(
+        maker -> {
+          try {
+            beginLate(session);
+          } catch (SQLException e) {
+            fail(e);
+          }
+        });
+  }
+
   /**
    * Does a step now, which an abort undoes, and returns its output. For {@link Branch#waiting}, it
    * waits now, and returns the signal's data.
    */
+  @NullUnmarked
   public final <T> T step(Branch step, Class<T> output) {
     return track(
         () -> {

@@ -139,6 +139,8 @@ class OpenApiTest {
   private static Object sample(Class<?> type) {
     if (type.isArray()) {
       return java.lang.reflect.Array.newInstance(type.getComponentType(), 0);
+    } else if (type.isEnum()) {
+      return type.getEnumConstants()[0];
     }
     return type == int.class
         ? 1

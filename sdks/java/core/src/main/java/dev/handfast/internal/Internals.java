@@ -6,6 +6,9 @@ import dev.handfast.JsonCodec;
 import dev.handfast.SagaRun;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
+import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Guard;
+import java.sql.SQLException;
 import java.util.Map;
 
 /** Gives the SDK's other packages what the public types keep from applications. */
@@ -43,6 +46,14 @@ public abstract class Internals {
 
   /** The status of the last call to a service that has responded with an error, or 0. */
   public abstract int errorStatus(Transaction transaction);
+
+  /**
+   * Makes a guarded connection with autocommit off a session. Only on PostgreSQL may it have done
+   * work already. After a failure, the caller must still destroy it.
+   */
+  public abstract void adopt(
+      Transaction transaction, String resource, BorrowedConnection connection, Guard guard)
+      throws SQLException;
 
   /** A copy of the run, whose request to the node has these headers. */
   public abstract SagaRun withHeaders(SagaRun run, Map<String, String> headers);

@@ -86,6 +86,7 @@ public final class Database {
   public <T> T fenced(Fence fence, Work<T> work) throws SQLException {
     try (LocalTransaction local = LocalTransaction.begin(source)) {
       FenceGuard.pass(local.sql(), fence);
+      local.guard().addOpening(() -> FenceGuard.pass(local.sql(), fence));
       return local.commitAfter(work::run, result -> local.checkNotFailed());
     } catch (SQLException | RuntimeException e) {
       throw e;

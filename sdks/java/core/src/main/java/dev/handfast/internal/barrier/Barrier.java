@@ -13,6 +13,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLTransientException;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
@@ -48,10 +49,12 @@ public record Barrier(DataSource source, JsonCodec codec) {
         local.commit();
         return known;
       }
+      local.guard().addOpening(() -> claimAgain(local, call, row));
       try {
         // Behind the barrier, so that a repeated call gets its answer whoever holds the lock.
         if (fenceOrNull != null) {
           FenceGuard.pass(local.sql(), fenceOrNull);
+          local.guard().addOpening(() -> FenceGuard.pass(local.sql(), fenceOrNull));
         }
         if (local.sql().isMysql()) {
           // MySQL refuses a commit only in an XA transaction, which clusters and proxies lack.
@@ -93,6 +96,14 @@ public record Barrier(DataSource source, JsonCodec codec) {
     BarrierRow row = BarrierRow.claim(local.sql(), call.gid(), call.branch(), call.keep());
     row.checkNotPartlyCommitted();
     return row;
+  }
+
+  private static void claimAgain(LocalTransaction local, ServiceCall call, BarrierRow first)
+      throws SQLException {
+    BarrierRow row = claim(local, call);
+    if (row.meet(call.kind()) != null || !Arrays.equals(row.output(), first.output())) {
+      throw new SQLTransientException("another call of the branch has come first");
+    }
   }
 
   private static boolean isBeginning(ServiceCall call) {

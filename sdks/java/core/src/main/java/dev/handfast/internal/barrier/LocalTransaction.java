@@ -142,7 +142,7 @@ public final class LocalTransaction implements AutoCloseable {
   }
 
   /** These classes are a constraint, a failed transaction, a conflict, and a trigger's error. */
-  private static boolean isRefusedCommit(SQLException e) {
+  public static boolean isRefusedCommit(SQLException e) {
     String state = e.getSQLState();
     // 40003 is "statement completion unknown".
     return state != null && state.matches("(23|25|40|P0)...") && !state.equals("40003");

@@ -20,6 +20,7 @@ public final class BorrowedConnection {
   private boolean hadAutoCommit;
   private int isolationToRestore = Connection.TRANSACTION_NONE;
   private volatile boolean isExposed;
+  private boolean isReadOnly;
   private boolean hasEnded;
 
   private BorrowedConnection(DataSource pool, Connection raw) {
@@ -28,6 +29,20 @@ public final class BorrowedConnection {
   }
 
   public static BorrowedConnection take(DataSource pool) throws SQLException {
+    BorrowedConnection taken = takeAny(pool, false);
+    if (taken.dialect == null) {
+      try {
+        taken.dialect = Dialect.of(taken.raw);
+      } finally {
+        taken.release();
+      }
+    }
+    return taken;
+  }
+
+  /** Also takes a connection to another kind of database, whose {@link #dialect} is null. */
+  public static BorrowedConnection takeAny(DataSource pool, boolean isReadOnly)
+      throws SQLException {
     Connection raw = pool.getConnection();
     if (Handle.isHandle(raw)) {
       throw new SQLException(
@@ -35,13 +50,26 @@ public final class BorrowedConnection {
     }
     BorrowedConnection taken = new BorrowedConnection(pool, raw);
     try {
-      taken.dialect = Dialect.of(raw);
+      if (isReadOnly) {
+        // First, because a lazy connection chooses its replica at the first other call.
+        taken.hintReadOnly();
+      }
+      taken.dialect = Dialect.find(raw);
       taken.hadAutoCommit = raw.getAutoCommit();
       return taken;
     } catch (SQLException | RuntimeException e) {
       taken.destroy();
       throw e;
     }
+  }
+
+  private void hintReadOnly() {
+    // Some drivers refuse the hint.
+    isReadOnly = succeeds(() -> raw.setReadOnly(true));
+  }
+
+  public DataSource pool() {
+    return pool;
   }
 
   public Connection raw() {
@@ -90,8 +118,15 @@ public final class BorrowedConnection {
 
   /** Returns the connection to its pool. No transaction may be open: autocommit would commit it. */
   public void release() {
-    if (hasEnded || isExposed) {
+    if (isExposed) {
       destroy();
+    }
+    releaseEvenIfExposed();
+  }
+
+  /** For a transaction that is the application's alone, which it would also release so. */
+  public void releaseEvenIfExposed() {
+    if (hasEnded) {
       return;
     }
     try {
@@ -100,6 +135,9 @@ public final class BorrowedConnection {
       }
       if (raw.getAutoCommit() != hadAutoCommit) {
         raw.setAutoCommit(hadAutoCommit);
+      }
+      if (isReadOnly) {
+        raw.setReadOnly(false);
       }
       raw.close();
       hasEnded = true;

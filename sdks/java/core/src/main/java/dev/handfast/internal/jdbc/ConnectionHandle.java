@@ -68,6 +68,7 @@ final class ConnectionHandle extends Handle {
     }
     String sql = verb + " handfast_savepoint_" + own.number();
     return guard.execute(
+        sql,
         SqlEffect.of(sql, guard.dialect()),
         null,
         () -> {

@@ -9,13 +9,21 @@ public enum Dialect {
   MYSQL;
 
   public static Dialect of(Connection connection) throws SQLException {
-    String product = connection.getMetaData().getDatabaseProductName();
-    return switch (product) {
+    Dialect dialect = find(connection);
+    if (dialect == null) {
+      throw new SQLException(
+          "Handfast needs PostgreSQL, MariaDB or MySQL, and this is "
+              + connection.getMetaData().getDatabaseProductName());
+    }
+    return dialect;
+  }
+
+  /** Returns null for any other kind of database. */
+  static Dialect find(Connection connection) throws SQLException {
+    return switch (connection.getMetaData().getDatabaseProductName()) {
       case "PostgreSQL" -> POSTGRES;
       case "MySQL", "MariaDB" -> MYSQL;
-      default ->
-          throw new SQLException(
-              "Handfast needs PostgreSQL, MariaDB or MySQL, and this is " + product);
+      default -> null;
     };
   }
 }

@@ -37,6 +37,9 @@ public final class Guard {
 
   private final BorrowedConnection connection;
   private final Connection handle;
+  private final LockPrelude prelude;
+  private volatile StaleReads staleReads;
+  private volatile boolean mayHaveFailed;
   // It is held while a statement runs. A monitor would pin a virtual thread before Java 24.
   private final ReentrantLock turn = new ReentrantLock();
   private final Set<Statement> statements = Collections.newSetFromMap(new IdentityHashMap<>());
@@ -57,6 +60,7 @@ public final class Guard {
   /** Guards a connection whose transaction has begun, with autocommit off. */
   public Guard(BorrowedConnection connection) {
     this.connection = connection;
+    this.prelude = new LockPrelude(this, connection);
     this.handle = ConnectionHandle.create(this, connection);
   }
 
@@ -79,6 +83,28 @@ public final class Guard {
     if (refusal != null && (sql == null || !Reads.onlyReads(sql, dialect()))) {
       throw new SQLException(refusal, READ_ONLY_TRANSACTION);
     }
+  }
+
+  /**
+   * Notes statements that the SDK has sent before the application's: see {@link LockPrelude}.
+   *
+   * @param opening repeats them, and fails if their result differs
+   */
+  public void addOpening(Precaution opening) {
+    prelude.addOpening(opening);
+  }
+
+  /** Notes the start or the end of one of several methods: see {@link StaleReads}. */
+  public void noteMethod(boolean isRunning) {
+    if (staleReads == null) {
+      staleReads = new StaleReads(this, connection);
+    }
+    staleReads.noteMethod(isRunning);
+  }
+
+  /** Whether a statement has failed, or the application may have sent one unseen. */
+  public boolean mayHaveFailed() {
+    return mayHaveFailed;
   }
 
   /** The connection as the application sees it. */
@@ -176,6 +202,8 @@ public final class Guard {
 
   void expose() {
     connection.expose();
+    prelude.end();
+    mayHaveFailed = true;
   }
 
   void takePrecaution() throws SQLException {
@@ -213,6 +241,7 @@ public final class Guard {
       }
       return result;
     } catch (SQLException e) {
+      mayHaveFailed = true;
       noteConflict(e);
       if (cutOff == null && SqlErrors.isCutOff(e)) {
         cutOff = e;
@@ -236,18 +265,26 @@ public final class Guard {
     }
   }
 
-  /** Sends a statement, unless that would end the transaction or write outside it. */
-  Object execute(SqlEffect effect, Statement statement, DriverCall send) throws SQLException {
+  /**
+   * Sends a statement, unless that would end the transaction or write outside it.
+   *
+   * @param sql null for a call that writes without a text
+   */
+  Object execute(String sql, SqlEffect effect, Statement statement, DriverCall send)
+      throws SQLException {
     return callForSql(
         () -> {
           admit(effect);
+          if (staleReads != null) {
+            staleReads.check(sql);
+          }
           if (effect.kind() == SqlEffect.Kind.OPAQUE) {
             takePrecaution();
           }
           Object result;
           try {
             running = statement;
-            result = send.run();
+            result = prelude.send(sql, send);
           } catch (SQLException e) {
             running = null;
             noteConflict(e);
@@ -273,7 +310,7 @@ public final class Guard {
 
   /** Makes the transaction fail, because the application has tried to end it. It always throws. */
   Object forbid(String action) throws SQLException {
-    return execute(SqlEffect.forbidden(action), null, null);
+    return execute(null, SqlEffect.forbidden(action), null, null);
   }
 
   private void admit(SqlEffect effect) throws SQLException {
@@ -298,7 +335,7 @@ public final class Guard {
     }
   }
 
-  private SQLException fail(String why, SQLException cause) {
+  SQLException fail(String why, Exception cause) {
     SQLException error = new SQLException(why, INVALID_TRANSACTION_STATE, cause);
     failure = Objects.requireNonNullElse(failure, error);
     return error;
@@ -338,6 +375,10 @@ public final class Guard {
   }
 
   private void noteSavepoint(SqlEffect done) {
+    if (done.kind().compareTo(SqlEffect.Kind.SAVEPOINT) < 0) {
+      return;
+    }
+    List<Runnable> due = new ArrayList<>();
     synchronized (savepoints) {
       switch (done.kind()) {
         case SAVEPOINT ->
@@ -348,11 +389,13 @@ public final class Guard {
           savepoints.subList(at + 1, savepoints.size()).clear();
           OpenSavepoint target = savepoints.get(at);
           List<Consumer<Thread>> undone = hooks.subList(target.earlierHooks(), hooks.size());
-          undone.forEach(hook -> hook.accept(target.maker()));
+          undone.forEach(hook -> due.add(() -> hook.accept(target.maker())));
           undone.clear();
         }
         default -> {}
       }
     }
+    // A hook may send a statement, or add a hook.
+    due.forEach(Runnable::run);
   }
 }

@@ -63,7 +63,7 @@ class Handle implements InvocationHandler {
       return statement;
     } else if (ROW_WRITES.contains(name)) {
       guard.checkAccess(null);
-      return guard.execute(SqlEffect.NONE, null, () -> forward(method, args));
+      return guard.execute(null, SqlEffect.NONE, null, () -> forward(method, args));
     }
     return wrap(proxy, guard.call(() -> forward(method, args)));
   }

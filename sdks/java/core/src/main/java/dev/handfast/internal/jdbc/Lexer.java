@@ -11,6 +11,10 @@ final class Lexer {
     this.isPostgres = dialect == Dialect.POSTGRES;
   }
 
+  int position() {
+    return at;
+  }
+
   boolean hasMore() {
     return at < sql.length();
   }

@@ -1,5 +1,7 @@
 package dev.handfast.internal.jdbc;
 
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 
@@ -13,7 +15,45 @@ final class Reads {
   private static final Set<String> OUTER_VERBS = Set.of("with", "explain", "declare");
   private static final Set<String> WRITES = Set.of("insert", "update", "delete", "merge");
 
+  private static final Set<String> QUERY_VERBS = Set.of("select", "with", "table", "values");
+  private static final Set<String> VERBS_WITHOUT_ROWS =
+      Set.of("set", "reset", "show", "savepoint", "release", "rollback");
+  // These mark FOR UPDATE, FOR SHARE, LOCK IN SHARE MODE, and MySQL's named locks.
+  private static final Set<String> LOCK_WORDS = Set.of("update", "share", "get_lock");
+
+  /** What a statement does with rows. */
+  enum Access {
+    PLAIN_READ,
+    TABLE_LOCK,
+    ROW_LOCK_OR_WRITE
+  }
+
   private Reads() {}
+
+  /** Lists the statements of a text that use rows. Null is a text that writes. */
+  static List<Access> accessesOf(String sql, Dialect dialect) {
+    if (sql == null) {
+      return List.of(Access.ROW_LOCK_OR_WRITE);
+    }
+    List<Access> found = new ArrayList<>();
+    String verb = null;
+    for (Lexer tokens = new Lexer(sql, dialect); tokens.hasMore(); ) {
+      String token = tokens.next().toLowerCase(Locale.ROOT);
+      if (token.isEmpty() || token.equals(";")) {
+        verb = null;
+      } else if (verb == null && !token.equals("(")) {
+        verb = token;
+        if (QUERY_VERBS.contains(verb)) {
+          found.add(Access.PLAIN_READ);
+        } else if (!VERBS_WITHOUT_ROWS.contains(verb)) {
+          found.add(verb.equals("lock") ? Access.TABLE_LOCK : Access.ROW_LOCK_OR_WRITE);
+        }
+      } else if (verb != null && QUERY_VERBS.contains(verb) && LOCK_WORDS.contains(token)) {
+        found.set(found.size() - 1, Access.ROW_LOCK_OR_WRITE);
+      }
+    }
+    return found;
+  }
 
   static boolean onlyReads(String sql, Dialect dialect) {
     String verb = null;
