@@ -17,7 +17,9 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.jta.JtaTransactionManager;
 
@@ -34,6 +36,18 @@ final class Applications {
   @EnableTransactionManagement
   @ImportAutoConfiguration(NarayanaAutoConfiguration.class)
   static final class WithNarayana {}
+
+  @EnableTransactionManagement
+  static final class WithSpring {
+    @Bean
+    static JdbcTransactionManager transactionManager(DataSource payers) {
+      return new JdbcTransactionManager(payers);
+    }
+  }
+
+  static ConfigurableApplicationContext spring(Bank payers, Bank payees) {
+    return start(WithSpring.class, Map.of(), payers, payees, (beans, bank) -> hikari(bank));
+  }
 
   static ConfigurableApplicationContext handfast(Bank payers, Bank payees, String node) {
     Map<String, Object> properties =

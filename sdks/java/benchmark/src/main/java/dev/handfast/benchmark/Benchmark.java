@@ -16,7 +16,8 @@ import java.util.concurrent.ThreadLocalRandom;
 import org.springframework.util.FileSystemUtils;
 
 /**
- * Measures transfers between two PostgreSQL databases, with Handfast and with Narayana.
+ * Measures transfers between two PostgreSQL databases, with Handfast and with Narayana; and before
+ * that, {@link OneDatabase}.
  *
  * <p>{@code benchmark/run} starts it. It fails if the books are wrong, or below the floor.
  */
@@ -39,7 +40,7 @@ public final class Benchmark {
     String variable = "HANDFAST_TEST_POSTGRES";
     String[] servers = Objects.requireNonNull(System.getenv(variable), variable).split(",");
     Path log = Files.createTempDirectory("narayana-");
-    double ratio;
+    boolean holdsFloors;
     try (var payers = new Bank(servers[0]);
         var payees = new Bank(servers[1]);
         var node =
@@ -48,14 +49,19 @@ public final class Benchmark {
                 .resource("payees", payees.nodeAddress())
                 .build();
         var ours = Applications.handfast(payers, payees, node.url());
+        var plain = Applications.spring(payers, payees);
         var theirs = Applications.narayana(payers, payees, log)) {
       var benchmark = new Benchmark(ours.getBean(Transfers.class), theirs.getBean(Transfers.class));
-      ratio = benchmark.run();
+      double localRatio = OneDatabase.compare(benchmark.handfast, plain.getBean(Transfers.class));
+      holdsFloors = localRatio >= OneDatabase.FLOOR;
+      if (!Boolean.getBoolean("localOnly")) {
+        holdsFloors &= benchmark.run() >= FLOOR;
+      }
       benchmark.checkBooks(payers, payees);
     } finally {
       FileSystemUtils.deleteRecursively(log);
     }
-    System.exit(ratio < FLOOR ? 1 : 0);
+    System.exit(holdsFloors ? 0 : 1);
   }
 
   /** Returns the ratio with the most callers. */

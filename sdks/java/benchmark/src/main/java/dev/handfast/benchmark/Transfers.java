@@ -21,4 +21,10 @@ class Transfers {
     payers.update(ADD, -1, payer);
     payees.update(ADD, 1, payee);
   }
+
+  @Transactional
+  public void transferWithin(int payer, int payee) {
+    payers.update(ADD, -1, payer);
+    payers.update(ADD, 1, payee);
+  }
 }

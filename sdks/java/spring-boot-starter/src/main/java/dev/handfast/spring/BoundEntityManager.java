@@ -2,10 +2,11 @@ package dev.handfast.spring;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.RollbackException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import org.hibernate.FlushMode;
-import org.hibernate.Session;
 import org.hibernate.SessionEventListener;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
@@ -13,6 +14,7 @@ import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
@@ -28,12 +30,13 @@ final class BoundEntityManager implements ThreadResource {
   private final ManagedTransaction transaction;
   private final AtomicLong statements = new AtomicLong();
   private final AtomicInteger flushes = new AtomicInteger();
+  private final AtomicBoolean isUsedSinceFlush = new AtomicBoolean();
 
   /** What was on the thread before, as with open-in-view; or null. */
   private final EntityManagerHolder earlier;
 
   private final EntityManagerHolder holder;
-  private final Session session;
+  private final SessionImplementor session;
   private final boolean isOwn;
   private final Object dialectState;
 
@@ -49,19 +52,26 @@ final class BoundEntityManager implements ThreadResource {
     isOwn = earlier == null || !earlier.getEntityManager().isOpen();
     EntityManager entities =
         isOwn ? info.createNativeEntityManager(null) : earlier.getEntityManager();
-    session = entities.unwrap(Session.class);
+    session = entities.unwrap(SessionImplementor.class);
     session.joinTransaction();
     if (!session.isJoinedToTransaction()) {
       throw new CannotCreateTransactionException(
           "The persistence unit `" + info.getPersistenceUnitName() + "` needs the type JTA");
     }
-    session.addEventListeners(new Counter(statements, flushes));
+    session.addEventListeners(new Counter(statements, flushes, isUsedSinceFlush));
     boolean isReadOnly = transaction.branches().isReadOnly();
     dialectState = dialect.prepareTransaction(entities, isReadOnly, null);
     if (isOwn && isReadOnly) {
       session.setDefaultReadOnly(true);
     }
-    holder = new EntityManagerHolder(entities);
+    holder =
+        new EntityManagerHolder(entities) {
+          @Override
+          public EntityManager getEntityManager() {
+            isUsedSinceFlush.set(true);
+            return entities;
+          }
+        };
     holder.setSynchronizedWithTransaction(true);
     transaction.applyTimeout(holder);
     TransactionSynchronizationManager.unbindResourceIfPossible(factory);
@@ -76,6 +86,33 @@ final class BoundEntityManager implements ThreadResource {
   @Override
   public void unbind() {
     TransactionSynchronizationManager.unbindResource(factory);
+  }
+
+  @Override
+  public void beforeCommit() {
+    isUsedSinceFlush.set(false);
+  }
+
+  @Override
+  public boolean flushAgainIfUsed() {
+    boolean isUsed = isUsedSinceFlush.getAndSet(false);
+    if (isUsed) {
+      session.beforeTransactionCompletion();
+    }
+    return isUsed;
+  }
+
+  @Override
+  public void forgetChanges() {
+    if (session.getHibernateFlushMode() != FlushMode.MANUAL) {
+      new EntityChanges(session).forget();
+    }
+  }
+
+  @Override
+  public RuntimeException wrap(RuntimeException failure) {
+    var cause = new RollbackException("Error while committing the transaction", failure);
+    return new TransactionSystemException("Could not commit JPA transaction", cause);
   }
 
   @Override
@@ -98,12 +135,12 @@ final class BoundEntityManager implements ThreadResource {
 
   @Override
   public boolean hasChanges() {
-    return session.isDirty();
+    return new EntityChanges(session).exist();
   }
 
   @Override
   public boolean isBusy() {
-    var context = session.unwrap(SessionImplementor.class).getPersistenceContextInternal();
+    var context = session.getPersistenceContextInternal();
     return flushes.get() > 0 || context.getCascadeLevel() > 0 || !context.isLoadFinished();
   }
 
@@ -124,7 +161,7 @@ final class BoundEntityManager implements ThreadResource {
       TransactionSynchronizationManager.bindResource(factory, earlier);
     }
     // After an unknown outcome, its entities may be wrong, and Hibernate still waits for the end.
-    if (isOwn || transaction.outcome() == Outcome.UNKNOWN) {
+    if (isOwn || !transaction.hasToldListeners()) {
       EntityManagerFactoryUtils.closeEntityManager(holder.getEntityManager());
     } else {
       holdChanges(false);
@@ -132,7 +169,8 @@ final class BoundEntityManager implements ThreadResource {
     }
   }
 
-  private record Counter(AtomicLong statements, AtomicInteger runningFlushes)
+  private record Counter(
+      AtomicLong statements, AtomicInteger runningFlushes, AtomicBoolean isUsedSinceFlush)
       implements SessionEventListener {
     @Override
     public void jdbcPrepareStatementStart() {
@@ -147,6 +185,7 @@ final class BoundEntityManager implements ThreadResource {
     @Override
     public void flushEnd(int entities, int collections) {
       runningFlushes.decrementAndGet();
+      isUsedSinceFlush.set(false);
     }
 
     @Override
@@ -156,7 +195,7 @@ final class BoundEntityManager implements ThreadResource {
 
     @Override
     public void partialFlushEnd(int entities, int collections) {
-      flushEnd(entities, collections);
+      runningFlushes.decrementAndGet();
     }
   }
 }

@@ -1,10 +1,8 @@
 package dev.handfast.spring;
 
 import dev.handfast.AbortedException;
-import dev.handfast.Handfast;
 import dev.handfast.JoinedTransaction;
 import dev.handfast.OpenTransaction;
-import dev.handfast.Request;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.Internals;
@@ -12,46 +10,62 @@ import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
+import org.springframework.core.NestedExceptionUtils;
+import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.dao.ConcurrencyFailureException;
 import org.springframework.transaction.CannotCreateTransactionException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.UnexpectedRollbackException;
 
 /**
- * The connections of one Spring transaction, and its transaction at the node. Both are taken at
- * their first use.
+ * The connections of one Spring transaction, and its transaction at the node.
  *
- * <p>The writes go either through the node or to one local connection, so they commit as one.
+ * <p>The writes go either through the node or to one local connection, so they commit as one. The
+ * first database begins locally, and is handed over to the node when a second participant appears.
  */
 final class Branches {
-  private final Supplier<Handfast> client;
+  static final int POOL_ISOLATION = Connection.TRANSACTION_NONE;
+
+  /** It is null if the transaction can only be local, or is the node's from the start. */
+  private final NodeLink node;
+
   private final boolean isReadOnly;
-  private final boolean isLocal;
   private final Map<ManagedDataSource, LocalConnection> locals = new LinkedHashMap<>();
-  private final Map<ManagedDataSource, Connection> sessions = new LinkedHashMap<>();
   private final PoolWaits waits = new PoolWaits();
+  private final Savepoints savepoints = new Savepoints();
+  private Map<ManagedDataSource, Connection> sessions = new LinkedHashMap<>();
+
+  /** The transaction of the only local connection, if that belongs to a resource. */
+  private PooledTransaction first;
+
+  /** Whether the sessions are those of a called service's request, which ends them. */
+  private boolean sharesSessions;
+
   private int isolation;
   private Transaction global;
   private String writeRefusal;
 
-  private Branches(Supplier<Handfast> client, boolean isReadOnly, boolean isLocal, int isolation) {
-    this.client = client;
+  private Branches(NodeLink node, boolean isReadOnly, int isolation, Transaction global) {
+    this.node = node;
     this.isReadOnly = isReadOnly;
-    this.isLocal = isLocal;
     this.isolation = isolation;
+    this.global = global;
   }
 
-  static Branches of(Supplier<Handfast> client, boolean isReadOnly, int isolation) {
-    return new Branches(client, isReadOnly, false, isolation);
+  static Branches of(NodeLink node, boolean isReadOnly, int isolation) {
+    return new Branches(node, isReadOnly, isolation, null);
   }
 
   /** For work in one database that must not involve the node. */
   static Branches local() {
-    return new Branches(null, false, true, Connection.TRANSACTION_NONE);
+    return new Branches(null, false, POOL_ISOLATION, null);
   }
 
   /** For a handler, an outbox or a fence, which has begun a local transaction. */
@@ -63,9 +77,43 @@ final class Branches {
 
   /** For a block, or for the request of a calling service. */
   static Branches in(Transaction global) {
-    var branches = new Branches(null, false, false, Connection.TRANSACTION_NONE);
-    branches.global = global;
-    return branches;
+    return new Branches(null, false, POOL_ISOLATION, global);
+  }
+
+  /** For an outermost method in the request that has these branches. */
+  Branches forMethod(boolean isReadOnly, int isolation) {
+    var method = new Branches(null, isReadOnly, isolation, global);
+    method.sessions = sessions;
+    method.sharesSessions = true;
+    return method;
+  }
+
+  Savepoints savepoints() {
+    return savepoints;
+  }
+
+  boolean isGlobal() {
+    return global != null;
+  }
+
+  boolean hasSessions() {
+    return !sessions.isEmpty();
+  }
+
+  /** The tag of its meter. */
+  String kind() {
+    return global == null ? "local" : isCalledService() ? "joined" : "global";
+  }
+
+  List<Connection> connections() {
+    List<Connection> all = new ArrayList<>(sessions.values());
+    locals.values().forEach(local -> all.add(local.handle()));
+    return all;
+  }
+
+  /** Tells the sessions that an outermost method of a called service begins or ends. */
+  void noteMethod(boolean isRunning) {
+    sessions.values().forEach(session -> Guard.of(session).noteMethod(isRunning));
   }
 
   PoolWaits waits() {
@@ -84,77 +132,128 @@ final class Branches {
   void refuseWrites(String message) {
     writeRefusal = message;
     sessions.values().forEach(session -> Guard.of(session).refuseWrites(message));
-    locals.values().forEach(local -> Guard.of(local.handle()).refuseWrites(message));
+    for (LocalConnection local : locals.values()) {
+      if (local.guard() != null) {
+        local.guard().refuseWrites(message);
+      }
+    }
   }
 
   boolean isCalledService() {
     return global instanceof JoinedTransaction;
   }
 
-  Connection connection(ManagedDataSource source, Duration timeLeft) throws SQLException {
-    if (isReadOnly || isLocal || source.resource() == null) {
-      return localConnection(source);
+  /** Whether this is an outermost method of a called service. */
+  boolean isCalledMethod() {
+    return sharesSessions;
+  }
+
+  Connection connection(ManagedDataSource source, Supplier<Duration> timeLeft) throws SQLException {
+    LocalConnection local = locals.get(source);
+    Connection known = local == null ? sessions.get(source) : local.handle();
+    if (known != null) {
+      return known;
     }
-    Connection session = sessions.get(source);
-    if (session == null) {
-      String resource = source.resource();
-      Transaction transaction = global(resource, timeLeft);
-      try {
-        session =
-            waits.time(
-                source, () -> transaction.join(resource, resource, source.pool(), isolation));
-      } catch (RuntimeException e) {
-        throw new CannotCreateTransactionException("`" + resource + "` could not join", e);
-      }
-      sessions.put(source, session);
+    boolean mayHaveBranches = global != null;
+    Connection added = addConnection(source, timeLeft);
+    if (writeRefusal != null) {
       refuseWrites(writeRefusal);
     }
+    savepoints.addConnection(added, mayHaveBranches);
+    return added;
+  }
+
+  private Connection addConnection(ManagedDataSource source, Supplier<Duration> timeLeft)
+      throws SQLException {
+    if (isReadOnly || (global == null && locals.isEmpty())) {
+      return beginAlone(source, timeLeft);
+    } else if (source.resource() == null) {
+      throw cannotMix(source, "the other work of this transaction", whyLocal());
+    }
+    String resource = source.resource();
+    Transaction transaction = global(resource, timeLeft.get());
+    Connection session;
+    try {
+      session =
+          waits.time(source, () -> transaction.join(resource, resource, source.pool(), isolation));
+    } catch (RuntimeException e) {
+      throw new CannotCreateTransactionException("`" + resource + "` could not join", e);
+    }
+    if (isCalledService()) {
+      Guard.of(session).noteMethod(sharesSessions);
+    }
+    sessions.put(source, session);
     return session;
   }
 
-  private Connection localConnection(ManagedDataSource source) throws SQLException {
-    LocalConnection local = locals.get(source);
-    if (local == null) {
-      if (!isReadOnly && !locals.isEmpty()) {
-        throw cannotMix(locals.keySet().iterator().next(), "`" + source.beanName() + "`");
-      } else if (!isReadOnly && global != null) {
-        throw cannotMix(source, "the other work of this transaction");
+  private Connection beginAlone(ManagedDataSource source, Supplier<Duration> timeLeft)
+      throws SQLException {
+    PooledTransaction pooled =
+        waits.time(source, () -> PooledTransaction.take(source.pool(), isReadOnly, isolation));
+    if (!isReadOnly && node != null && source.resource() != null) {
+      if (pooled.mustJoinAtStart() && !source.isLocalFirst()) {
+        try {
+          global = node.openUnlessAway(timeLeft.get(), source.resource());
+        } catch (RuntimeException e) {
+          pooled.rollBack();
+          throw e;
+        }
+        if (global != null) {
+          return handOver(source, pooled);
+        }
       }
-      local = waits.time(source, () -> LocalConnection.begin(source.pool(), isReadOnly, isolation));
-      locals.put(source, local);
-      refuseWrites(writeRefusal);
+      first = pooled;
     }
+    LocalConnection local = pooled.beginLocally();
+    locals.put(source, local);
     return local.handle();
   }
 
-  /** Opens the transaction at the node, if need be. Naming a first session saves a request. */
-  Transaction global(String firstResource, Duration timeLeft) {
+  private Connection handOver(ManagedDataSource source, PooledTransaction pooled) {
+    try {
+      Connection session = pooled.handOver(global, source.resource());
+      sessions.put(source, session);
+      return session;
+    } catch (SQLException | RuntimeException e) {
+      throw new CannotCreateTransactionException("`" + source.resource() + "` could not join", e);
+    }
+  }
+
+  /**
+   * Opens the transaction at the node, if need be, and makes the local connection its session.
+   *
+   * @param nextResource the resource that joins next, or null
+   */
+  Transaction global(String nextResource, Duration timeLeft) {
     if (global != null) {
       return global;
-    }
-    if (isLocal && locals.isEmpty()) {
+    } else if (node == null && locals.isEmpty()) {
       throw new IllegalTransactionStateException("Hibernate's own transaction takes no branches");
-    } else if (!isReadOnly && !locals.isEmpty()) {
-      String other = firstResource == null ? "other branches" : "`" + firstResource + "`";
-      throw cannotMix(locals.keySet().iterator().next(), other);
+    } else if (isReadOnly || locals.isEmpty()) {
+      global = node.open(timeLeft);
+      return global;
     }
-    Request request = Request.create();
-    request = firstResource == null ? request : request.sessions(firstResource);
-    request = timeLeft == null ? request : request.deadline(timeLeft);
-    try {
-      global = client.get().open(request);
-    } catch (RuntimeException e) {
-      // Even if it has opened unseen, it has no work, and nobody will commit it.
-      throw new CannotCreateTransactionException("The node has not opened a transaction", e);
+    ManagedDataSource source = locals.keySet().iterator().next();
+    String refusal = first == null ? whyLocal() : first.handOverRefusal();
+    if (refusal != null) {
+      String other = nextResource == null ? "other branches" : "`" + nextResource + "`";
+      throw cannotMix(source, other, refusal);
     }
+    String[] resources =
+        Stream.of(source.resource(), nextResource).filter(Objects::nonNull).toArray(String[]::new);
+    global = node.open(timeLeft, resources);
+    locals.remove(source);
+    handOver(source, first);
     return global;
   }
 
-  private RuntimeException cannotMix(ManagedDataSource local, String other) {
-    String reason =
-        isLocal
-            ? "a handler, an outbox or a fence works in one database only"
-            : "list it in `handfast.resources`";
+  private String whyLocal() {
+    return node == null && global == null
+        ? "a handler, an outbox or a fence works in one database only"
+        : "list it in `handfast.resources`";
+  }
+
+  private static RuntimeException cannotMix(ManagedDataSource local, String other, String reason) {
     return new IllegalTransactionStateException(
         "`" + local.beanName() + "` cannot commit as one with " + other + ": " + reason);
   }
@@ -162,11 +261,8 @@ final class Branches {
   /** Sets the level for later connections, and refuses if an earlier one has another. */
   void requireIsolation(int level) throws SQLException {
     boolean differs = false;
-    for (Connection session : sessions.values()) {
-      differs |= session.getTransactionIsolation() != level;
-    }
-    for (LocalConnection local : locals.values()) {
-      differs |= local.handle().getTransactionIsolation() != level;
+    for (Connection connection : connections()) {
+      differs |= connection.getTransactionIsolation() != level;
     }
     if (differs) {
       throw new IllegalTransactionStateException(
@@ -184,6 +280,9 @@ final class Branches {
     while (!locals.isEmpty()) {
       locals.remove(locals.keySet().iterator().next()).commit();
     }
+    if (sharesSessions) {
+      return;
+    }
     try {
       if (global instanceof OpenTransaction own) {
         own.commit();
@@ -193,11 +292,28 @@ final class Branches {
     } catch (UnknownOutcomeException e) {
       throw new UnknownTransactionOutcomeException(global.gid(), e);
     } catch (AbortedException e) {
-
-      throw isConflict(e)
-          ? new ConcurrencyFailureException(e.getMessage(), e)
-          : new UnexpectedRollbackException(e.getMessage(), e);
+      throw translate(e);
     }
+  }
+
+  /** What a database refuses at the prepare, it would refuse at the commit of a local one. */
+  private static RuntimeException translate(AbortedException abort) {
+    if (isConflict(abort)) {
+      return conflict(abort);
+    }
+    RuntimeException translated =
+        NestedExceptionUtils.getRootCause(abort) instanceof SQLException refusal
+                && String.valueOf(refusal.getSQLState()).startsWith("23")
+            ? LocalConnection.translate(refusal)
+            : null;
+    return translated != null
+        ? translated
+        : new UnexpectedRollbackException(abort.getMessage(), abort);
+  }
+
+  /** It has the type that Spring gives to a serialization failure, which retry rules name. */
+  static ConcurrencyFailureException conflict(AbortedException abort) {
+    return new CannotAcquireLockException(abort.getMessage(), abort);
   }
 
   /** The node also calls a passed deadline retryable, but that is no concurrency failure. */
@@ -223,6 +339,9 @@ final class Branches {
   AbortedException rollBack(Throwable cause) {
     locals.values().forEach(LocalConnection::rollBack);
     locals.clear();
+    if (sharesSessions) {
+      return null;
+    }
     try {
       if (global instanceof OpenTransaction own) {
         return own.abort(cause);

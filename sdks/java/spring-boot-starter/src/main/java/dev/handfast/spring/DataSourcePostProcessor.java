@@ -5,10 +5,12 @@ import java.sql.SQLException;
 import java.util.HashSet;
 import java.util.List;
 import javax.sql.DataSource;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 
 /**
  * Puts a {@link ManagedDataSource} in the place of each DataSource bean. It also does so for those
@@ -28,6 +30,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
     boolean needsNode =
         !resources.isEmpty()
             || !properties.join().paths().isEmpty()
+            || !properties.join().optionalPaths().isEmpty()
             || !properties.join().services().isEmpty();
     if (needsNode && properties.url() == null) {
       throw new IllegalStateException("`handfast.resources` and `.join` need `handfast.url`");
@@ -40,9 +43,13 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
         && !ManagedDataSource.isBehind(pool)
         && !properties.ignoredDataSources().contains(name)) {
       var manager = beans.getBean(HandfastTransactionManager.class);
-      var managed = new ManagedDataSource(manager, name, properties.resources().get(name), pool);
+      var managed = new ManagedDataSource(manager, name, properties, pool);
       manager.manage(managed);
       return managed;
+    } else if (bean instanceof LazyConnectionDataSourceProxy lazy
+        && ManagedDataSource.isBehind(lazy)
+        && new DirectFieldAccessor(lazy).getPropertyValue("readOnlyDataSource") != null) {
+      return new ReplicaChooser(beans.getBean(HandfastTransactionManager.class), lazy);
     } else if (bean instanceof DataSourceTransactionManager other
         && ManagedDataSource.isBehind(other.getDataSource())) {
       throw secondManager(name);
@@ -66,6 +73,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
             "`handfast.resources` names `" + name + "`: use the name of the pool's own bean");
       }
     }
+    properties.localFirst().forEach(name -> managed("local-first", name));
     for (String name : properties.installTables()) {
       try {
         Database.of(managed("install-tables", name)).install();

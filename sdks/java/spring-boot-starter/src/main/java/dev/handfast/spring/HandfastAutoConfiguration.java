@@ -79,9 +79,7 @@ public final class HandfastAutoConfiguration {
   @Conditional(NameIsFree.class)
   static HandfastTransactionManager transactionManager(BeanFactory beans, Environment environment) {
     Supplier<Handfast> client = later(beans, Handfast.class);
-    var manager =
-        new HandfastTransactionManager(
-            client, () -> environment.getProperty("spring.jpa.open-in-view", Boolean.class, true));
+    var manager = new HandfastTransactionManager(client);
     String timeout = environment.getProperty("spring.transaction.default-timeout");
     if (timeout != null) {
       Duration time = DurationStyle.detectAndParse(timeout, ChronoUnit.SECONDS);
@@ -216,7 +214,8 @@ public final class HandfastAutoConfiguration {
   static final class Jpa {
     @Bean
     static BeanPostProcessor handfastPersistenceUnits(BeanFactory beans, Environment environment) {
-      boolean isCalledService = !earlyProperties(environment).join().paths().isEmpty();
+      HandfastProperties.Join join = earlyProperties(environment).join();
+      boolean isCalledService = !join.paths().isEmpty() || !join.optionalPaths().isEmpty();
       return new JpaPostProcessor(later(beans, HandfastTransactionManager.class), isCalledService);
     }
   }
@@ -227,7 +226,7 @@ public final class HandfastAutoConfiguration {
     @Bean
     static JoinInterceptor handfastJoinInterceptor(
         HandfastTransactionManager manager, HandfastProperties properties) {
-      return new JoinInterceptor(manager, properties.join().services());
+      return new JoinInterceptor(new JoinedServices(manager, properties.join().services()));
     }
 
     @Bean
@@ -240,17 +239,38 @@ public final class HandfastAutoConfiguration {
   }
 
   @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(name = "feign.Capability")
+  static final class FeignClients {
+    @Bean
+    static JoinCapability handfastJoinCapability(
+        HandfastTransactionManager manager, HandfastProperties properties) {
+      return new JoinCapability(new JoinedServices(manager, properties.join().services()));
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
   @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
   static final class Servlets {
     @Bean
     static FilterRegistrationBean<JoinFilter> handfastJoinFilter(
         BeanFactory beans, HandfastTransactionManager manager, HandfastProperties properties) {
-      var filter = new JoinFilter(later(beans, Handfast.class), manager);
+      var filter = new JoinFilter(later(beans, Handfast.class), manager, false);
       var registration = new FilterRegistrationBean<>(filter);
       registration.setUrlPatterns(properties.join().paths());
       registration.setEnabled(!properties.join().paths().isEmpty());
       // Work on another thread would be outside the caller's transaction.
       registration.setAsyncSupported(false);
+      return registration;
+    }
+
+    /** A request without a ticket may be asynchronous here. */
+    @Bean
+    static FilterRegistrationBean<JoinFilter> handfastOptionalJoinFilter(
+        BeanFactory beans, HandfastTransactionManager manager, HandfastProperties properties) {
+      var filter = new JoinFilter(later(beans, Handfast.class), manager, true);
+      var registration = new FilterRegistrationBean<>(filter);
+      registration.setUrlPatterns(properties.join().optionalPaths());
+      registration.setEnabled(!properties.join().optionalPaths().isEmpty());
       return registration;
     }
 

@@ -3,7 +3,11 @@ package dev.handfast.spring;
 import java.net.URI;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -20,34 +24,78 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param signingSecret the secret with which the node signs its calls to this service
  * @param oldSigningSecret a second secret that is accepted during a change
  * @param installTables the DataSource beans in which the tables for handlers are made at the start
+ * @param localFirst the DataSource beans for MariaDB and MySQL that begin without the node, and so
+ *     refuse a participant that comes after them
  */
+@NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
 public record HandfastProperties(
     @DefaultValue("true") boolean enabled,
-    String url,
-    String token,
-    String tokenFile,
+    @Nullable String url,
+    @Nullable String token,
+    @Nullable String tokenFile,
     @DefaultValue Map<String, String> resources,
     @DefaultValue List<String> ignoredDataSources,
     @DefaultValue Join join,
-    String signingSecret,
-    String oldSigningSecret,
-    @DefaultValue List<String> installTables) {
+    @Nullable String signingSecret,
+    @Nullable String oldSigningSecret,
+    @DefaultValue List<String> installTables,
+    @DefaultValue List<String> localFirst) {
+
+  /** Takes all properties. */
+  @ConstructorBinding
+  public HandfastProperties {}
+
+  /** Leaves {@code localFirst} empty. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        List.of());
+  }
 
   /**
    * The calls between services.
    *
    * @param services the addresses below which a call gets the transaction's ticket
    * @param paths the servlet patterns of the requests that run in the caller's transaction
+   * @param optionalPaths the patterns of the requests that do so only if the caller has one
    */
-  public record Join(@DefaultValue List<URI> services, @DefaultValue List<String> paths) {
+  public record Join(
+      @DefaultValue List<URI> services,
+      @DefaultValue List<String> paths,
+      @DefaultValue List<String> optionalPaths) {
+    /** Leaves {@code optionalPaths} empty. */
+    public Join(List<URI> services, List<String> paths) {
+      this(services, paths, List.of());
+    }
+
     /** Refuses Spring's patterns, which a servlet container takes literally, so nothing joins. */
+    @ConstructorBinding
     public Join {
-      for (String path : paths) {
+      for (String path : Stream.concat(paths.stream(), optionalPaths.stream()).toList()) {
         String literal = path.replaceFirst("^\\*\\.|/\\*$", "");
         if (literal.contains("*") || literal.contains("{")) {
           throw new IllegalArgumentException(
-              "`handfast.join.paths` has `%s`: use a servlet pattern, such as /stock/*"
+              "`handfast.join` has the path `%s`: use a servlet pattern, such as /stock/*"
                   .formatted(path));
         }
       }

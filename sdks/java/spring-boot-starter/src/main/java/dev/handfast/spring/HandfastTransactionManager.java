@@ -2,28 +2,31 @@ package dev.handfast.spring;
 
 import dev.handfast.Block;
 import dev.handfast.Handfast;
+import dev.handfast.JoinedTransaction;
 import dev.handfast.OpenTransaction;
 import dev.handfast.Result;
 import dev.handfast.Transaction;
-import java.sql.Connection;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
+import org.jspecify.annotations.NullMarked;
+import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.IllegalTransactionStateException;
-import org.springframework.transaction.NestedTransactionNotSupportedException;
 import org.springframework.transaction.NoTransactionException;
+import org.springframework.transaction.SavepointManager;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.SmartTransactionObject;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /**
  * Runs {@code @Transactional} methods as Handfast transactions. The starter makes it the
@@ -34,15 +37,13 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  */
 @SuppressWarnings("serial") // Spring's base class is Serializable; this one is never serialized.
 public final class HandfastTransactionManager extends AbstractPlatformTransactionManager {
-  private final Supplier<Handfast> client;
-  private final BooleanSupplier isOpenInView;
+  private final NodeLink node;
   private final List<ThreadResource.Factory> factories = new CopyOnWriteArrayList<>();
+  private final List<Consumer<ManagedTransaction>> observers = new CopyOnWriteArrayList<>();
   private final ThreadLocal<Scope> scopes = new ThreadLocal<>();
 
-  HandfastTransactionManager(Supplier<Handfast> client, BooleanSupplier isOpenInView) {
-    this.client = client;
-    this.isOpenInView = isOpenInView;
-    // So that `doBegin` refuses NESTED: Spring's own refusal recommends this setting.
+  HandfastTransactionManager(Supplier<Handfast> client) {
+    this.node = new NodeLink(client);
     setNestedTransactionAllowed(true);
     listenWith(List.of());
   }
@@ -55,11 +56,13 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
   }
 
   /**
-   * Returns this thread's transaction, to which you can add deliveries and steps.
+   * Returns this thread's transaction, to which you can add deliveries and steps. A transaction
+   * that was local until now becomes one of the node.
    *
    * @throws NoTransactionException if there is none
    * @throws IllegalTransactionStateException if it is read-only, or local to one database
    */
+  @NullMarked
   public Transaction current() {
     ManagedTransaction transaction = active();
     if (transaction == null) {
@@ -72,6 +75,11 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   void manage(ThreadResource.Factory factory) {
     factories.add(factory);
+  }
+
+  /** The observer gets each transaction that has ended. */
+  void observe(Consumer<ManagedTransaction> observer) {
+    observers.add(observer);
   }
 
   /** Returns the thread's transaction unless it has ended, or null. */
@@ -113,7 +121,7 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     ManagedTransaction transaction = active();
     T value;
     try {
-      transaction.watchMethods(isOpenInView);
+      transaction.watchMethods();
       value = work.call();
       transaction.methods().finish();
     } catch (Exception | Error e) {
@@ -123,16 +131,35 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     }
     try {
       commit(status);
-    } catch (AwaitsCaller prepared) {
-      return value;
     } catch (RuntimeException e) {
       if (transaction.outcome() != Outcome.COMMITTED) {
         throw e;
       }
       logger.error("A callback failed after the commit", e);
     }
-
     return value;
+  }
+
+  /** Runs the request of a calling service, and prepares its work. */
+  void runCall(JoinedTransaction joined, Callable<?> work) throws Exception {
+    var service = new CalledService(joined);
+    ManagedTransaction request = service.request();
+    Scope outer = swap(new Scope(request, Origin.CALLER, null, service));
+    try {
+      work.call();
+      for (int at = 0; at < service.beforeCommit().size(); at++) {
+        Runnable listener = service.beforeCommit().get(at);
+        new TransactionTemplate(this).executeWithoutResult(status -> listener.run());
+      }
+      request.commit();
+    } catch (Exception | Error e) {
+      request.fail(e);
+      request.rollBack();
+      throw e;
+    } finally {
+      swap(outer);
+      observers.forEach(observer -> observer.accept(request));
+    }
   }
 
   @Override
@@ -144,31 +171,12 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
   @Override
   protected boolean isExistingTransaction(Object handle) {
     Scope scope = ((Handle) handle).scope;
-    return scope != null && scope.origin != Origin.HIBERNATE && scope.transaction.outcome() == null;
-  }
-
-  @Override
-  protected boolean useSavepointForNestedTransaction() {
-    return false;
+    return scope != null && scope.origin.isSpringTransaction && scope.transaction.outcome() == null;
   }
 
   @Override
   protected void doBegin(Object handle, TransactionDefinition definition) {
-    if (definition.getPropagationBehavior() == TransactionDefinition.PROPAGATION_NESTED
-        && isExistingTransaction(handle)) {
-      throw new NestedTransactionNotSupportedException(
-          "Handfast has no NESTED transactions: use a JDBC savepoint, or REQUIRES_NEW");
-    }
-    Scope scope;
-    if (definition instanceof Enclosing enclosing) {
-      var transaction = new ManagedTransaction(enclosing.branches, definition.getTimeout());
-      scope = new Scope(transaction, Origin.HANDFAST, scopes.get());
-    } else {
-      int isolation = Math.max(definition.getIsolationLevel(), Connection.TRANSACTION_NONE);
-      Branches branches = Branches.of(client, definition.isReadOnly(), isolation);
-      var transaction = new ManagedTransaction(branches, determineTimeout(definition));
-      scope = new Scope(transaction, Origin.SPRING, scopes.get());
-    }
+    Scope scope = newScope(definition, scopes.get());
     ((Handle) handle).scope = scope;
     if (scope.outer != null) {
       scope.outer.transaction.unbindResources();
@@ -184,6 +192,24 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     }
   }
 
+  private Scope newScope(TransactionDefinition definition, Scope outer) {
+    if (definition instanceof Enclosing enclosing) {
+      var transaction = new ManagedTransaction(enclosing.branches, definition.getTimeout());
+      return new Scope(transaction, Origin.HANDFAST, outer, null);
+    }
+    int isolation = Math.max(definition.getIsolationLevel(), Branches.POOL_ISOLATION);
+    int timeout = determineTimeout(definition);
+    // The outer scope is an earlier method's while the callbacks for its end run.
+    CalledService service = outer == null ? null : outer.service;
+    if (service != null
+        && definition.getPropagationBehavior() != TransactionDefinition.PROPAGATION_REQUIRES_NEW) {
+      var method = service.beginMethod(definition, isolation, timeout);
+      return new Scope(method, Origin.SPRING, outer, service);
+    }
+    Branches branches = Branches.of(node, definition.isReadOnly(), isolation);
+    return new Scope(new ManagedTransaction(branches, timeout), Origin.SPRING, outer, null);
+  }
+
   /** This is the only hook at the start of a method that takes part: see OutermostMethods. */
   @Override
   protected void prepareSynchronization(
@@ -197,6 +223,33 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
           transaction.methods().begin(definition, determineTimeout(definition));
     }
     super.prepareSynchronization(status, definition);
+    if (!status.isNewSynchronization()) {
+      return;
+    } else if (status.hasTransaction()) {
+      for (ThreadResource resource : scopeOf(status).transaction.resources()) {
+        if (resource.synchronization() != null) {
+          TransactionSynchronizationManager.registerSynchronization(resource.synchronization());
+        }
+      }
+    } else if (definition.getPropagationBehavior()
+        == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
+      leaveCalledService();
+    }
+  }
+
+  /** Spring has suspended nothing, because it sees no transaction in a called service's request. */
+  private void leaveCalledService() {
+    Scope request = scopes.get();
+    if (request != null && request.origin == Origin.CALLER) {
+      swap(null);
+      TransactionSynchronizationManager.registerSynchronization(
+          new TransactionSynchronization() {
+            @Override
+            public void afterCompletion(int status) {
+              swap(request);
+            }
+          });
+    }
   }
 
   @Override
@@ -233,8 +286,22 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
       // So `persist` raises in a callback after the commit, where it would never be flushed.
       TransactionSynchronizationManager.setActualTransactionActive(false);
     }
+    transaction.resources().forEach(HandfastTransactionManager::commitAlone);
     if (isCalledService) {
-      throw new AwaitsCaller();
+      // The caller decides, so Spring must find no callback that it would tell of a commit.
+      var synchronizations = TransactionSynchronizationManager.getSynchronizations();
+      TransactionSynchronizationManager.clearSynchronization();
+      invokeAfterCompletion(synchronizations, TransactionSynchronization.STATUS_UNKNOWN);
+      TransactionSynchronizationManager.initSynchronization();
+    }
+  }
+
+  private static void commitAlone(ThreadResource resource) {
+    try {
+      resource.commitAlone();
+    } catch (RuntimeException e) {
+      // Spring would take any other exception from here for a rollback.
+      throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e);
     }
   }
 
@@ -269,6 +336,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
       if (scope.outer != null) {
         scope.outer.transaction.bindResources();
       }
+      if (scope.service == null) {
+        observers.forEach(observer -> observer.accept(scope.transaction));
+      }
     }
   }
 
@@ -282,15 +352,28 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   /** Who has begun a transaction. */
   enum Origin {
-    SPRING,
-    /** A block, a handler, or the filter of a called service. */
-    HANDFAST,
+    SPRING(true),
+    /** A block or a handler. */
+    HANDFAST(true),
+    /** The filter of a called service, whose methods begin transactions of their own. */
+    CALLER(false),
     /** Hibernate by itself, as for its table of ids. Spring's code does not take part. */
-    HIBERNATE
+    HIBERNATE(false);
+
+    private final boolean isSpringTransaction;
+
+    Origin(boolean isSpringTransaction) {
+      this.isSpringTransaction = isSpringTransaction;
+    }
   }
 
-  /** A transaction on a thread. {@code outer} is one that Spring does not know to suspend. */
-  record Scope(ManagedTransaction transaction, Origin origin, Scope outer) {}
+  /**
+   * A transaction on a thread.
+   *
+   * @param outer one that Spring does not know to suspend, or null
+   * @param service the request whose sessions it uses, or null
+   */
+  record Scope(ManagedTransaction transaction, Origin origin, Scope outer, CalledService service) {}
 
   /**
    * Puts the reason for an abort in the place of the error of an ended connection. An exception
@@ -319,7 +402,7 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     }
   }
 
-  private static final class Handle implements SmartTransactionObject {
+  private static final class Handle implements SmartTransactionObject, SavepointManager {
     private Scope scope;
     private boolean isOutermostMethod;
 
@@ -338,14 +421,20 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
         scope.transaction.flush();
       }
     }
-  }
 
-  /**
-   * Makes Spring report an unknown outcome to its callbacks after a called service has prepared.
-   */
-  private static final class AwaitsCaller extends TransactionException {
-    AwaitsCaller() {
-      super("The work is prepared, and the calling service decides");
+    @Override
+    public Object createSavepoint() {
+      return new NestedTransactions(scope.transaction).createSavepoint();
+    }
+
+    @Override
+    public void rollbackToSavepoint(Object savepoint) {
+      new NestedTransactions(scope.transaction).rollbackToSavepoint(savepoint);
+    }
+
+    @Override
+    public void releaseSavepoint(Object savepoint) {
+      new NestedTransactions(scope.transaction).releaseSavepoint(savepoint);
     }
   }
 }

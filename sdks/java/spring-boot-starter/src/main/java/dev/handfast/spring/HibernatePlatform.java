@@ -55,19 +55,24 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
     return getStatus();
   }
 
+  /** Between the methods of a called service, Hibernate has no transaction. */
+  private boolean isOutside() {
+    return manager.active() == null || manager.scope().origin() == Origin.CALLER;
+  }
+
   @Override
   public int getStatus() {
-    return manager.active() == null ? Status.STATUS_NO_TRANSACTION : getTransaction().getStatus();
+    return isOutside() ? Status.STATUS_NO_TRANSACTION : getTransaction().getStatus();
   }
 
   @Override
   public JtaTransaction getTransaction() {
-    return manager.active() == null ? null : new JtaTransaction(manager.scope());
+    return isOutside() ? null : new JtaTransaction(manager.scope());
   }
 
   @Override
   public void setRollbackOnly() {
-    if (manager.active() != null) {
+    if (!isOutside()) {
       manager.active().setRollbackOnly();
     }
   }
@@ -75,11 +80,11 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
   /** Hibernate's own transactions, as for its table of ids, stay in one database. */
   @Override
   public void begin() throws NotSupportedException {
-    if (manager.active() != null) {
+    if (!isOutside()) {
       throw new NotSupportedException("This thread has a transaction already");
     }
     var local = new ManagedTransaction(Branches.local(), TransactionDefinition.TIMEOUT_DEFAULT);
-    manager.swap(new Scope(local, Origin.HIBERNATE, manager.scope()));
+    manager.swap(new Scope(local, Origin.HIBERNATE, manager.scope(), null));
   }
 
   @Override

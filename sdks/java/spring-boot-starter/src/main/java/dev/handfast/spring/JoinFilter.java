@@ -34,10 +34,23 @@ final class JoinFilter extends OncePerRequestFilter {
 
   private final Supplier<Handfast> client;
   private final HandfastTransactionManager manager;
+  private final boolean isOptional;
 
-  JoinFilter(Supplier<Handfast> client, HandfastTransactionManager manager) {
+  JoinFilter(Supplier<Handfast> client, HandfastTransactionManager manager, boolean isOptional) {
+    this.isOptional = isOptional;
     this.client = client;
     this.manager = manager;
+  }
+
+  @Override
+  protected boolean shouldNotFilter(HttpServletRequest request) {
+    return isOptional && request.getHeader(JoinCall.JOIN_HEADER) == null;
+  }
+
+  /** A path may be in both lists, and must join only once. */
+  @Override
+  protected String getAlreadyFilteredAttributeName() {
+    return JoinFilter.class.getName();
   }
 
   @Override
@@ -54,7 +67,7 @@ final class JoinFilter extends OncePerRequestFilter {
     var held = new HeldResponse(response);
     Exception failure = null;
     try (joined) {
-      manager.run(Branches.in(joined), () -> handle(new AsyncRefusal(request), held, chain));
+      manager.runCall(joined, () -> handle(new AsyncRefusal(request), held, chain));
     } catch (Exception e) {
       failure = e;
     }

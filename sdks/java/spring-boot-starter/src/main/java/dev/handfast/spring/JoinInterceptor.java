@@ -3,13 +3,11 @@ package dev.handfast.spring;
 import dev.handfast.JoinCall;
 import dev.handfast.Transaction;
 import java.io.IOException;
-import java.net.URI;
 import java.util.List;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.client.ClientHttpRequestExecution;
 import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
-import org.springframework.util.StringUtils;
 
 /**
  * Sends the transaction's ticket to the services in {@code handfast.join.services}, so that they
@@ -19,32 +17,22 @@ import org.springframework.util.StringUtils;
 public final class JoinInterceptor implements ClientHttpRequestInterceptor {
   private static final String UNJOINED = UnjoinedCall.class.getName();
 
-  private final HandfastTransactionManager manager;
-  private final List<URI> services;
+  private final JoinedServices services;
 
   /** An earlier interceptor may repeat its request, as after a gateway's 503. */
   private record UnjoinedCall(Transaction transaction, JoinCall call) {}
 
-  JoinInterceptor(HandfastTransactionManager manager, List<URI> services) {
-    for (URI service : services) {
-      boolean isHttp = "http".equals(service.getScheme()) || "https".equals(service.getScheme());
-      if (!isHttp || service.getRawAuthority() == null || service.getRawUserInfo() != null) {
-        throw new IllegalArgumentException(
-            "`handfast.join.services` takes addresses such as http://ledger:8001/accounts");
-      }
-    }
-    this.manager = manager;
+  JoinInterceptor(JoinedServices services) {
     this.services = services;
   }
 
   @Override
   public ClientHttpResponse intercept(
       HttpRequest request, byte[] body, ClientHttpRequestExecution execution) throws IOException {
-    ManagedTransaction transaction = manager.active();
-    if (transaction == null || !isListed(request.getURI())) {
+    Transaction global = services.transactionFor(request.getURI());
+    if (global == null) {
       return execution.execute(request, body);
     }
-    Transaction global = transaction.global();
     JoinCall call =
         request.getAttributes().remove(UNJOINED) instanceof UnjoinedCall earlier
                 && earlier.transaction() == global
@@ -67,21 +55,5 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
       }
       throw e;
     }
-  }
-
-  private boolean isListed(URI target) {
-    return services.stream()
-        .anyMatch(s -> origin(s).equalsIgnoreCase(origin(target)) && isBelow(s, target));
-  }
-
-  /** It reads the authority, because URI finds no host in a name with an underscore. */
-  private static String origin(URI address) {
-    String usualPort = "https".equalsIgnoreCase(address.getScheme()) ? ":443$" : ":80$";
-    return (address.getScheme() + "://" + address.getRawAuthority()).replaceFirst(usualPort, "");
-  }
-
-  private static boolean isBelow(URI service, URI target) {
-    String prefix = StringUtils.trimTrailingCharacter(service.getPath(), '/') + "/";
-    return (StringUtils.cleanPath(target.getPath()) + "/").startsWith(prefix);
   }
 }

@@ -43,6 +43,9 @@ final class JpaPostProcessor implements BeanPostProcessor {
                 + "a called service does not learn the outcome, so the cache would be stale");
       }
       manager.get().manage(transaction -> new BoundEntityManager(factory, transaction));
+    } else if (bean instanceof LocalContainerEntityManagerFactoryBean unit) {
+      EntityManagerFactory factory = unit.getObject();
+      manager.get().manage(transaction -> new IgnoredEntityManager(factory, transaction));
     } else if (bean instanceof JpaTransactionManager other
         && ManagedDataSource.isBehind(other.getDataSource())) {
       throw DataSourcePostProcessor.secondManager(name);

@@ -1,15 +1,13 @@
 package dev.handfast.spring;
 
+import dev.handfast.internal.jdbc.Guard;
 import dev.handfast.service.LocalScope;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
-import org.springframework.jdbc.CannotGetJdbcConnectionException;
-import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
  * Takes the place of a DataSource bean, and gives out the connection of the thread's transaction.
@@ -19,13 +17,18 @@ final class ManagedDataSource extends DelegatingDataSource
   private final HandfastTransactionManager manager;
   private final String beanName;
   private final String resource;
+  private final boolean isLocalFirst;
 
   ManagedDataSource(
-      HandfastTransactionManager manager, String beanName, String resource, DataSource pool) {
+      HandfastTransactionManager manager,
+      String beanName,
+      HandfastProperties properties,
+      DataSource pool) {
     super(pool);
     this.manager = manager;
     this.beanName = beanName;
-    this.resource = resource;
+    this.resource = properties.resources().get(beanName);
+    this.isLocalFirst = properties.localFirst().contains(beanName);
   }
 
   /** Returns the managed DataSource that this one is, or passes its calls on to; or null. */
@@ -51,6 +54,11 @@ final class ManagedDataSource extends DelegatingDataSource
     return resource;
   }
 
+  /** Whether it begins locally even in MySQL, where it then refuses a second participant. */
+  boolean isLocalFirst() {
+    return isLocalFirst;
+  }
+
   @Override
   public DataSource pool() {
     return obtainTargetDataSource();
@@ -59,7 +67,9 @@ final class ManagedDataSource extends DelegatingDataSource
   @Override
   public Connection getConnection() throws SQLException {
     ManagedTransaction transaction = manager.active();
-    return transaction == null ? pool().getConnection() : transaction.connection(this);
+    return transaction == null || transaction.isSuspendedFor(this)
+        ? pool().getConnection()
+        : transaction.connection(this);
   }
 
   @Override
@@ -83,7 +93,7 @@ final class ManagedDataSource extends DelegatingDataSource
             throw e;
           }
         };
-    var local = new LocalConnection(connection, watchedCommit, rollBack);
+    var local = new LocalConnection(connection, Guard.of(connection), watchedCommit, rollBack);
     try {
       return manager.run(Branches.on(this, local), work);
     } catch (RuntimeException e) {
@@ -92,56 +102,8 @@ final class ManagedDataSource extends DelegatingDataSource
     }
   }
 
-  /** JdbcTemplate takes its connection and its query timeout from this holder. */
   @Override
   public ThreadResource open(ManagedTransaction transaction) {
-    var holder = new ConnectionHolder(() -> connectionOf(transaction));
-    holder.setSynchronizedWithTransaction(true);
-    transaction.applyTimeout(holder);
-    var bound = new BoundConnection(holder, transaction);
-    bound.bind();
-    transaction.whenEnded(bound::unbind);
-    return bound;
-  }
-
-  private Connection connectionOf(ManagedTransaction transaction) {
-    try {
-      return transaction.connection(this);
-    } catch (SQLException e) {
-      throw new CannotGetJdbcConnectionException("No connection from `" + beanName + "`", e);
-    }
-  }
-
-  /** It leaves the thread at the commit, so that a callback after it gets a plain connection. */
-  private final class BoundConnection implements ThreadResource {
-    private final ConnectionHolder holder;
-    private final ManagedTransaction transaction;
-    private boolean isBound;
-
-    BoundConnection(ConnectionHolder holder, ManagedTransaction transaction) {
-      this.holder = holder;
-      this.transaction = transaction;
-    }
-
-    @Override
-    public void bind() {
-      if (transaction.outcome() == null) {
-        TransactionSynchronizationManager.bindResource(ManagedDataSource.this, holder);
-        isBound = true;
-      }
-    }
-
-    @Override
-    public void unbind() {
-      if (isBound) {
-        TransactionSynchronizationManager.unbindResource(ManagedDataSource.this);
-        isBound = false;
-      }
-    }
-
-    @Override
-    public void release() {
-      unbind();
-    }
+    return new BoundConnection(this, transaction);
   }
 }

@@ -8,11 +8,12 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.function.BooleanSupplier;
+import javax.sql.DataSource;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.dao.ConcurrencyFailureException;
+import org.springframework.dao.DataAccessException;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionDefinition;
@@ -20,6 +21,7 @@ import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.TransactionTimedOutException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.ResourceHolderSupport;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** One transaction of one thread: its deadline, its flushes, and the order of its end. */
 final class ManagedTransaction {
@@ -31,13 +33,16 @@ final class ManagedTransaction {
   private final List<ThreadResource> resources = new ArrayList<>();
   private final List<CompletionListener> listeners = new ArrayList<>();
   private final List<Runnable> endActions = new ArrayList<>();
+  private final List<DataSource> boundSources = new ArrayList<>();
+  private final long createdNanos = System.nanoTime();
   private int timeoutSeconds;
-  private long beganNanos = System.nanoTime();
+  private long beganNanos = createdNanos;
   private OutermostMethods methods;
   private boolean isRollbackOnly;
   private Throwable failure;
   private AbortedException aborted;
   private TransactionTimedOutException timedOut;
+  private RuntimeException failedFlush;
   private Outcome outcome;
 
   ManagedTransaction(Branches branches, int timeoutSeconds) {
@@ -53,13 +58,13 @@ final class ManagedTransaction {
     return resources;
   }
 
-  /** Returns null unless this is the transaction of a block, a handler or a called service. */
+  /** Returns null unless this is the transaction of a block or a handler. */
   OutermostMethods methods() {
     return methods;
   }
 
-  void watchMethods(BooleanSupplier isOpenInView) {
-    methods = new OutermostMethods(this, isOpenInView);
+  void watchMethods() {
+    methods = new OutermostMethods(this);
   }
 
   /** Returns the first failure, or null. */
@@ -73,7 +78,34 @@ final class ManagedTransaction {
   }
 
   boolean isRollbackOnly() {
+    // A library's private transaction manager marks the holder.
+    for (ResourceHolderSupport holder : holders) {
+      isRollbackOnly |= holder.isRollbackOnly() && !hasPassedDeadline(holder);
+    }
     return isRollbackOnly;
+  }
+
+  /** Spring also marks a holder at its deadline, which the commit reports as a timeout. */
+  private static boolean hasPassedDeadline(ResourceHolderSupport holder) {
+    return holder.hasTimeout() && holder.getDeadline().getTime() <= System.currentTimeMillis();
+  }
+
+  void resetRollbackOnly() {
+    isRollbackOnly = false;
+    holders.forEach(ResourceHolderSupport::resetRollbackOnly);
+  }
+
+  long ageNanos() {
+    return System.nanoTime() - createdNanos;
+  }
+
+  void noteBound(DataSource source) {
+    boundSources.add(source);
+  }
+
+  /** Whether a library's private transaction manager has suspended it for this DataSource. */
+  boolean isSuspendedFor(DataSource source) {
+    return boundSources.contains(source) && !TransactionSynchronizationManager.hasResource(source);
   }
 
   void setRollbackOnly() {
@@ -117,7 +149,8 @@ final class ManagedTransaction {
       throw new SQLException("The transaction has ended");
     }
     try {
-      Connection connection = branches.connection(source, timeLeft());
+      checkTimeout();
+      Connection connection = branches.connection(source, this::timeLeft);
       // The time may have run out at the pool, which Spring's own check would not say.
       checkTimeout();
       return connection;
@@ -192,36 +225,13 @@ final class ManagedTransaction {
     return Duration.ofMillis(millis);
   }
 
-  /**
-   * Flushes until a round sends nothing, because an entity listener may change entities that have
-   * been flushed already, also those of another database.
-   */
+  /** Flushes each persistence unit once. */
   void flush() {
     try {
-      for (int round = 0; round < FLUSH_ROUNDS_MAX; round++) {
-        long before = statementCount();
-        resources.forEach(ThreadResource::flush);
-        if (statementCount() == before) {
-          return;
-        }
-      }
+      resources.forEach(ThreadResource::flush);
     } catch (RuntimeException e) {
       throw fail(translate(e));
     }
-    throw fail(
-        new InvalidDataAccessApiUsageException(
-            "Entities are still changed after "
-                + FLUSH_ROUNDS_MAX
-                + " flushes: a listener changes one each time, "
-                + "or the class of a converted attribute lacks `equals`"));
-  }
-
-  private long statementCount() {
-    long count = 0;
-    for (ThreadResource resource : resources) {
-      count += resource.statementCount();
-    }
-    return count;
   }
 
   private RuntimeException translate(RuntimeException cause) {
@@ -236,12 +246,17 @@ final class ManagedTransaction {
 
   /**
    * Ends the transaction in every case. Spring reads a TransactionException from a commit as an
-   * unknown outcome, unless it is an UnexpectedRollbackException, so no other one leaves here.
+   * unknown outcome, unless it is an UnexpectedRollbackException, so only a failed flush raises
+   * another one, as under JpaTransactionManager.
    */
   void commit() {
     boolean hasAsked = false;
     try {
       finishWork();
+      if (!branches.isGlobal() && branches.connections().isEmpty()) {
+        // Nothing else commits, so its failure is that of the whole transaction.
+        resources.forEach(ThreadResource::commitAlone);
+      }
       hasAsked = true;
       branches.commit();
     } catch (RuntimeException | Error e) {
@@ -255,8 +270,10 @@ final class ManagedTransaction {
       if (aborted != null
           && Branches.isConflict(aborted)
           && !(e instanceof ConcurrencyFailureException)) {
-        throw new ConcurrencyFailureException(aborted.getMessage(), aborted);
-      } else if (e instanceof TransactionException && !(e instanceof UnexpectedRollbackException)) {
+        throw Branches.conflict(aborted);
+      } else if (e instanceof TransactionException
+          && !(e instanceof UnexpectedRollbackException)
+          && e != failedFlush) {
         throw rolledBack(e);
       }
       throw e;
@@ -266,26 +283,58 @@ final class ManagedTransaction {
 
   private void finishWork() {
     requireNoFailure();
-    flush();
-    long flushed = statementCount();
     try {
-      // A listener may add another.
+      resources.forEach(ThreadResource::beforeCommit);
+      // Hibernate flushes here. A listener may add another.
       for (int at = 0; at < listeners.size(); at++) {
         listeners.get(at).beforeCommit();
       }
+      flushUnitsUsedByListeners();
     } catch (RuntimeException e) {
-      throw translate(e);
-    }
-    if (statementCount() != flushed) {
-      flush();
+      throw translateAtCommit(e);
     }
     requireNoFailure();
+  }
+
+  /** An entity listener of one persistence unit may write to another, which has been flushed. */
+  private void flushUnitsUsedByListeners() {
+    for (int round = 0; round < FLUSH_ROUNDS_MAX; round++) {
+      boolean hasFlushed = false;
+      for (ThreadResource resource : resources) {
+        hasFlushed |= resource.flushAgainIfUsed();
+      }
+      if (!hasFlushed) {
+        return;
+      }
+    }
+    throw new InvalidDataAccessApiUsageException(
+        "The entity listeners of two persistence units still use each other's unit after "
+            + FLUSH_ROUNDS_MAX
+            + " flushes");
+  }
+
+  private RuntimeException translateAtCommit(RuntimeException cause) {
+    RuntimeException translated = translate(cause);
+    // The caller of a block or a handler needs the exception itself.
+    if (translated != cause
+        || methods != null
+        || cause instanceof TransactionException
+        || cause instanceof DataAccessException) {
+      return translated;
+    }
+    for (ThreadResource resource : resources) {
+      failedFlush = resource.wrap(cause);
+      if (failedFlush != null) {
+        return failedFlush;
+      }
+    }
+    return cause;
   }
 
   private void requireNoFailure() {
     if (failure != null) {
       throw rolledBack(failure);
-    } else if (isRollbackOnly) {
+    } else if (isRollbackOnly()) {
       throw new UnexpectedRollbackException("The transaction was marked as rollback-only");
     }
     checkTimeout();
@@ -342,7 +391,7 @@ final class ManagedTransaction {
     if (!isFromOutside) {
       return null;
     } else if (Branches.isConflict(aborted)) {
-      return new ConcurrencyFailureException(message, aborted);
+      return Branches.conflict(aborted);
     } else if (!aborted.code().equals("caller_abort")) {
       return new UnexpectedRollbackException(message, aborted);
     } else if (branches.errorStatus() != 0) {
@@ -361,11 +410,16 @@ final class ManagedTransaction {
   private void end(Outcome known) {
     outcome = known;
     endActions.forEach(Runnable::run);
-    if (known != Outcome.UNKNOWN) {
+    if (hasToldListeners()) {
       for (CompletionListener listener : listeners) {
-        quietly(() -> listener.afterCompletion(known == Outcome.COMMITTED));
+        quietly(() -> listener.afterCompletion(known != Outcome.ROLLED_BACK));
       }
     }
+  }
+
+  /** A called service's next method needs Hibernate to have ended this one, as after a commit. */
+  boolean hasToldListeners() {
+    return outcome != Outcome.UNKNOWN || branches.isCalledMethod();
   }
 
   /** The outcome stands, so an exception must not look like another one. */

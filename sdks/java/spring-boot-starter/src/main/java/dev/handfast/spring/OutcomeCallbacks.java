@@ -1,5 +1,7 @@
 package dev.handfast.spring;
 
+import dev.handfast.spring.HandfastTransactionManager.Origin;
+import dev.handfast.spring.HandfastTransactionManager.Scope;
 import java.lang.reflect.Method;
 import java.util.function.Supplier;
 import org.springframework.context.ApplicationEvent;
@@ -11,7 +13,7 @@ import org.springframework.transaction.event.TransactionalApplicationListenerMet
 import org.springframework.transaction.support.ResourceHolderSynchronization;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 
 /**
  * A called service responds before the outcome is known. This refuses the callbacks that wait for
@@ -25,18 +27,27 @@ final class OutcomeCallbacks {
         callback + " cannot run: a called service does not learn the outcome. Add a delivery");
   }
 
-  /** Refuses a synchronization that has an {@code afterCommit}. */
+  /** Refuses a synchronization that acts after the commit, as that of a transacted sender does. */
   static final class SynchronizationCheck implements CompletionListener {
     @Override
     public void beforeCommit() {
       for (var synchronization : TransactionSynchronizationManager.getSynchronizations()) {
         Class<?> type = synchronization.getClass();
-        Class<?> owner = ClassUtils.getMethod(type, "afterCommit").getDeclaringClass();
-        if (owner != TransactionSynchronization.class
-            && owner != ResourceHolderSynchronization.class) {
-          throw refusal("`afterCommit` of " + type.getName());
+        boolean commitsResource =
+            synchronization instanceof ResourceHolderSynchronization
+                && (overrides(type, "processResourceAfterCommit")
+                    || overrides(type, "afterCompletion"));
+        if (commitsResource || overrides(type, "afterCommit")) {
+          throw refusal("The work of " + type.getName() + " after the commit");
         }
       }
+    }
+
+    private static boolean overrides(Class<?> type, String name) {
+      Class<?> owner =
+          ReflectionUtils.findMethod(type, name, (Class<?>[]) null).getDeclaringClass();
+      return owner != TransactionSynchronization.class
+          && owner != ResourceHolderSynchronization.class;
     }
 
     @Override
@@ -61,14 +72,21 @@ final class OutcomeCallbacks {
         @Override
         public void onApplicationEvent(ApplicationEvent event) {
           ManagedTransaction transaction = manager.get().active();
+          Scope scope = manager.get().scope();
           TransactionPhase phase = getTransactionPhase();
-          if (transaction != null
-              && transaction.branches().isCalledService()
-              && (phase == TransactionPhase.AFTER_COMMIT
-                  || phase == TransactionPhase.AFTER_ROLLBACK)) {
+          boolean isOutsideMethods = transaction != null && scope.origin() == Origin.CALLER;
+          if (transaction == null
+              || scope.service() == null
+              || (isOutsideMethods && isDefaultExecution())
+              || phase == TransactionPhase.AFTER_COMPLETION) {
+            super.onApplicationEvent(event);
+          } else if (phase != TransactionPhase.BEFORE_COMMIT) {
             throw transaction.fail(refusal("The " + phase + " listener " + getListenerId()));
+          } else if (isOutsideMethods) {
+            scope.service().beforeCommit().add(() -> super.onApplicationEvent(event));
+          } else {
+            super.onApplicationEvent(event);
           }
-          super.onApplicationEvent(event);
         }
       };
     }

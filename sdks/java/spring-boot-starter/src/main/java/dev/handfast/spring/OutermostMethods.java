@@ -1,36 +1,26 @@
 package dev.handfast.spring;
 
 import java.util.List;
-import java.util.function.BooleanSupplier;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Spring ignores the options of a method that takes part in a transaction. But in a block, a
- * handler or a called service, the first such method looks like the outermost one. So this makes
- * its options hold, and refuses what cannot end as it would in a transaction of its own.
+ * Spring ignores the options of a method that takes part in a transaction. But in a block or a
+ * handler, the first such method looks like the outermost one. So this makes its options hold, and
+ * refuses what cannot end as it would in a transaction of its own.
  */
 final class OutermostMethods {
   private final ManagedTransaction transaction;
   private final List<ThreadResource> resources;
-
-  /** A block or a handler is written as a transaction, but a controller is not. */
-  private final boolean savesOnlyInMethods;
-
-  private final BooleanSupplier isOpenInView;
   private boolean isOver;
   private TransactionDefinition running;
-  private boolean hadChanges;
-  private String rolledBack;
+  private TransactionDefinition rolledBack;
 
-  OutermostMethods(ManagedTransaction transaction, BooleanSupplier isOpenInView) {
+  OutermostMethods(ManagedTransaction transaction) {
     this.transaction = transaction;
     this.resources = transaction.resources();
-    this.savesOnlyInMethods = transaction.branches().isCalledService();
-    this.isOpenInView = isOpenInView;
-    holdChanges(savesOnlyInMethods);
   }
 
   /** Returns whether the method is an outermost one, which must then commit or roll back here. */
@@ -49,8 +39,6 @@ final class OutermostMethods {
     try {
       if (method.isReadOnly()) {
         beginReading();
-      } else {
-        beginWriting();
       }
     } catch (RuntimeException | Error e) {
       transaction.fail(e);
@@ -62,22 +50,10 @@ final class OutermostMethods {
   }
 
   private void beginReading() {
-    if (savesOnlyInMethods) {
-      hadChanges = hasChanges();
-    } else {
-      flush();
-    }
+    flush();
     holdChanges(true);
-    transaction.branches().refuseWrites(readOnlyRefusal("sends a statement that may write"));
+    transaction.branches().refuseWrites(writeRefusal(running));
     TransactionSynchronizationManager.setCurrentTransactionReadOnly(true);
-  }
-
-  private void beginWriting() {
-    // Without open-in-view, these entities would be detached, and saved only if merged.
-    if (savesOnlyInMethods && !isOpenInView.getAsBoolean() && hasChanges()) {
-      throw changedOutside();
-    }
-    holdChanges(false);
   }
 
   /** Does all that a commit would do before it asks the database. */
@@ -87,9 +63,10 @@ final class OutermostMethods {
       if (!running.isReadOnly()) {
         flush();
         transaction.checkTimeout();
-      } else if (!hadChanges && hasChanges()) {
+      } else if (hasChanges()) {
         // The entity stays managed, so a later flush would save it.
-        throw new IllegalTransactionStateException(readOnlyRefusal("has changed an entity"));
+        throw new IllegalTransactionStateException(
+            readOnlyRefusal(running, "has changed an entity"));
       }
     } catch (RuntimeException | Error e) {
       transaction.fail(e);
@@ -101,7 +78,7 @@ final class OutermostMethods {
 
   void rollBack() {
     if (running != null) {
-      rolledBack = rolledBack == null ? name() : rolledBack;
+      rolledBack = rolledBack == null ? running : rolledBack;
       transaction.setRollbackOnly();
       leave();
     }
@@ -112,7 +89,7 @@ final class OutermostMethods {
     transaction.limit(TransactionDefinition.TIMEOUT_DEFAULT);
     transaction.branches().refuseWrites(null);
     TransactionSynchronizationManager.setCurrentTransactionReadOnly(false);
-    holdChanges(savesOnlyInMethods);
+    holdChanges(false);
   }
 
   /** Is called when the work has returned. Callbacks before the commit may still write. */
@@ -120,35 +97,36 @@ final class OutermostMethods {
     rollBack();
     isOver = true;
     if (rolledBack != null) {
-      throw new UnexpectedRollbackException(
-          rolledBack
-              + " has rolled back, and the code around it has gone on. In a called service, a "
-              + "block or a handler, a method cannot roll back alone, so nothing commits: "
-              + "let its exception pass, or use `noRollbackFor` or REQUIRES_NEW",
-          transaction.failure());
-    } else if (savesOnlyInMethods && hasChanges()) {
-      throw changedOutside();
+      throw rollbackRefusal(rolledBack, transaction.failure());
     }
-    holdChanges(false);
   }
 
-  private static RuntimeException changedOutside() {
-    return new IllegalTransactionStateException(
-        "An entity was changed outside a @Transactional method that writes, and a called service "
-            + "cannot tell whether to save it: change it inside such a method, or change a copy");
+  static UnexpectedRollbackException rollbackRefusal(
+      TransactionDefinition method, Throwable cause) {
+    return new UnexpectedRollbackException(
+        nameOf(method)
+            + " has rolled back, and the code around it has gone on. In a called service, a "
+            + "block or a handler, a method cannot roll back alone, so nothing commits: "
+            + "let its exception pass, or use `noRollbackFor` or REQUIRES_NEW",
+        cause);
   }
 
-  private String readOnlyRefusal(String deed) {
-    return name() + " is read-only, but " + deed + ": remove `readOnly`, or the change";
+  static String writeRefusal(TransactionDefinition method) {
+    return readOnlyRefusal(method, "sends a statement that may write");
   }
 
-  private String name() {
-    return running.getName() == null ? "A transactional method" : "`" + running.getName() + "`";
+  private static String readOnlyRefusal(TransactionDefinition method, String deed) {
+    return nameOf(method) + " is read-only, but " + deed + ": remove `readOnly`, or the change";
+  }
+
+  private static String nameOf(TransactionDefinition method) {
+    return method.getName() == null ? "A transactional method" : "`" + method.getName() + "`";
   }
 
   private void flush() {
     if (!transaction.isRollbackOnly()) {
       transaction.flush();
+      resources.forEach(ThreadResource::forgetChanges);
     }
   }
 

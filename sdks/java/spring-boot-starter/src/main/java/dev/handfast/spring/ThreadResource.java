@@ -1,13 +1,39 @@
 package dev.handfast.spring;
 
+import org.springframework.transaction.support.TransactionSynchronization;
+
 /** Something that Spring finds on the thread during a transaction, such as an EntityManager. */
 interface ThreadResource {
-  void bind();
+  default void bind() {}
 
-  void unbind();
+  default void unbind() {}
+
+  /** Returns what Spring must suspend with the transaction, or null. */
+  default TransactionSynchronization synchronization() {
+    return null;
+  }
 
   /** Sends pending changes to the database. */
   default void flush() {}
+
+  /** Is called at the start of the commit, before Hibernate's own callbacks flush. */
+  default void beforeCommit() {}
+
+  /** Repeats the work before the commit if another unit's listener has used this one since. */
+  default boolean flushAgainIfUsed() {
+    return false;
+  }
+
+  /** Keeps a later flush from storing what listeners have changed after their entity was sent. */
+  default void forgetChanges() {}
+
+  /** Commits a transaction of its own, after the one that it is bound to has committed. */
+  default void commitAlone() {}
+
+  /** Returns the exception of Spring's manager for a failed flush that it cannot translate. */
+  default RuntimeException wrap(RuntimeException failure) {
+    return null;
+  }
 
   /** Stops or allows again all flushes but those that the application asks for. */
   default void holdChanges(boolean holds) {}
@@ -22,7 +48,7 @@ interface ThreadResource {
     return false;
   }
 
-  /** Returns a number that grows with each statement that {@link #flush} sends. */
+  /** Returns a number that grows with each statement that it sends. */
   default long statementCount() {
     return 0;
   }

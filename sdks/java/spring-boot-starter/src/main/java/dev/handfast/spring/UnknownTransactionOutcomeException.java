@@ -1,5 +1,7 @@
 package dev.handfast.spring;
 
+import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.TransactionException;
 
 /**
@@ -8,6 +10,7 @@ import org.springframework.transaction.TransactionException;
  *
  * <p>Neither the callbacks for a commit nor those for a rollback have run.
  */
+@NullMarked
 public final class UnknownTransactionOutcomeException extends TransactionException {
   private static final long serialVersionUID = 1L;
 
@@ -19,7 +22,7 @@ public final class UnknownTransactionOutcomeException extends TransactionExcepti
   }
 
   /** Returns the transaction's name at the node, or null if it was local to one database. */
-  public String gid() {
+  public @Nullable String gid() {
     return gid;
   }
 }

@@ -108,6 +108,8 @@ class AbortsTest extends ShopTestBase {
     in.required(
         () -> {
           debitBySql();
+          // The node counts the age from here, and aborts the younger transaction.
+          transactions.current();
           younger.set(in.async(opposite));
           hasItem.await();
           take();
@@ -121,7 +123,7 @@ class AbortsTest extends ShopTestBase {
   void aCalledServiceThatHasFailedIsNamed() {
     routes.work =
         () -> {
-          account();
+          in.required(this::account);
           throw new ResponseStatusException(HttpStatus.NOT_FOUND);
         };
     for (Work next : List.<Work>of(this::take, () -> {})) {

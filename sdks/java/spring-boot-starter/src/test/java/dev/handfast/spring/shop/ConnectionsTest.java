@@ -165,6 +165,8 @@ class ConnectionsTest extends ShopTestBase {
     in.required(
         () -> {
           debitBySql();
+          // The node counts the age from here, and aborts the younger transaction.
+          transactions.current();
           younger.set(
               in.async(
                   () -> {

@@ -4,8 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.handfast.JoinCall;
+import dev.handfast.spring.JoinCapability;
 import dev.handfast.spring.shop.Methods.Work;
 import dev.handfast.spring.stock.Entry;
+import feign.Feign;
+import feign.RequestLine;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.HashMap;
 import java.util.List;
@@ -94,6 +97,23 @@ class JoinTest extends ShopTestBase {
     assertBooks(100, 7);
   }
 
+  interface StockClient {
+    @RequestLine("POST /stock/work")
+    String work();
+  }
+
+  @Test
+  void aFeignClientCarriesTheTicket() throws Exception {
+    routes.work = this::take;
+    StockClient client =
+        Feign.builder()
+            .addCapability(beans.getBean(JoinCapability.class))
+            .target(StockClient.class, shop.url);
+    rolledBack(client::work);
+    in.required(client::work);
+    assertBooks(100, 9);
+  }
+
   @Test
   void aCallWithoutATicketIsRefused() {
     routes.work = this::take;
@@ -160,13 +180,15 @@ class JoinTest extends ShopTestBase {
     routes.work =
         () -> {
           take();
-          TransactionSynchronizationManager.registerSynchronization(
-              new TransactionSynchronization() {
-                @Override
-                public void afterCommit() {
-                  heard.add("synchronization");
-                }
-              });
+          in.required(
+              () ->
+                  TransactionSynchronizationManager.registerSynchronization(
+                      new TransactionSynchronization() {
+                        @Override
+                        public void afterCommit() {
+                          heard.add("synchronization");
+                        }
+                      }));
         };
     assertCallFails(500);
     assertEquals(List.of(), heard);
@@ -176,7 +198,7 @@ class JoinTest extends ShopTestBase {
   void aServiceHearsOnlyThatTheOutcomeIsUnknown() throws Exception {
     routes.work =
         () -> {
-          listenForStatus();
+          in.required(this::listenForStatus);
           beans.publishEvent(new Listeners.BeforeCommit(this::take));
         };
     in.required(this::debitAndCall);

@@ -135,7 +135,7 @@ class JpaTest extends ShopTestBase {
   }
 
   @Test
-  void aListenerRunsOnceForEachChangeAndMayChangeItsOwnUnit() throws Exception {
+  void aListenerRunsOnceForEachChangeAndItsLateChangesAreNotFlushed() throws Exception {
     accounts.save(new Account(id + "-fees", 5));
     in.required(
         () -> {
@@ -149,12 +149,13 @@ class JpaTest extends ShopTestBase {
               };
           debit();
         });
-    assertEquals(List.of("customer", "fees"), heard);
+    assertEquals(List.of("customer"), heard);
   }
 
   @Test
-  void aListenerThatNeverStopsIsRefused() {
-    EntityHooks.postUpdate = account -> ((Account) account).debit(BigDecimal.ONE);
+  void listenersOfTwoUnitsThatNeverStopAreRefused() {
+    EntityHooks.postUpdate = account -> stockEntities.persist(new Entry(id));
+    EntityHooks.postPersist = entry -> ledgerEntities.find(Account.class, id).debit(BigDecimal.ONE);
     assertThrows(InvalidDataAccessApiUsageException.class, () -> in.required(this::buy));
     assertBooks(100, 10);
   }

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import dev.handfast.Ack;
+import dev.handfast.AlreadyCommittedException;
 import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.JoinCall;
@@ -72,6 +74,13 @@ class ManualTest extends ShopTestBase {
     assertEquals(1, routes.messages.size());
     assertTrue(routes.messages.get(0).contains(order.note()), routes.messages.get(0));
     assertBooks(70, 9);
+  }
+
+  @Test
+  void aBlockReturnsItsValueOnlyIfItHasRun() {
+    Request request = Request.of(id).ack(Ack.APPLIED);
+    assertEquals(id, hf.compute(request, tx -> tx.gid()));
+    assertThrows(AlreadyCommittedException.class, () -> hf.compute(request, 3, tx -> "again"));
   }
 
   @Test

@@ -13,9 +13,7 @@ import dev.handfast.service.Database;
 import dev.handfast.spring.shop.Methods.Work;
 import java.math.BigDecimal;
 import java.util.List;
-import java.util.Map;
 import org.junit.jupiter.api.Test;
-import org.springframework.core.env.MapPropertySource;
 import org.springframework.dao.DataAccessException;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.StatementCallback;
@@ -43,6 +41,10 @@ class OutermostMethodsTest extends ShopTestBase {
 
   private void assertRefusedEverywhere(String reason, Work work) {
     assertThrows(HttpServerErrorException.class, () -> inService(work));
+    assertRefusedInBlocks(reason, work);
+  }
+
+  private void assertRefusedInBlocks(String reason, Work work) {
     assertSays(reason, assertThrows(AbortedException.class, () -> inBlock(work)));
     assertSays(reason, assertThrows(AbortedException.class, () -> inLocalScope(work)));
     assertBooks(100, 10);
@@ -53,19 +55,25 @@ class OutermostMethodsTest extends ShopTestBase {
   }
 
   @Test
-  void aReadOnlyMethodCannotChangeAnEntity() {
-    assertRefusedEverywhere(
+  void aReadOnlyMethodCannotChangeAnEntityOfABlock() {
+    assertRefusedInBlocks(
         "remove `readOnly`",
         () -> {
           in.readOnly(this::debit);
           in.required(() -> {});
         });
-    assertRefusedEverywhere("remove `readOnly`", () -> in.readOnly(() -> account().tags().add("")));
+    assertRefusedInBlocks("remove `readOnly`", () -> in.readOnly(() -> account().tags().add("")));
   }
 
   @Test
   void aReadOnlyMethodCannotWrite() {
     assertRefusedEverywhere("remove `readOnly`", () -> in.readOnly(this::debitBySql));
+    assertRefusedEverywhere(
+        "remove `readOnly`",
+        () -> {
+          debitBySql();
+          in.readOnly(this::debitBySql);
+        });
     String hidden = "WITH a AS (UPDATE account SET balance = 0 WHERE id = ? RETURNING 1) TABLE a";
     List<Work> writes =
         List.of(
@@ -113,34 +121,17 @@ class OutermostMethodsTest extends ShopTestBase {
   }
 
   @Test
-  void aServiceRefusesAChangeThatNoMethodSaves() {
+  void aServiceDropsAChangeThatNoMethodSavesAsSpringDoes() throws Exception {
     Work change =
         () -> {
           in.required(this::take);
           debit();
           accounts.count();
         };
-    assertThrows(HttpServerErrorException.class, () -> inService(change));
+    inService(change);
     Work persist = () -> ledgerEntities.persist(new Account(id + "-new", 5));
     assertThrows(HttpServerErrorException.class, () -> inService(persist));
-    assertBooks(100, 10);
-  }
-
-  @Test
-  void withoutOpenInViewALaterMethodDoesNotSaveSuchAChange() {
-    Work change =
-        () -> {
-          debit();
-          in.required(this::take);
-        };
-    var properties = shop.context.getEnvironment().getPropertySources();
-    properties.addFirst(new MapPropertySource(id, Map.of("spring.jpa.open-in-view", "false")));
-    try {
-      assertThrows(HttpServerErrorException.class, () -> inService(change));
-    } finally {
-      properties.remove(id);
-    }
-    assertBooks(100, 10);
+    assertBooks(100, 9);
   }
 
   @Test

@@ -3,7 +3,6 @@ package dev.handfast.spring.shop;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.spring.shop.Methods.Work;
 import java.io.IOException;
@@ -11,16 +10,15 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 import org.springframework.transaction.IllegalTransactionStateException;
-import org.springframework.transaction.NestedTransactionNotSupportedException;
 import org.springframework.transaction.NoTransactionException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 
 class PropagationTest extends ShopTestBase {
   @Test
-  void bothDatabasesCommitInThreeRequests() throws Exception {
+  void bothDatabasesCommitInTwoRequests() throws Exception {
     in.required(this::buy);
-    assertEquals(3, shop.proxy.paths.size(), shop.proxy.paths.toString());
+    assertEquals(2, shop.proxy.paths.size(), shop.proxy.paths.toString());
     assertBooks(70, 9);
   }
 
@@ -133,12 +131,7 @@ class PropagationTest extends ShopTestBase {
   }
 
   @Test
-  void nestedIsRefusedOnlyInsideATransaction() throws Exception {
-    var refusal =
-        assertThrows(
-            NestedTransactionNotSupportedException.class,
-            () -> in.required(() -> in.nested(this::buy)));
-    assertTrue(refusal.getMessage().contains("JDBC savepoint"), refusal.getMessage());
+  void nestedAloneBeginsATransaction() throws Exception {
     in.nested(this::buy);
     assertBooks(70, 9);
   }

@@ -1,6 +1,7 @@
 package dev.handfast.spring.shop;
 
 import dev.handfast.test.HandfastNode;
+import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.sql.SQLException;
@@ -25,10 +26,7 @@ final class Shop {
   private Shop() throws Exception {
     stock.observer().execute("CREATE TABLE item (id varchar(64) PRIMARY KEY, n int NOT NULL)");
     notes.observer().execute("CREATE TABLE note (id text UNIQUE DEFERRABLE INITIALLY DEFERRED)");
-    int port;
-    try (var socket = new ServerSocket(0, 0, InetAddress.getLoopbackAddress())) {
-      port = socket.getLocalPort();
-    }
+    int port = freePort();
     url = "http://127.0.0.1:" + port;
     node =
         HandfastNode.builder()
@@ -64,6 +62,12 @@ final class Shop {
                     notes.jdbcUrl()))
             // The second address gets the ticket, and does not join.
             .run("--handfast.join.services=" + url + "/stock," + url + "/stock-gateway");
+  }
+
+  static int freePort() throws IOException {
+    try (var socket = new ServerSocket(0, 0, InetAddress.getLoopbackAddress())) {
+      return socket.getLocalPort();
+    }
   }
 
   private static Exception failure;

@@ -1,0 +1,55 @@
+package dev.handfast.spring;
+
+import dev.handfast.JoinedTransaction;
+import java.util.ArrayList;
+import java.util.List;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.UnexpectedRollbackException;
+
+/**
+ * The request of a called service. Spring sees no transaction in it, so each outermost method has
+ * its own persistence context, caches and callbacks. Only the sessions last for the whole request.
+ */
+final class CalledService {
+  private final ManagedTransaction request;
+  private final List<Runnable> beforeCommit = new ArrayList<>();
+
+  CalledService(JoinedTransaction joined) {
+    request = new ManagedTransaction(Branches.in(joined), TransactionDefinition.TIMEOUT_DEFAULT);
+  }
+
+  /** The owner of the sessions, which also takes the statements outside of methods. */
+  ManagedTransaction request() {
+    return request;
+  }
+
+  /** The listeners for events that were published outside of methods. They run at the end. */
+  List<Runnable> beforeCommit() {
+    return beforeCommit;
+  }
+
+  ManagedTransaction beginMethod(TransactionDefinition definition, int isolation, int timeout) {
+    var method =
+        new ManagedTransaction(
+            request.branches().forMethod(definition.isReadOnly(), isolation), timeout);
+    if (isolation != Branches.POOL_ISOLATION) {
+      method.requireIsolation(isolation);
+    }
+    method.branches().noteMethod(true);
+    if (definition.isReadOnly()) {
+      method.branches().refuseWrites(OutermostMethods.writeRefusal(definition));
+    }
+    method.whenEnded(() -> endMethod(definition, method));
+    return method;
+  }
+
+  private void endMethod(TransactionDefinition definition, ManagedTransaction method) {
+    request.branches().refuseWrites(null);
+    request.branches().noteMethod(false);
+    if (method.outcome() == Outcome.ROLLED_BACK && !definition.isReadOnly()) {
+      UnexpectedRollbackException refusal =
+          OutermostMethods.rollbackRefusal(definition, method.failure());
+      request.fail(refusal);
+    }
+  }
+}

@@ -1,0 +1,41 @@
+package dev.handfast.spring;
+
+import dev.handfast.Transaction;
+import java.net.URI;
+import java.util.List;
+import org.springframework.util.StringUtils;
+
+/** The services in {@code handfast.join.services}, which get the transaction's ticket. */
+record JoinedServices(HandfastTransactionManager manager, List<URI> addresses) {
+  JoinedServices {
+    for (URI service : addresses) {
+      boolean isHttp = "http".equals(service.getScheme()) || "https".equals(service.getScheme());
+      if (!isHttp || service.getRawAuthority() == null || service.getRawUserInfo() != null) {
+        throw new IllegalArgumentException(
+            "`handfast.join.services` takes addresses such as http://ledger:8001/accounts");
+      }
+    }
+  }
+
+  /** Returns the transaction that a request to this address joins, or null. */
+  Transaction transactionFor(URI target) {
+    ManagedTransaction transaction = manager.active();
+    return transaction == null || !isListed(target) ? null : transaction.global();
+  }
+
+  private boolean isListed(URI target) {
+    return addresses.stream()
+        .anyMatch(s -> origin(s).equalsIgnoreCase(origin(target)) && isBelow(s, target));
+  }
+
+  /** It reads the authority, because URI finds no host in a name with an underscore. */
+  private static String origin(URI address) {
+    String usualPort = "https".equalsIgnoreCase(address.getScheme()) ? ":443$" : ":80$";
+    return (address.getScheme() + "://" + address.getRawAuthority()).replaceFirst(usualPort, "");
+  }
+
+  private static boolean isBelow(URI service, URI target) {
+    String prefix = StringUtils.trimTrailingCharacter(service.getPath(), '/') + "/";
+    return (StringUtils.cleanPath(target.getPath()) + "/").startsWith(prefix);
+  }
+}

@@ -1,0 +1,135 @@
+package dev.handfast.spring.shop;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.DynamicTest.dynamicTest;
+
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.util.Arrays;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.DynamicTest;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestFactory;
+import org.springframework.data.domain.PageRequest;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.web.client.HttpServerErrorException;
+import org.springframework.web.client.RestClient;
+
+/** Spring's own managers are the specification: the same rows, messages and exception types. */
+class ComparisonTest {
+  /** The scenarios that Handfast refuses, with a part of what it says. */
+  private static final Map<String, String> REFUSALS =
+      Map.of(
+          "aCaughtErrorOfPostgres", "current transaction is aborted",
+          "aCalledMethodSendsATransactedMessage", "Add a delivery",
+          "aCalledMethodBooksAfterASnapshotInItsSession", "the snapshot of an earlier query");
+
+  private static Clinic spring;
+  private static Clinic handfast;
+
+  private record Observed(List<Object> facts, Throwable failure) {}
+
+  @BeforeAll
+  static void start() {
+    Shop shop = Shop.get();
+    String visits = "CREATE TABLE visit (id varchar(64), n int, UNIQUE (id, n)";
+    shop.ledger.observer().execute(visits + " INITIALLY DEFERRED); CREATE TABLE seat (n int)");
+    shop.stock.observer().execute(visits + ")");
+    spring = new Clinic(false, shop.ledger.jdbcUrl());
+    handfast = new Clinic(true, shop.ledger.jdbcUrl());
+  }
+
+  @AfterAll
+  static void stop() {
+    spring.close();
+    handfast.close();
+  }
+
+  private static Observed observe(Method scenario, Clinic clinic, Runnable extend)
+      throws IllegalAccessException {
+    var trial = new Trial(clinic);
+    Throwable failure = null;
+    try {
+      scenario.invoke(new Scenarios(trial, extend));
+    } catch (InvocationTargetException e) {
+      failure = e.getCause();
+    }
+    assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
+    assertFalse(TransactionSynchronizationManager.isSynchronizationActive());
+    String ending = failure == null ? "returned" : failure.getClass().getName();
+    return new Observed(List.of(ending, trial.seen, trial.rows()), failure);
+  }
+
+  /** Under Handfast, it runs as a local transaction, and then with a second participant. */
+  private static void compare(Method scenario) throws IllegalAccessException {
+    Observed expected = observe(scenario, spring, () -> {});
+    for (Runnable extend : List.<Runnable>of(() -> {}, handfast::addSecondParticipant)) {
+      Observed actual = observe(scenario, handfast, extend);
+      String refusal = REFUSALS.get(scenario.getName());
+      if (refusal != null) {
+        assertNull(expected.failure);
+        assertNotNull(actual.failure);
+        ShopTestBase.assertSays(refusal, actual.failure);
+      } else if (!expected.facts.equals(actual.facts)) {
+        throw new AssertionError(expected.facts + " became " + actual.facts, actual.failure);
+      }
+    }
+  }
+
+  @TestFactory
+  Stream<DynamicTest> eachScenarioEndsAsUnderSpring() {
+    return Arrays.stream(Scenarios.class.getDeclaredMethods())
+        .filter(method -> Modifier.isPublic(method.getModifiers()))
+        .sorted(Comparator.comparing(Method::getName))
+        .map(scenario -> dynamicTest(scenario.getName(), () -> compare(scenario)));
+  }
+
+  /** The application's own tests. */
+  private static void checkClinic(Clinic clinic) throws Exception {
+    var trial = new Trial(clinic);
+    var http = RestClient.create(clinic.url + "/owners/" + trial.id);
+    http.post().retrieve().toBodilessEntity();
+    http.post().uri("/pets/Rex").retrieve().toBodilessEntity();
+    var tooLong = http.post().uri("/pets/" + "x".repeat(21)).retrieve();
+    assertThrows(HttpServerErrorException.class, tooLong::toBodilessEntity);
+    assertEquals("9 [Rex]", http.get().retrieve().body(String.class));
+    // As a test with @Transactional, which always rolls back.
+    var status = clinic.manager.getTransaction(null);
+    trial.register();
+    var page = clinic.owners.findByNameStartingWith(trial.id, PageRequest.of(0, 1));
+    assertEquals(2, page.getTotalElements());
+    clinic.manager.rollback(status);
+    clinic.owners.delete(trial.owner());
+    assertNull(trial.owner());
+  }
+
+  @Test
+  void theClinicPassesItsTestsOnPostgresAndH2WithoutTheNode() throws Exception {
+    Shop.get().proxy.paths.clear();
+    checkClinic(spring);
+    checkClinic(handfast);
+    try (var onH2 = new Clinic(true, Clinic.newH2())) {
+      checkClinic(onH2);
+      var trial = new Trial(onH2);
+      Methods.Work both =
+          () -> {
+            trial.owner();
+            onH2.addSecondParticipant();
+          };
+      var refusal = assertThrows(IllegalTransactionStateException.class, () -> trial.write(both));
+      ShopTestBase.assertSays("only PostgreSQL, MariaDB and MySQL", refusal);
+    }
+    assertEquals(List.of(), Shop.get().proxy.paths);
+  }
+}
