@@ -3,18 +3,26 @@
 //! Above read committed, the first query takes the transaction's snapshot, and Handfast's `begin`
 //! is a query. After a later `LOCK TABLE`, the work would not see what the lock's last holder has
 //! committed. The drivers do not show their statements, so the application names the lock when it
-//! joins, and the prepare refuses any other.
+//! joins, and the prepare refuses any other unless the snapshot is still the latest.
 
 use crate::wire::Session;
 
-/// Fails if the transaction has locked a table that it has not created, altered or truncated.
+/// Fails as a conflict if the transaction has locked a table that it has not created, altered or
+/// truncated, and another has committed since the snapshot. PostgreSQL does not tell which tables
+/// that one has written. The loop ends at the first id that is not given out yet.
 pub(super) const REFUSE_LATE_LOCK: &str = "DO $$DECLARE locked regclass = (\
     SELECT relation FROM pg_locks JOIN pg_class ON pg_class.oid = relation \
     WHERE pid = pg_backend_pid() AND relkind IN ('r', 'p') AND age(pg_class.xmin) > 0 AND mode IN \
     ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1); \
-    BEGIN IF locked IS NOT NULL THEN RAISE USING MESSAGE = concat('Handfast: the table ', locked, \
-    ' was locked after the snapshot of this ', current_setting('transaction_isolation'), \
-    ' transaction was taken; give the LOCK statement to `join_with_lock`'); END IF; END$$";
+    seen txid_snapshot = txid_current_snapshot(); other bigint = txid_snapshot_xmax(seen); \
+    is_missed boolean; BEGIN IF locked IS NULL THEN RETURN; END IF; \
+    is_missed = EXISTS (SELECT FROM txid_snapshot_xip(seen) x WHERE txid_status(x) = 'committed'); \
+    BEGIN WHILE NOT is_missed LOOP is_missed = txid_status(other) = 'committed'; \
+    other = other + 1; END LOOP; EXCEPTION WHEN invalid_parameter_value THEN NULL; END; \
+    IF is_missed THEN RAISE serialization_failure USING MESSAGE = concat('Handfast: the table ', \
+    locked, ' was locked after the snapshot of this ', current_setting('transaction_isolation'), \
+    ' transaction was taken, and others have committed since; give the LOCK statement to \
+    `join_with_lock`'); END IF; END$$";
 
 /// `ACCESS EXCLUSIVE` gives the transaction its id. If that precedes a serializable snapshot,
 /// PostgreSQL never sees the prepared transaction end, and fails later ones until it restarts.
