@@ -68,6 +68,8 @@ record Branches(boolean isLiteral) {
     Method method =
         Arrays.stream(part.getClass().getMethods())
             .filter(it -> it.getName().equalsIgnoreCase(words) && it.getParameterCount() < 2)
+            // Such a method has a twin that takes the text, and the order of methods is undefined.
+            .filter(it -> Arrays.stream(it.getParameterTypes()).noneMatch(Class::isEnum))
             .findFirst()
             .orElseThrow();
     try {
