@@ -13,6 +13,7 @@ import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } fr
 import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { type SagaRun, startInCode } from "./sagas/start.js";
+import { writeOutput } from "./sagas/values.js";
 import type { Joinable, Joined } from "./session/joinable.js";
 import {
   type DefinitionOptions,
@@ -213,7 +214,8 @@ export class Handfast {
    * @throws TooLateError if the run no longer waits for it.
    */
   async signal(gid: string, name: string, data?: unknown): Promise<wire.Receipt> {
-    return this.transport.request("POST", `${pathOf(gid)}:signal`, { body: { name, data } });
+    const body = { name, data: data === undefined ? undefined : writeOutput(data, "data", true) };
+    return this.transport.request("POST", `${pathOf(gid)}:signal`, { body });
   }
 
   /** Reports the result of a step that has answered 202. Repeats and errors are as for a signal. */

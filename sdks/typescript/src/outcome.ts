@@ -3,6 +3,7 @@
 import { Backoff } from "./backoff.js";
 import { AbortedError, ProblemError, UnknownError, messageOf } from "./errors.js";
 import { parseJson } from "./json.js";
+import { unmarked } from "./sagas/nothing.js";
 import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -29,7 +30,7 @@ export class Committed {
   output<T = unknown>(branch: string): T {
     const view = this.transaction?.branches?.find(({ name }) => name === branch);
     if (!view) throw new RangeError(`transaction ${this.gid} has no branch \`${branch}\``);
-    return outputOf(view) as T;
+    return unmarked(outputOf(view)) as T;
   }
 
   /**

@@ -15,6 +15,7 @@ from ._fields.durations import seconds_of
 from ._fields.templates import DefinitionStrings, Strings
 from ._io import Backoff, ReceivedResponse
 from ._link.node_calls import Call, Link, escape, present
+from ._sagas import nothing
 from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable
@@ -45,7 +46,7 @@ class Committed:
     def outputs(self) -> dict[str, Any]:
         """The output of each step and reservation that has one, by name."""
         views = self.transaction.get("branches", [])
-        return {view["name"]: output_of(view) for view in views if "output" in view}
+        return {one["name"]: nothing.unmarked(output_of(one)) for one in views if "output" in one}
 
     @property
     def results(self) -> dict[str, list[wire.ResultSet]]:

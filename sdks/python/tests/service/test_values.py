@@ -232,22 +232,42 @@ def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve)
     assert steps.register(test.hf) == []
 
 
-def test_a_step_that_never_returns_a_value_differs_from_a_skipped_one(serve):
+def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(serve, caplog):
+    seen = []
+
     def declared() -> None:
         return print()
 
     def bare(gid):
-        print(gid)
+        return print(gid)
+
+    def no_row() -> dict | None:
+        return None
+
+    def note(declared, bare, earlier, sized, unasked):
+        seen.extend([declared, bare, earlier, sized, unasked])
 
     saga = Saga("optional", version=1, resource="shop")
-    saga.transaction(declared, on_refusal="continue")
+    saga.transaction(declared, on_refusal="continue").undo(lambda output: seen.append(output))
     saga.transaction(bare, only_if="true")
     saga.transaction(bare, only_if="false", name="skipped")
-    saga.transaction(lambda gid: None if gid else 1, only_if="true", name="no_row")
+    saga.transaction(no_row, only_if="true")
     saga.transaction(bare, name="always")
-    nulls = "skipped == null && no_row == null && always == null"
-    saga.wait("check", require=f"declared != null && bare != null && {nulls}")
-    serve(saga).hf.run_saga(saga, {})
+    saga.transaction(declared, name="earlier")
+    saga.transaction(declared, name="sized")
+    saga.transaction(bare, on_refusal="continue", name="unasked")
+    nulls = "skipped == null && no_row == null && always == null && !refused(unasked)"
+    saga.wait("check", require=f"declared != null && null != outputs['bare'] && {nulls}")
+    saga.wait("empty", require="sized == {}")
+    saga.transaction(note)
+    saga.wait("end", require="input.commits")
+    saga.after_abort(lambda: seen.append("sorry"), name="sorry", only_if="earlier != null")
+    test = serve(saga)
+    assert play(test, saga, {"commits": False}, "a").code == "require_failed"
+    assert seen == [None, None, None, {}, None, None, "sorry"]
+    assert test.hf.run_saga(saga, {"commits": True}).outputs["bare"] is None
+    warned = [one.args for one in caplog.records if one.funcName == "_instead_of_null"]
+    assert warned == [("bare",)]
 
 
 class Stamped(BaseModel):

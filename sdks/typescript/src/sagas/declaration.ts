@@ -1,10 +1,12 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
+import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
 import { type Branch, DefinitionStrings } from "../strings.js";
 import { template } from "../template.js";
 import type * as wire from "../wire.js";
+import { outputForNothing } from "./nothing.js";
 import { type Schema, describe, isStandard, jsonSchemaOf } from "./schema.js";
 import { nameOf } from "./trees.js";
 import type { SagaSettings, Served } from "./types.js";
@@ -30,6 +32,7 @@ export class Declaration {
   /** Set once it is served: a later branch would be missing from the stored definition. */
   isSealed = false;
   readonly #branches: wire.Branch[] = [];
+  readonly #outputsForNothing = new Map<string, object | null>();
 
   constructor(
     readonly name: string,
@@ -94,9 +97,22 @@ export class Declaration {
         : { kind: "step", retry: this.#retry(fields.retry), undo: undo && call };
     const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
-    const isOptional = fields.if !== undefined || fields.on_refusal === "continue";
-    const run = isOptional && kind !== "delivery" ? withEmptyOutput(work) : work;
-    this.functions.set(name, { kind, needs, do: run, undo, checksInput, faults: {} });
+    this.functions.set(name, { kind, needs, do: work, undo, checksInput, faults: {} });
+  }
+
+  /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
+  outputForUndefined(name: string): object | null {
+    const known = this.#outputsForNothing.get(name);
+    if (known !== undefined) return known;
+    const output = outputForNothing(name, this.#branches);
+    this.#outputsForNothing.set(name, output);
+    if (output) {
+      const why = 'a condition that tests its output takes that for "has run", not for null';
+      const cure = "Return a value such as `true` if that is meant, and otherwise `null`";
+      const what = `saga ${this.label}: \`${name}\` has returned undefined`;
+      warn("HANDFAST_UNDEFINED_OUTPUT", `${what}, and ${why}. ${cure}, as in \`rows[0] ?? null\``);
+    }
+    return output;
   }
 
   /** Whether a function may get this step's output. */
@@ -152,13 +168,6 @@ export class Declaration {
   #mistake(why: string): TypeError {
     return new TypeError(`saga ${this.label}: ${why}`);
   }
-}
-
-/** A function that never returns a value gets `{}`, because null says that it was left out. */
-function withEmptyOutput(work: Served["do"]): Served["do"] {
-  const source = String(work);
-  const mayReturn = !source.endsWith("}") || /\breturn\b(?!\s*[;}])|\[native code\]/.test(source);
-  return mayReturn ? work : async (call) => (await work(call)) ?? {};
 }
 
 function bodyOf(needs: readonly string[], fields: Pick<Branch, "for_each" | "when">): object {

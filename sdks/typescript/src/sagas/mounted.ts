@@ -17,6 +17,7 @@ import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
 import type { Declaration } from "./declaration.js";
 import { ExternalCall } from "./external.js";
+import { unmarked } from "./nothing.js";
 import { watchOtherPools } from "./other-pools.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
@@ -159,7 +160,7 @@ async function invoke(
       ...(await valuesOf(saga, served, body, kind)),
       gid: call.gid,
       key: `${call.gid}/${call.branch}`,
-      ...(kind === "undo" && { output: output && decode(output) }),
+      ...(kind === "undo" && { output: output && unmarked(decode(output)) }),
     };
     onBegin?.();
     const work = served[kind];
@@ -169,7 +170,9 @@ async function invoke(
     checkReturned(value, kind);
     if (value === LATER) return value;
     const hasOutput = kind === "do" && served.kind !== "delivery";
-    return hasOutput ? writeOutput(value, name, saga.isRead(name)) : null;
+    if (!hasOutput) return null;
+    if (value === undefined) return saga.outputForUndefined(name);
+    return writeOutput(value, name, saga.isRead(name));
   });
   if (result.result === "accepted") throw new UsageError(NO_LATER);
   return result;
@@ -187,7 +190,7 @@ async function valuesOf(
   const readOutput = kind === "do" && served.kind !== "delivery" ? readFixed : parse;
   const readInput = kind === "do" && checksInput ? readFixed : parse;
   const output = async (name: string): Promise<[string, unknown]> => {
-    const [value, typed] = [body.outputs?.[name] ?? null, saga.outputs.get(name)];
+    const [value, typed] = [unmarked(body.outputs?.[name] ?? null), saga.outputs.get(name)];
     if (value === null || !typed) return [name, value];
     const one = (item: unknown) => readOutput(typed.schema, item, name);
     const isList = typed.isList && Array.isArray(value);

@@ -129,23 +129,49 @@ suite("with a node", needsPostgres, () => {
     };
   }
 
-  test("a step that never returns a value differs from a skipped one", async () => {
-    const step = steps({ pool: db.pool, secret: false });
-    const work = ({ gid }: { gid: string }) => {
-      assert.ok(gid);
-    };
+  test("nothing is null for functions, and conditions see that the step has run", async (t) => {
+    const warn = t.mock.method(process, "emitWarning", () => undefined);
+    const [step, seen] = [steps({ pool: db.pool, secret: false }), [] as unknown[]];
+    const work = () => Promise.resolve();
     const nulls = "skipped == null && no_row == null && always == null";
     const saga = step
       .saga("optional", { version: 1, resource: "shop" })
-      .transaction("card", { do: work, on_refusal: "continue" })
+      .external("card", {
+        do: work,
+        undo: ({ output }) => seen.push(output),
+        on_refusal: "continue",
+      })
       .transaction("gift", { do: work, if: "true" })
       .transaction("skipped", { do: work, if: "false" })
-      .transaction("no_row", { do: () => ([] as string[])[0], if: "true" })
+      .transaction("no_row", { do: () => ([] as string[])[0] ?? null, if: "true" })
       .transaction("always", { do: work })
-      .wait("check", { require: `card != null && gift != null && ${nulls}` });
+      .transaction("earlier", { do: work })
+      .transaction("sized", { do: work })
+      .transaction("unasked", { do: work, on_refusal: "continue" })
+      .wait("check", { require: `card != null && null != outputs['gift'] && ${nulls}` })
+      .wait("empty", { require: "sized == {}" })
+      .wait("exact", { require: "!refused(unasked) && skipped == null" })
+      .transaction("note", {
+        needs: ["card", "gift", "earlier", "sized", "unasked"],
+        do: ({ outputs }) => seen.push(outputs),
+      })
+      .wait("end", { require: "input.commits" })
+      .afterAbort("sorry", { do: () => seen.push("sorry"), if: "earlier != null" });
     handler = step.mount(saga);
     await step.register(node.client);
-    await node.client.saga(saga, { gid: "optional", input: {} });
+    await assert.rejects(node.client.saga(saga, { gid: "undone", input: { commits: false } }));
+    await node.settle("undone");
+    const outputs = { card: null, gift: null, earlier: null, sized: {}, unasked: null };
+    assert.deepEqual(seen, [outputs, null, "sorry"]);
+    const done = await node.client.saga(saga, { gid: "done", input: { commits: true } });
+    assert.equal(done.output("card"), null);
+    const warnings = warn.mock.calls.map((call) => String(call.arguments[0]));
+    const warned = warnings.flatMap((text) => /\w+(?=` has returned undefined)/.exec(text) ?? []);
+    assert.deepEqual(warned, ["card", "gift", "earlier", "sized"]);
+  });
+
+  test("a signal's data that JSON would lose is refused with its name", async () => {
+    await assert.rejects(node.client.signal("any", "paid", { seats: new Set([1]) }), /data\.seats/);
   });
 
   test("random values arrive unchanged", async () => {

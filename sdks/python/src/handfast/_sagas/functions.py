@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import dis
 import inspect
-import itertools
+import logging
 import types
 import typing
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 from .. import _types, json
@@ -17,10 +17,11 @@ from .._db.connection import resolved
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..template import Template
-from . import defaults, losses, values
+from . import defaults, losses, nothing, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _UNTYPED = ("db", "key", "gid", "call")
+_log = logging.getLogger("handfast")
 
 
 class BadInput(Refused):
@@ -53,8 +54,8 @@ class Function:
         self.readers: list[values.Reader] = []
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
-        self.is_optional = False
-        """Whether the run can go on without this step, whose output is then null."""
+        self.output_for_nothing: Callable[[], Any] = lambda: None
+        """Is called only once the saga is served, because later branches have a say."""
         self._sources = sources
         self._hints: dict[str, Any] = {}
         for one in signature.parameters.values():
@@ -122,9 +123,8 @@ class Function:
                 f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
                 "an output, and let the saga `wait` for a signal that the job sends when it ends"
             )
-        if result is None and self.is_optional and self._never_returns_a_value():
-            # Null would say that the step was skipped or refused.
-            return b"{}"
+        if result is None and self._instead_of_null:
+            return self._instead_of_null
         try:
             place = f"the result of {self.name}"
             return values.write_output(self.returns, result, self.readers, place).encode()
@@ -132,21 +132,23 @@ class Function:
             # Its text has no values, so the node may show it.
             raise Misuse(str(loss)) from loss
 
-    def _never_returns_a_value(self) -> bool:
-        code = getattr(inspect.unwrap(self.work), "__code__", None)
-        if self.returns is not Any or code is None:
-            return self.returns is type(None)
-        for before, one in itertools.pairwise(dis.get_instructions(code)):
-            if one.opname == "RETURN_CONST" and one.argval is not None:
-                return False
-            is_none = "CONST" in before.opname and before.argval is None
-            if one.opname == "RETURN_VALUE" and (one.is_jump_target or not is_none):
-                return False
-        return True
+    @cached_property
+    def _instead_of_null(self) -> bytes | None:
+        # With a type such as `Row | None`, None is a value of its own.
+        output = self.output_for_nothing() if self.returns in (Any, type(None)) else None
+        if output is not None and self.returns is Any:
+            _log.warning(
+                "`%s` has returned None, and a condition that tests its output takes that for "
+                "'has run', not for null. Declare `-> None` if that is meant, and otherwise a "
+                "type such as `-> dict | None`",
+                self.name,
+            )
+        return None if output is None else json.dumps(output).encode()
 
     def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
         body = call.json
-        given = {**body.get("outputs", {}), **body, "output": output and json.loads(output)}
+        outputs = {**body.get("outputs", {}), "output": output and json.loads(output)}
+        given = {name: nothing.unmarked(one) for name, one in outputs.items()} | body
         given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
         # A run with input that only Python refuses ends at its first function.
         if self.input_schema is not None:

@@ -1,0 +1,49 @@
+"""The output of a function that has returned nothing. It depends on the saga's conditions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+MARK = {"handfast.nothing": True}
+"""Is not null for a condition, and is `None` for a function."""
+
+_ABOUT_STEP = re.compile(r"\b(?:refused|refusal|response)\([^)]*\)")
+_IN_OUTPUTS = re.compile(r"""\boutputs(?:\.(\w+)|\[\s*["']([^"']+)["']\s*\])""")
+
+
+def unmarked(output: Any) -> Any:
+    return None if output == MARK else output
+
+
+def output_for(name: str, branches: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
+    """Null, unless a condition would then take the step for one that has not run."""
+    step = next(one for one in branches if one["name"] == name)
+    if "for_each" in step or step["kind"] != "step":
+        return None
+    whole = rf"""(?<![\w.'"]){re.escape(name)}"""
+    empty_test = re.compile(
+        rf"{whole}(?:\s*[!=]=\s*\{{\s*\}}|\.size\()"
+        rf"|(?:\{{\s*\}}\s*[!=]=|size\()\s*{whole}(?![\w.\[])"
+    )
+    askers = []
+    for branch in branches:
+        for text in _texts(branch):
+            text = _IN_OUTPUTS.sub(r"\1\2", _ABOUT_STEP.sub("", text))
+            if empty_test.search(text):
+                return {}
+            if re.search(r"\bnull\b", text) and re.search(rf"{whole}(?![\w.\[])", text):
+                askers.append(branch)
+    is_optional = "if" in step or step.get("on_refusal") == "continue"
+    # Any other step has run, unless the run has aborted, so the question is about its value.
+    may_be_left_out = is_optional or all(one.get("when") == "aborted" for one in askers)
+    return MARK if askers and may_be_left_out else None
+
+
+def _texts(tree: Any) -> Iterator[str]:
+    if isinstance(tree, str):
+        yield tree
+    elif isinstance(tree, (Mapping, list)):
+        for part in tree.values() if isinstance(tree, Mapping) else tree:
+            yield from _texts(part)

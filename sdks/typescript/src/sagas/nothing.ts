@@ -1,0 +1,41 @@
+/** The output of a function that has returned nothing. It depends on the saga's conditions. */
+
+import type * as wire from "../wire.js";
+
+/** The only field of an output that is not null for a condition, and is null for a function. */
+const MARK = "handfast.nothing";
+
+const ABOUT_STEP = /\b(?:refused|refusal|response)\([^)]*\)/g;
+const IN_OUTPUTS = /\boutputs(?:\.(\w+)|\[\s*["']([^"']+)["']\s*\])/g;
+
+/** An output as a function gets it. */
+export function unmarked(output: unknown): unknown {
+  const fields = Object(output) as Record<string, unknown>;
+  return fields[MARK] === true && Object.keys(fields).length === 1 ? null : output;
+}
+
+/** Null, unless a condition would then take the step for one that has not run. */
+export function outputForNothing(name: string, branches: readonly wire.Branch[]): object | null {
+  const step = branches.find((branch) => branch.name === name);
+  if (!step || step.for_each !== undefined) return null;
+  const start = String.raw`(?<![\w.'"])${name.replaceAll(".", "\\.")}`;
+  const whole = new RegExp(String.raw`${start}(?![\w.[])`);
+  const emptyTest = new RegExp(
+    String.raw`${start}(?:\s*[!=]=\s*\{\s*\}|\.size\()` +
+      String.raw`|(?:\{\s*\}\s*[!=]=|size\()\s*${whole.source}`,
+  );
+  if (textsOf(branches).some((text) => emptyTest.test(text))) return {};
+  const askers = branches.filter((branch) =>
+    textsOf(branch).some((text) => /\bnull\b/.test(text) && whole.test(text)),
+  );
+  const isOptional = step.if !== undefined || step.on_refusal === "continue";
+  // Any other step has run, unless the run has aborted, so the question is about its value.
+  const mayBeLeftOut = isOptional || askers.every(({ when }) => when === "aborted");
+  return askers.length > 0 && mayBeLeftOut ? { [MARK]: true } : null;
+}
+
+/** All strings, with each output under its plain name. */
+function textsOf(tree: unknown): string[] {
+  if (typeof tree === "string") return [tree.replace(ABOUT_STEP, "").replace(IN_OUTPUTS, "$1$2")];
+  return typeof tree === "object" && tree ? Object.values(tree).flatMap(textsOf) : [];
+}
