@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"handfast/internal/transport"
+	"handfast/internal/values"
 	"handfast/internal/wire"
 )
 
@@ -103,7 +104,7 @@ type Receipt struct {
 // waits for it, the error matches [ErrTooLate].
 func (c *Client) Signal(ctx context.Context, gid, name string, data any) (r Receipt, err error) {
 	body := wire.SendSignal{Name: name}
-	if body.Data, err = plainJSON(data); err == nil {
+	if body.Data, err = plainJSON(values.WithEmptyLists(data)); err == nil {
 		err = c.send(ctx, "POST", pathOf(gid)+":signal", body, &r)
 	}
 	return r, err

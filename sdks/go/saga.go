@@ -133,6 +133,14 @@ func (d *declaration) lists() (expressions []string) {
 	return expressions
 }
 
+// conditions returns each If, Require and ForEach.
+func (d *declaration) conditions() (expressions []string) {
+	for _, branch := range d.branches {
+		expressions = append(expressions, branch.If, branch.Require.That, branch.ForEach)
+	}
+	return expressions
+}
+
 // followsFunction reports whether a function has accepted the input in every run that reaches a
 // branch, which is not added yet.
 func (d *declaration) followsFunction(branch Branch) bool {

@@ -74,7 +74,7 @@ func newOutput[In, Out any](saga *Saga[In], branch Branch) Output[In, Out] {
 // decodeAs returns a *Value, which is nil for null or no text.
 func decodeAs[Value any](text json.RawMessage) (_ any, err error) {
 	var value *Value
-	if len(text) > 0 {
+	if len(text) > 0 && !values.IsMarkedNothing(text) {
 		err = wire.Decode(text, &value)
 	}
 	return value, err
@@ -309,6 +309,9 @@ func (f functions[In, Out, T]) invokeDo(
 	output, err := f.do(ctx, db, call)
 	if err = cmp.Or(err, checkOutput(output)); err != nil {
 		return nil, err
+	}
+	if values.IsNothing(output, f.output.name, f.output.saga.conditions) {
+		return []byte("null"), nil
 	}
 	written, err := values.Write(&output, f.output.name, f.output.saga.lists())
 	// An output that no function reads may be a by-product, of which only the JSON counts.

@@ -55,7 +55,7 @@ func sagaOf[In any]() (saga *handfast.Saga[In], name string) {
 // echo serves a saga that commits. Seen gets its input twice, and then as an output.
 func echo[In any](t *testing.T, list string) (_ *handfast.Saga[In], name string, seen chan In) {
 	saga, name := sagaOf[In]()
-	seen = make(chan In, 3)
+	seen = make(chan In, 6)
 	first := handfast.TransactionStep(saga, postgres.Database, handfast.Branch{Name: "first"},
 		func(_ context.Context, _ *sql.Tx, call *handfast.SagaCall[In]) (In, error) {
 			seen <- call.Input
@@ -145,6 +145,60 @@ func TestARunHasOneValueForEachDefault(t *testing.T) {
 	if len(seen) > 0 {
 		t.Error("a function has run")
 	}
+}
+
+type stay struct {
+	Start  time.Time `json:"start"`
+	End    time.Time `json:"end,omitzero"`
+	Nights []int     `json:"nights"`
+}
+
+func (s *stay) UnmarshalJSON(text []byte) error {
+	type plain stay
+	err := json.Unmarshal(text, (*plain)(s))
+	if s.End.IsZero() {
+		s.End = s.Start.AddDate(0, 0, 7)
+	}
+	return err
+}
+
+func TestADefaultCanFollowFromTheInput(t *testing.T) {
+	saga, name, seen := echo[stay](t, "nights")
+	start := time.Now().UTC()
+	input := map[string]any{"start": start, "nights": []int{}}
+	must(hf.RunSaga(t.Context(), handfast.SagaRun{Name: name, Input: input}))
+	must(saga.Run(t.Context(), hf, name, stay{Start: start}))
+	for range 3 {
+		if found := <-seen; !found.End.Equal(start.AddDate(0, 0, 7)) {
+			t.Error(found)
+		}
+	}
+}
+
+func addZero[Out any](saga *handfast.Saga[struct{}], name string) {
+	handfast.TransactionStep(saga, postgres.Database, handfast.Branch{Name: name},
+		func(context.Context, *sql.Tx, *handfast.SagaCall[struct{}]) (zero Out, _ error) {
+			return zero, nil
+		}, nil)
+}
+
+func TestNilIsNothingOrAnEmptyList(t *testing.T) {
+	saga, name := sagaOf[struct{}]()
+	addZero[map[string]int](saga, "row")
+	addZero[[]int](saga, "asked")
+	addZero[[]int](saga, "rows")
+	paid := handfast.Branch{Name: "paid", Kind: handfast.Wait, Signal: "paid"}
+	handfast.AddBranch[any](saga, paid)
+	that := "row == null && asked == null && rows == [] && paid.Tags == []"
+	check := handfast.Branch{Name: "check", Kind: handfast.Wait}
+	check.Require.That = that
+	handfast.AddBranch[any](saga, check)
+	sagas := must(service.Sagas(saga))
+	mux.Handle("/"+name+"/", sagas)
+	must(sagas.Register(t.Context(), hf))
+	must(saga.Start(t.Context(), hf, name, struct{}{}))
+	must(hf.Signal(t.Context(), name, "paid", parcel{}))
+	must(saga.Run(t.Context(), hf, name, struct{}{}))
 }
 
 func expectRefusal[It any](t *testing.T, it It, expected string) {

@@ -13,7 +13,11 @@ import (
 	"handfast/internal/wire"
 )
 
-const year = 366 * 24 * time.Hour
+const (
+	year = 366 * 24 * time.Hour
+	// After so many years, weekdays and leap days repeat.
+	calendarYears = 28
+)
 
 // CheckFixed returns an error if another function could read the text as another value, because
 // the type's UnmarshalJSON makes a part of it.
@@ -54,7 +58,47 @@ func withDefaults[T any](tree any, value *T, root string) (_ any, made []string)
 	if err != nil {
 		return tree, nil
 	}
-	return completed(tree, treeOf(value), treeOf(again), root, &made), made
+	first, second := treeOf(value), treeOf(again)
+	whole := completed(tree, first, second, nil, root, &made)
+	if len(made) == 0 {
+		return whole, nil
+	}
+	if later, err := read[T](yearsLater(tree)); err == nil {
+		made = nil
+		whole = completed(tree, first, second, treeOf(later), root, &made)
+	}
+	return whole, made
+}
+
+// yearsLater moves the times in a tree far from the present.
+func yearsLater(tree any) any {
+	switch typed := tree.(type) {
+	case object:
+		moved := object{}
+		for name, item := range typed {
+			moved[name] = yearsLater(item)
+		}
+		return moved
+	case []any:
+		moved := make([]any, len(typed))
+		for at, item := range typed {
+			moved[at] = yearsLater(item)
+		}
+		return moved
+	case string:
+		if day, err := dayOf(typed); err == nil {
+			return fmt.Sprintf("%04d%s", day.Year()+calendarYears, typed[len("2006"):])
+		}
+	case json.Number:
+		if number, _ := typed.Float64(); hasTimeNearNow(typed) {
+			return json.Number(strconv.FormatFloat(2*number, 'f', 0, 64))
+		}
+	}
+	return tree
+}
+
+func dayOf(text string) (time.Time, error) {
+	return time.Parse(time.DateOnly, text[:min(len(text), len(time.DateOnly))])
 }
 
 // treeOf returns nil for a type that can only be read.
@@ -65,15 +109,20 @@ func treeOf(value any) (tree any) {
 	return tree
 }
 
-func completed(given, first, second any, path string, made *[]string) any {
+// completed compares two readings of given. Later is nil, or a reading of yearsLater(given): a
+// default that has moved with the given times does not come from the clock.
+func completed(given, first, second, later any, path string, made *[]string) any {
 	fields, isObject := given.(object)
 	items, _ := given.([]any)
+	laterFields, _ := later.(object)
+	laterItems, _ := later.([]any)
 	switch typed := first.(type) {
 	case object:
 		if others, ok := second.(object); ok && isObject {
 			result := maps.Clone(fields)
 			for name, item := range typed {
-				part := completed(fields[name], item, others[name], path+"."+name, made)
+				inner := path + "." + name
+				part := completed(fields[name], item, others[name], laterFields[name], inner, made)
 				if part != nil {
 					result[name] = part
 				}
@@ -87,12 +136,18 @@ func completed(given, first, second any, path string, made *[]string) any {
 			}
 			result := make([]any, len(items))
 			for at, item := range typed {
-				result[at] = completed(items[at], item, others[at], path+"."+strconv.Itoa(at), made)
+				var laterItem any
+				if at < len(laterItems) {
+					laterItem = laterItems[at]
+				}
+				inner := path + "." + strconv.Itoa(at)
+				result[at] = completed(items[at], item, others[at], laterItem, inner, made)
 			}
 			return result
 		}
 	}
-	if !reflect.DeepEqual(first, second) || (isUnset(given) && hasTimeNearNow(first)) {
+	isClock := isUnset(given) && hasTimeNearNow(first) && (later == nil || hasTimeNearNow(later))
+	if isClock || !reflect.DeepEqual(first, second) {
 		*made = append(*made, path)
 		return first
 	}
@@ -107,7 +162,7 @@ func isUnset(tree any) bool {
 func hasTimeNearNow(tree any) bool {
 	switch typed := tree.(type) {
 	case string:
-		day, err := time.Parse(time.DateOnly, typed[:min(len(typed), len(time.DateOnly))])
+		day, err := dayOf(typed)
 		return err == nil && time.Since(day).Abs() < year
 	case json.Number:
 		number, _ := typed.Float64()

@@ -68,6 +68,21 @@ func read[T any](tree any) (*T, error) {
 	return value, wire.Decode(text, value)
 }
 
+// WithEmptyLists returns a value whose JSON is the same, except that each nil slice or map inside
+// it is empty.
+func WithEmptyLists(value any) any {
+	plain := treeOf(value)
+	if plain == nil {
+		return value
+	}
+	tree := withEmptyLists(reflect.ValueOf(value), plain, "", nil)
+	if reflect.DeepEqual(tree, plain) {
+		// A tree has lost the order of the fields.
+		return value
+	}
+	return tree
+}
+
 func withEmptyLists(value reflect.Value, tree any, path string, lists []string) any {
 	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
 		value = value.Elem()
