@@ -23,6 +23,11 @@ enum DefaultCodec implements JsonCodec {
   }
 
   @Override
+  public JsonCodec lossless() {
+    return Chosen.CODEC.lossless();
+  }
+
+  @Override
   public String write(Object value) {
     return Chosen.CODEC.write(value);
   }

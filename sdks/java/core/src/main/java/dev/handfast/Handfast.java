@@ -252,7 +252,7 @@ public final class Handfast {
    */
   public Receipt signal(String gid, String name, @Nullable Object data) {
     Map<String, Object> body = new HashMap<>(Map.of("name", name));
-    body.put("data", Json.parse(Values.plainJson(codec, data)));
+    body.put("data", Json.parse(Values.wholeJson(codec, data)));
     return command(gid, ":signal", body);
   }
 

@@ -59,7 +59,29 @@ final class Values {
 
   /** For a place where the node keeps the text as it is. */
   static String plainJson(JsonCodec codec, Object value) {
-    String text = Json.write(treeOf(value, codec::write));
+    return withoutTemplate(treeOf(value, codec::write));
+  }
+
+  /** As {@link #plainJson}, but also with what the codec's settings lose, such as an empty list. */
+  static String wholeJson(JsonCodec codec, Object value) {
+    return withoutTemplate(treeOf(value, other -> writeWhole(codec, other)));
+  }
+
+  /** Keeps the usual form where that loses nothing, because a condition may test for a field. */
+  private static String writeWhole(JsonCodec codec, Object value) {
+    String usual = codec.write(value);
+    JsonCodec lossless = codec.lossless();
+    try {
+      String whole = lossless.write(value);
+      return whole.equals(lossless.write(lossless.read(usual, value.getClass()))) ? usual : whole;
+    } catch (RuntimeException e) {
+      // A type that is only sent need not be readable.
+      return usual;
+    }
+  }
+
+  private static String withoutTemplate(Object tree) {
+    String text = Json.write(tree);
     if (text.contains(Template.MARK)) {
       throw noTemplate();
     }

@@ -1,7 +1,9 @@
 package dev.handfast.saga;
 
+import java.math.BigDecimal;
 import java.time.Instant;
 import java.time.Year;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -15,6 +17,8 @@ import java.util.stream.DoubleStream;
 final class Defaults {
   private static final Pattern DATE = Pattern.compile("(\\d{4})-\\d\\d-\\d\\d");
   private static final long YEAR_SECONDS = 366 * 86_400;
+  // After so many years, weekdays and leap days repeat.
+  private static final int CALENDAR_YEARS = 28;
 
   private Defaults() {}
 
@@ -28,7 +32,10 @@ final class Defaults {
     T value = read.apply(tree);
     String path = Difference.find(value, read.apply(tree), name);
     if (path == null) {
-      path = addedTime(tree, writeOrNull(value, write), name);
+      Object rewritten = writeOrNull(value, write);
+      if (addedTime(tree, rewritten, null, name) != null) {
+        path = addedTime(tree, rewritten, rewrittenYearsLater(tree, read, write), name);
+      }
     }
     if (path != null) {
       throw new IllegalArgumentException(
@@ -47,23 +54,57 @@ final class Defaults {
     }
   }
 
-  /** Two readings of a clock can be equal, so such a default is known only by its value. */
-  private static String addedTime(Object given, Object rewritten, String path) {
+  private static Object rewrittenYearsLater(
+      Object tree, Function<Object, ?> read, UnaryOperator<Object> write) {
+    try {
+      return write.apply(read.apply(yearsLater(tree)));
+    } catch (RuntimeException e) {
+      // The type refuses such times, so the origin of its defaults stays unknown.
+      return null;
+    }
+  }
+
+  private static Object yearsLater(Object tree) {
+    if (tree instanceof Map<?, ?> fields) {
+      Map<Object, Object> moved = new HashMap<>();
+      fields.forEach((key, item) -> moved.put(key, yearsLater(item)));
+      return moved;
+    } else if (tree instanceof List<?> items) {
+      return items.stream().map(Defaults::yearsLater).toList();
+    } else if (tree instanceof String text && DATE.matcher(text).lookingAt()) {
+      return (Integer.parseInt(text.substring(0, 4)) + CALENDAR_YEARS) + text.substring(4);
+    } else if (tree instanceof Number && isNearNow(tree)) {
+      BigDecimal number = new BigDecimal(tree.toString());
+      return number.add(number);
+    }
+    return tree;
+  }
+
+  /**
+   * Two readings of a clock can be equal, so such a default is known only by its value.
+   *
+   * @param later is {@code rewritten} for the given times moved far ahead, or null. A default that
+   *     has moved with them does not come from the clock
+   */
+  private static String addedTime(Object given, Object rewritten, Object later, String path) {
     String found = null;
     if (rewritten instanceof Map<?, ?> fields) {
       Map<?, ?> own = given instanceof Map<?, ?> map ? map : Map.of();
       for (Map.Entry<?, ?> field : fields.entrySet()) {
         // Under another name, the sender may have given the value itself.
         if (found == null && !own.containsValue(Objects.requireNonNullElse(field.getValue(), ""))) {
-          found = addedTime(own.get(field.getKey()), field.getValue(), path + "." + field.getKey());
+          Object key = field.getKey();
+          Object moved = later instanceof Map<?, ?> map ? map.get(key) : null;
+          found = addedTime(own.get(key), field.getValue(), moved, path + "." + key);
         }
       }
     } else if (rewritten instanceof List<?> items && given instanceof List<?> own) {
       for (int at = 0; found == null && at < Math.min(items.size(), own.size()); at++) {
-        found = addedTime(own.get(at), items.get(at), path + "." + at);
+        Object moved = later instanceof List<?> list && at < list.size() ? list.get(at) : null;
+        found = addedTime(own.get(at), items.get(at), moved, path + "." + at);
       }
     } else if ((given == null || given.equals(0L)) && isNearNow(rewritten)) {
-      return path;
+      return later == null || isNearNow(later) ? path : null;
     }
     return found;
   }

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
 /** The checked definition of a saga in code, with the branches that all SDKs build. */
 final class Definition {
@@ -25,6 +26,7 @@ final class Definition {
   private final Map<String, SagaFunction<?, ?>> functions = new HashMap<>();
   private final Set<Output<?>> readOutputs = new HashSet<>();
   private final Set<Output<?>> firstFunctions = new HashSet<>();
+  private final Map<Output<?>, String> outputsForNothing = new ConcurrentHashMap<>();
 
   /** Throws IllegalArgumentException if the declaration has a mistake. */
   Definition(Saga<?> saga, JsonCodec codec) {
@@ -82,10 +84,10 @@ final class Definition {
     return firstFunctions.contains(function);
   }
 
-  /** Whether the run can go on without this branch, whose output is then null. */
-  boolean isOptional(Output<?> branch) {
-    Map<String, Object> fields = branches.get(branch);
-    return fields.containsKey("if") || "continue".equals(fields.get("on_refusal"));
+  /** The JSON that a step of the type {@code Void} responds with. */
+  String outputForNothing(Output<?> step) {
+    return outputsForNothing.computeIfAbsent(
+        step, key -> Nothing.outputFor(branches.get(key), branches.values()));
   }
 
   /** Whether an undo or a later function gets the output. */

@@ -23,14 +23,15 @@ import java.util.stream.Stream;
  * definition.
  *
  * @param isReadByNode whether a condition or a template may read the part at a path
+ * @param keepsLosses whether the codec's JSON is sent as it is, as earlier SDKs did
  */
-record InputMapping(CodecValues others, Predicate<String> isReadByNode) {
+record InputMapping(CodecValues others, Predicate<String> isReadByNode, boolean keepsLosses) {
   // Beyond this, a decimal without its exponent could be gigabytes of zeros.
   private static final int PLAIN_SCALE_MAX = 1000;
 
   /** For input that is not sent. */
   InputMapping(JsonCodec codec) {
-    this(new CodecValues(codec), path -> true);
+    this(new CodecValues(codec), path -> true, false);
   }
 
   /** Throws IllegalArgumentException if a part of the input would arrive as another value. */
@@ -66,7 +67,10 @@ record InputMapping(CodecValues others, Predicate<String> isReadByNode) {
         yield fields;
       }
       case RECORD -> writeRecord(value, path);
-      case OTHER -> others.writeInput(value, type.type(), path, () -> isReadByNode.test(path));
+      case OTHER ->
+          keepsLosses
+              ? others.treeOf(value)
+              : others.writeInput(value, type.type(), path, () -> isReadByNode.test(path));
     };
   }
 

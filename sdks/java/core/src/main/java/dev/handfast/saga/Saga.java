@@ -264,7 +264,8 @@ public final class Saga<I> {
 
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {
     JsonCodec codec = client.codec();
-    var mapping = new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec));
+    var mapping =
+        new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec), false);
     Object tree = mapping.writeWhole(input, new InputType(inputType));
     SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(tree);
     SagaRun run = Internals.get().withHeaders(plain, markedRoute());
@@ -276,10 +277,20 @@ public final class Saga<I> {
       }
       // A request that is repeated after a deployment must find the run that the other code began.
       int first = versionOfRun(client, gid);
-      if (first == version) {
-        throw e;
+      ProblemException refusal = e;
+      if (first != version) {
+        try {
+          return send.apply(run.version(first));
+        } catch (ProblemException again) {
+          refusal = again;
+        }
       }
-      return send.apply(run.version(first));
+      var earlier = new InputMapping(mapping.others(), mapping.isReadByNode(), true);
+      Object earlierTree = earlier.write(input, new InputType(inputType), "input");
+      if (!refusal.code().equals("other_content") || Objects.equals(earlierTree, tree)) {
+        throw refusal;
+      }
+      return send.apply(run.input(earlierTree).version(first));
     }
   }
 

@@ -140,7 +140,7 @@ public final class SagaCall<I> {
           "`" + name + "`: use outputs() for a branch with forEach, and output() for any other");
     }
     Object tree = body.get("outputs") instanceof Map<?, ?> outputs ? outputs.get(name) : null;
-    return Optional.ofNullable(tree);
+    return Nothing.isMark(tree) ? Optional.empty() : Optional.ofNullable(tree);
   }
 
   private <O> O readOutput(Object tree, Output<O> branch) {

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.Branch;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
+import dev.handfast.internal.Json;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.internal.barrier.Settled;
@@ -72,10 +73,7 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
 
   final Settled done(O output, Definition definition) {
     if (type == Void.class) {
-      // Null would say that an optional step was skipped or refused.
-      return definition.isOptional(this)
-          ? new Settled(Verdict.DONE, "{}".getBytes(UTF_8))
-          : doneWithoutOutput();
+      return new Settled(Verdict.DONE, definition.outputForNothing(this).getBytes(UTF_8));
     }
     checkIsOutput(output);
     // Once the step is done, an output that cannot be read would make its undo stuck.
@@ -99,6 +97,8 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       return null;
     }
     String json = new String(begunAnswer, UTF_8);
-    return SagaCall.refusingMisfit(name, () -> new CodecValues(codec).read(json, type));
+    return SagaCall.refusingMisfit(
+        name,
+        () -> Nothing.isMark(Json.parse(json)) ? null : new CodecValues(codec).read(json, type));
   }
 }

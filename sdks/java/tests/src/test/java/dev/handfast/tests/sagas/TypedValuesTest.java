@@ -13,6 +13,7 @@ import dev.handfast.AbortedException;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
+import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
 import dev.handfast.jackson.Jackson3Codec;
@@ -180,6 +181,72 @@ class TypedValuesTest {
     deploy(saga);
     saga.run(client, name, new Approved(BigDecimal.ONE));
     assertEquals(List.of("gift"), seen);
+  }
+
+  @Test
+  void aFunctionAfterAnAbortSeesThatAStepWithoutOutputHasRun() {
+    Saga<Approved> saga = saga(Approved.class);
+    saga.transaction("card", database, (db, call) -> seen.add("card"));
+    saga.add(Branch.waiting("never").require("false"));
+    saga.afterAbort("sorry", database, (db, call) -> seen.add("sorry"))
+        .with(branch -> branch.onlyIf("card != null"));
+    deploy(saga);
+    assertThrows(
+        AbortedException.class, () -> saga.run(client, name, new Approved(BigDecimal.ONE)));
+    NODE.settle(name);
+    assertEquals(List.of("card", "sorry"), seen);
+  }
+
+  record Stay(LocalDate start, Optional<LocalDate> end) {
+    Stay {
+      end = Optional.of(end.orElse(start.plusDays(7)));
+    }
+  }
+
+  @Test
+  void aDefaultCanFollowFromTheInput() {
+    Saga<Stay> saga = saga(Stay.class);
+    saga.transaction("a", database, (db, call) -> seen.add(call.input()));
+    deploy(saga);
+    LocalDate today = LocalDate.now();
+    client.runSaga(SagaRun.of(name).input(Map.of("start", today.toString())));
+    assertEquals(List.of(new Stay(today, Optional.empty())), seen);
+  }
+
+  @Test
+  void theDataOfASignalArrivesUnchanged() {
+    Saga<Approved> saga = saga(Approved.class);
+    var payment = saga.add(Branch.waiting("payment").signal("paid"), Payment.class);
+    saga.transaction("a", database, (db, call) -> seen.add(call.output(payment))).needs(payment);
+    deploy(saga);
+    Payment sent = new Declined(new BigDecimal("12345678901234567890.10"), List.of());
+    saga.start(client, name, new Approved(BigDecimal.ONE));
+    client.signal(name, "paid", sent);
+    client.await(name, Duration.ofMinutes(5));
+    assertEquals(List.of(sent), seen);
+  }
+
+  @Test
+  void theDefaultCodecKeepsAnOffset() {
+    String time = "2020-01-01T10:00+02:00";
+    JsonCodec codec = JsonCodec.detect().lossless();
+    assertEquals(OffsetDateTime.parse(time), codec.read('"' + time + '"', OffsetDateTime.class));
+  }
+
+  record Paid(Payment payment) {}
+
+  @Test
+  void aRepeatedStartFindsTheRunOfAnEarlierSdk() {
+    Saga<Paid> saga = saga(Paid.class);
+    saga.transaction("a", database, (db, call) -> seen.add("a"));
+    deploy(saga);
+    Paid paid = new Paid(new Approved(new BigDecimal("3.10")));
+    client.runSaga(SagaRun.of(name).gid(name).input(Map.of("payment", paid.payment())));
+    saga.run(client, name, paid);
+    assertEquals(List.of("a"), seen);
+    Paid other = new Paid(new Approved(new BigDecimal("3.20")));
+    var refusal = assertThrows(ProblemException.class, () -> saga.run(client, name, other));
+    assertEquals("other_content", refusal.code());
   }
 
   private static void assertRefused(String path, Executable work) {

@@ -1,0 +1,65 @@
+package dev.handfast.saga;
+
+import dev.handfast.internal.Json;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/** The output of a step of the type {@code Void}. It depends on the saga's conditions. */
+final class Nothing {
+  /** Is not null for a condition, and is null for a function. */
+  private static final Map<String, Object> MARK = Map.of("handfast.nothing", true);
+
+  private static final Pattern NULL = Pattern.compile("\\bnull\\b");
+  private static final Pattern ABOUT_STEP =
+      Pattern.compile("\\b(?:refused|refusal|response)\\([^)]*\\)");
+  private static final Pattern IN_OUTPUTS =
+      Pattern.compile("\\boutputs(?:\\.(\\w+)|\\[\\s*[\"']([^\"']+)[\"']\\s*\\])");
+
+  private Nothing() {}
+
+  static boolean isMark(Object tree) {
+    return MARK.equals(tree);
+  }
+
+  /** Returns JSON: null, unless a condition would then take the step for one that has not run. */
+  static String outputFor(Map<String, Object> step, Collection<Map<String, Object>> branches) {
+    if (step.containsKey("for_each")) {
+      return "null";
+    }
+    String start = "(?<![\\w.'\"])" + Pattern.quote((String) step.get("name"));
+    Pattern whole = Pattern.compile(start + "(?![\\w.\\[])");
+    Pattern emptyTest =
+        Pattern.compile(
+            start
+                + "(?:\\s*[!=]=\\s*\\{\\s*\\}|\\.size\\()|(?:\\{\\s*\\}\\s*[!=]=|size\\()\\s*"
+                + whole);
+    if (textsOf(branches).anyMatch(emptyTest.asPredicate())) {
+      return "{}";
+    }
+    List<Map<String, Object>> askers =
+        branches.stream()
+            .filter(branch -> textsOf(branch).anyMatch(NULL.asPredicate().and(whole.asPredicate())))
+            .toList();
+    boolean isOptional = step.containsKey("if") || "continue".equals(step.get("on_refusal"));
+    // Any other step has run, unless the run has aborted, so the question is about its value.
+    boolean mayBeLeftOut =
+        isOptional || askers.stream().allMatch(branch -> "aborted".equals(branch.get("when")));
+    return !askers.isEmpty() && mayBeLeftOut ? Json.write(MARK) : "null";
+  }
+
+  /** All strings, with each output under its plain name. */
+  private static Stream<String> textsOf(Object tree) {
+    if (tree instanceof String text) {
+      String aboutOutputs = ABOUT_STEP.matcher(text).replaceAll("");
+      return Stream.of(IN_OUTPUTS.matcher(aboutOutputs).replaceAll("$1$2"));
+    } else if (tree instanceof Map<?, ?> fields) {
+      return textsOf(fields.values());
+    }
+    return tree instanceof Collection<?> parts
+        ? parts.stream().flatMap(Nothing::textsOf)
+        : Stream.empty();
+  }
+}
