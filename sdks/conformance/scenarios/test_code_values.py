@@ -45,3 +45,11 @@ def test_nothing_is_null_and_empty_values_stay_what_they_are(app, service, funct
     ]:
         # As text, because Python takes 0 for False.
         assert json.dumps(found, sort_keys=True) == json.dumps(wanted, sort_keys=True)
+
+
+def test_the_mark_for_nothing_is_null_for_functions_only(app, functions):
+    functions.on("do", "card", {"output": {"handfast.nothing": True}})
+    last = step("last", needs=["card"], undo=False, **{"if": "card != null"})
+    app.play(step("card", on_refusal="continue"), last, ABORT)
+    assert functions.of("do", "last")[0]["outputs"] == {"card": None}
+    assert functions.of("undo", "card")[0]["output"] is None
