@@ -12,6 +12,9 @@ use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
 
+/// A longer cell pushes the rest of its own row to the right, and leaves the other rows alone.
+const COLUMN_CHARS_MAX: usize = 200;
+
 /// Prints results as text or as JSON.
 pub struct Output {
     json: bool,
@@ -104,10 +107,11 @@ fn page(text: &str) -> String {
     text.replace(|c| steers(c) && c != '\n' && c != '\t', " ")
 }
 
-/// A table with a header. Each column is as wide as its widest cell.
+/// A table with a header. Each column is as wide as its widest cell, except for huge ones.
 pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());
+        let cells = cells.filter(|chars| *chars <= COLUMN_CHARS_MAX);
         cells.chain([head[column].chars().count()]).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
@@ -212,5 +216,13 @@ mod tests {
     fn columns_are_aligned() {
         let text = table(&["A", "LONG"], &[vec!["xyz".into(), "é".into()]]);
         assert_eq!(text, "A    LONG\nxyz  é\n");
+    }
+
+    #[test]
+    fn a_huge_cell_widens_only_its_own_row() {
+        let huge = "x".repeat(70_000);
+        let text =
+            table(&["A", "B"], &[vec![huge.clone(), "1".into()], vec!["yz".into(), "2".into()]]);
+        assert_eq!(text, format!("A   B\n{huge}  1\nyz  2\n"));
     }
 }

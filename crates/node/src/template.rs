@@ -15,6 +15,7 @@ mod json_body;
 mod path;
 mod put;
 mod shorten;
+mod strictness;
 mod typed_body;
 mod used;
 mod values;
@@ -25,7 +26,7 @@ use handfast_core::{
     work::{Param, Sql},
 };
 use handfast_participants::{
-    http::BODY_BYTES_MAX,
+    http::{BODY_BYTES_MAX, content::is_json_type},
     service::check_rendered_call,
     template_value::{TemplateValue, as_bytes, as_param},
 };
@@ -33,17 +34,18 @@ use handfast_saga::template::{Placeholder, Segment, segments};
 use serde_json::value::RawValue;
 
 pub(crate) use self::{
-    conditions::{evaluate, value_of},
+    conditions::{check_meaning_of_condition, evaluate, value_of},
     error::TemplateError,
     events::{fill_events, unescape_events},
     shorten::shorten,
+    strictness::{Strictness, given_trace_state, stored_trace_state},
     used::{Used, may_use_responses, reads_location},
 };
 use self::{
     fields::Fields,
     put::{as_text, in_destination, in_header},
     typed_body::content_type_in,
-    values::{Checked, Values},
+    values::Values,
 };
 pub(crate) use crate::template::broker_message::EVENT_TYPE;
 use crate::template::broker_message::{MessageForm, check_values};
@@ -61,8 +63,8 @@ const DESTINATION_BYTES_MAX: usize = 256;
 pub(crate) struct CallTerms<'a> {
     /// The `Content-Type` among the resource's headers.
     pub(crate) resource_type: Option<&'a str>,
-    /// The name of the step or reservation, if the call is its undo, cancel or confirm.
-    pub(crate) ends_step: Option<&'a str>,
+    /// Whether the call is an undo, cancel or confirm, whose refusal would be stuck.
+    pub(crate) ends_step: bool,
 }
 
 /// Fills in the templates of a call.
@@ -91,8 +93,8 @@ pub(crate) fn render_with(
     (input, outputs): (&str, &[(String, Proof)]),
     CallTerms { resource_type, ends_step }: CallTerms<'_>,
 ) -> Result<Call, TemplateError> {
-    let checked = ends_step.map_or(Checked::Input, Checked::AllButOutputOf);
-    Values { checked, resource_type, ..Values::of(input, outputs) }.call(call)
+    let strictness = Strictness::among(outputs).too_late_if(ends_step);
+    Values { strictness, resource_type, ..Values::of(input, outputs) }.call(call)
 }
 
 /// Checks only that the values of a later call keep their meaning: that no amounts are joined, and
@@ -110,15 +112,21 @@ pub(crate) fn check_meaning(
     }
     // Most calls need not be filled in twice.
     let has_type = resource_type.or(content_type_in(&call.headers)).is_some();
-    let mut texts = call.headers.iter().map(|(_, text)| text).chain([&call.path, &call.body]);
-    let is_at_risk = has_type && !call.body.is_empty() || texts.any(|it| may_use_amounts(it));
-    let fill = |checked| {
-        Values { checked, resource_type, ..Values::foreseen(values.0, values.1) }.call(call)
+    let is_at_risk = has_type && !call.body.is_empty() || may_use_amounts(call);
+    let fill = |strictness| {
+        Values { strictness, resource_type, ..Values::foreseen(values.0, values.1) }.call(call)
     };
-    match is_at_risk.then(|| fill(Checked::Nothing)) {
-        Some(Err(why)) if fill(Checked::Everything).is_ok() => Err(why.into()),
+    match is_at_risk.then(|| fill(Strictness::among(values.1))) {
+        Some(Err(why)) if fill(Strictness::FirstRelease).is_ok() => Err(why.into()),
         _ => Ok(()),
     }
+}
+
+/// Whether [`check_meaning`] may refuse a call, by its templates alone.
+pub(crate) fn may_change_meaning(call: &Call) -> bool {
+    let has_other_type = content_type_in(&call.headers).is_some_and(|it| !is_json_type(it));
+    (has_other_type || call.body.starts_with('"')) && has_template(&call.body)
+        || may_use_amounts(call)
 }
 
 /// As [`check_meaning`], for statements.
@@ -129,14 +137,14 @@ pub(crate) fn check_meaning_of_parameters(
     sql: &Sql,
     (input, outputs): (&str, &[(String, Proof)]),
 ) -> Result<(), String> {
-    let value = |text, checked| {
-        Values { checked, ..Values::foreseen(input, outputs) }.value(Placeholder(text)).map(drop)
+    let value = |text, strictness| {
+        Values { strictness, ..Values::foreseen(input, outputs) }.value(Placeholder(text)).map(drop)
     };
     let mut params = sql.statements.iter().flat_map(|statement| &statement.params);
     params.try_for_each(|param| match param {
         Param::Output(text) if has_operator_for_amounts(text) => {
-            match value(text, Checked::Nothing) {
-                Err(why) if value(text, Checked::Everything).is_ok() => Err(why.into()),
+            match value(text, Strictness::among(outputs)) {
+                Err(why) if value(text, Strictness::FirstRelease).is_ok() => Err(why.into()),
                 _ => Ok(()),
             }
         }
@@ -144,11 +152,20 @@ pub(crate) fn check_meaning_of_parameters(
     })
 }
 
-fn may_use_amounts(template: &str) -> bool {
-    has_template(template) && has_operator_for_amounts(template)
+fn may_use_amounts(call: &Call) -> bool {
+    let texts = call.headers.iter().map(|(_, text)| text).chain([&call.path, &call.body]);
+    let starts = texts.flat_map(|text| text.split("{{").skip(1));
+    let in_texts = starts.filter_map(|rest| rest.split("}}").next());
+    let statements = call.sql.iter().flat_map(|sql| &sql.statements);
+    let in_params = statements.flat_map(|it| &it.params).filter_map(|param| match param {
+        Param::Output(text) => Some(text.as_str()),
+        _ => None,
+    });
+    in_texts.chain(in_params).any(has_operator_for_amounts)
 }
 
-fn has_operator_for_amounts(text: &str) -> bool {
+/// Whether an expression may join or compare texts.
+pub(crate) fn has_operator_for_amounts(text: &str) -> bool {
     ["+", "==", "!=", " in", "in "].iter().any(|operator| text.contains(operator))
 }
 
@@ -203,7 +220,7 @@ pub(crate) fn fill(
     outputs: &[(String, Proof)],
     as_texts: bool,
 ) -> Result<(), TemplateError> {
-    fill_from_rows(sql, (input, outputs), None, as_texts, |_| false)?;
+    fill_from_rows(sql, (input, outputs), false, as_texts, |_| false)?;
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         if let Some(value) = TemplateValue::of(param) {
             *param = Param::Text(value.text().into());
@@ -221,12 +238,12 @@ pub(crate) fn fill(
 pub(crate) fn fill_from_rows(
     sql: &mut Sql,
     (input, outputs): (&str, &[(String, Proof)]),
-    ends_step: Option<&str>,
+    ends_step: bool,
     as_texts: bool,
     has_rows: impl Fn(&str) -> bool,
 ) -> Result<(), TemplateError> {
-    let checked = ends_step.map_or(Checked::Input, Checked::AllButOutputOf);
-    let values = Values { checked, ..Values::of(input, outputs) };
+    let strictness = Strictness::among(outputs).too_late_if(ends_step);
+    let values = Values { strictness, ..Values::of(input, outputs) };
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
         let placeholder = Placeholder(text);

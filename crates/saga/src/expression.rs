@@ -28,6 +28,10 @@ use crate::long_texts::LongTexts;
 
 /// The maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
+/// With an output of this name, texts that are amounts are joined and compared as any other texts.
+/// No branch can have it.
+#[doc(hidden)]
+pub const AMOUNTS_AS_TEXTS: &str = "amounts(texts)";
 /// The maximum number of steps of an evaluation.
 const STEPS_MAX: usize = 500_000;
 /// The steps that are spent on foreseeing a result. A request can have 128 expressions.
@@ -233,7 +237,7 @@ impl Expression {
         steps: usize,
     ) -> Result<Calculated, String> {
         let (mut run, mut json) = (self.start(input, outputs, steps), String::new());
-        run.takes_amounts_as_texts = options.takes_amounts_as_texts;
+        run.takes_amounts_as_texts |= options.takes_amounts_as_texts;
         match run.value(&self.root).and_then(|value| value.write_json(&mut json, &mut run)) {
             Ok(()) => Ok(Calculated::Json(json)),
             Err(Stop::NotGiven(_)) => Ok(Calculated::NeedsOutput),
@@ -271,10 +275,10 @@ impl Expression {
             Some((result.as_str(), *json))
         });
         let given = given.filter(|(name, _)| is_read(name)).chain(results);
-        Run::new(
-            given.map(|(name, json)| (name, PARSED.get(json, Value::of_json))).collect(),
-            steps,
-        )
+        let roots = given.map(|(name, json)| (name, PARSED.get(json, Value::of_json)));
+        let mut run = Run::new(roots.collect(), steps);
+        run.takes_amounts_as_texts = outputs.iter().any(|(name, _)| *name == AMOUNTS_AS_TEXTS);
+        run
     }
 }
 

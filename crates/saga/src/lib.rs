@@ -38,7 +38,7 @@ pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::{expanded, with_all_default_rules};
 #[doc(hidden)]
-pub use expression::{ABSENT_FIELDS, refusal_name, response_name, result_name};
+pub use expression::{ABSENT_FIELDS, AMOUNTS_AS_TEXTS, refusal_name, response_name, result_name};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 #[doc(hidden)]
 pub use fallbacks::REASON;

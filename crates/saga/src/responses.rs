@@ -15,8 +15,8 @@ use std::{collections::BTreeMap, panic};
 use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template::Name};
 use serde_json::Value;
 
-pub use self::polls::{FirstResponse, PollRules, first_response, reads_operation_status};
-use crate::{Expression, Fault, Read, fields::calls, order::kind, quoted};
+pub use self::polls::{FirstResponse, PollRules, first_response};
+use crate::{AMOUNTS_AS_TEXTS, Expression, Fault, Read, fields::calls, order::kind, quoted};
 
 /// The most rules of one call.
 const RULES_MAX: usize = 32;
@@ -62,6 +62,11 @@ pub trait Response {
     fn headers(&self) -> BTreeMap<String, String>;
     /// Its body, as JSON.
     fn body(&self) -> String;
+    /// Whether its rules compare texts that are amounts as any other texts.
+    #[doc(hidden)]
+    fn takes_amounts_as_texts(&self) -> bool {
+        false
+    }
 }
 
 /// What a set of rules says about a response.
@@ -275,7 +280,8 @@ fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, 
     let headers = serde_json::to_string(&headers).expect("its keys are texts");
     let body = reads("body").next().map(|_| response.body()).unwrap_or_default();
     let status = response.status().to_string();
-    let values = [("status", &*status), ("headers", &*headers), ("body", &*body)];
+    let mut values = vec![("status", &*status), ("headers", &*headers), ("body", &*body)];
+    values.extend(response.takes_amounts_as_texts().then_some((AMOUNTS_AS_TEXTS, "")));
     // Values of other people's services reach a library here.
     let value =
         panic::catch_unwind(panic::AssertUnwindSafe(|| expression.evaluate(input, &values)));

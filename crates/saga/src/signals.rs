@@ -85,8 +85,24 @@ pub(crate) fn check_among(branches: &[Branch], order: &Order, index: usize) -> R
 /// # Errors
 /// Why the expression is neither true nor false.
 pub fn accepts(accept: &str, signal: &str, data: &str, input: &str) -> Result<bool, String> {
+    accepts_with(accept, (signal, data), input, false)
+}
+
+/// As [`accepts`], with the choice to compare texts that are amounts as any other texts.
+///
+/// # Errors
+/// As for [`accepts`].
+#[doc(hidden)]
+pub fn accepts_with(
+    accept: &str,
+    (signal, data): (&str, &str),
+    input: &str,
+    takes_amounts_as_texts: bool,
+) -> Result<bool, String> {
     let (expression, name) = (Expression::compile(accept)?, serde_json::Value::from(signal));
-    let values = [(SIGNAL, &*name.to_string()), (DATA, data)];
+    let name = name.to_string();
+    let mut values = vec![(SIGNAL, &*name), (DATA, data)];
+    values.extend(takes_amounts_as_texts.then_some((crate::AMOUNTS_AS_TEXTS, "")));
     // Values of other people's services reach a library here.
     let value = catch_unwind(AssertUnwindSafe(|| expression.evaluate(input, &values)));
     value.unwrap_or_else(|_| Err("the evaluator has failed".into()))

@@ -6,7 +6,7 @@ use handfast_core::vote::Proof;
 use handfast_saga::Expression;
 use handfast_wire::template::Name;
 
-use super::Values;
+use super::{Strictness, Values};
 
 /// The value of an expression.
 ///
@@ -20,6 +20,23 @@ pub(crate) fn evaluate(
     let expression = Expression::compile(expression)?;
     let texts: Vec<_> = outputs.iter().map(|(name, output)| (&**name, &*output.0)).collect();
     expression.evaluate(input, &texts).map_err(|why| explained(why, &expression, input, outputs))
+}
+
+/// Checks only that a later condition joins no amounts, and compares none that are written
+/// differently.
+///
+/// # Errors
+/// Says what it does, and the cure.
+pub(crate) fn check_meaning_of_condition(
+    expression: &str,
+    (input, outputs): (&str, &[(String, Proof)]),
+) -> Result<(), String> {
+    let value = |outputs: &[_]| {
+        catch_unwind(AssertUnwindSafe(|| evaluate(expression, input, outputs))).ok()
+    };
+    let Some(Err(why)) = value(outputs) else { return Ok(()) };
+    let as_texts = outputs.iter().cloned().chain(Strictness::TooLateToAbort.as_output());
+    if matches!(value(&Vec::from_iter(as_texts)), Some(Ok(_))) { Err(why) } else { Ok(()) }
 }
 
 /// The value of an expression of any type, as JSON; `None` if it needs an output that is not there.

@@ -78,7 +78,7 @@ impl Values<'_> {
                 filled.push(',');
             }
             if let Some(content_type) = content_type.as_deref().filter(|_| name == "data") {
-                let text = self.body_of_type(value.get(), content_type, false)?;
+                let text = self.body_of_type(value.get(), content_type)?;
                 filled.extend(["\"", TEXT_DATA, "\":", &serde_json::Value::from(text).to_string()]);
                 continue;
             }

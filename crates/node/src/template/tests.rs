@@ -248,19 +248,47 @@ fn a_long_input_gives_its_own_values_beside_one_of_the_same_length() {
 }
 
 #[test]
-fn a_run_of_an_earlier_release_finishes_with_the_values_that_it_began_with() {
-    let input = r#"{"a": "100", "b": "5"}"#;
-    let outputs = ["quote", "pay"].map(|name| (name.to_owned(), Proof(input.into())));
-    let sent = |root: &str, ends_step| {
-        let call = Call { path: format!("/{{{{{root}.a + {root}.b}}}}"), ..Call::default() };
-        assert!(check_meaning(&call, (input, &outputs), None).is_err(), "a new run is refused");
-        let terms = CallTerms { resource_type: None, ends_step };
-        render_with(&call, (input, &outputs), terms).ok().map(|call| call.path)
+fn a_run_refuses_less_once_it_cannot_abort_and_nothing_new_if_the_first_release_began_it() {
+    use Strictness::{FirstRelease, Strict, TooLateToAbort};
+    let quote = r#"{"a": "100", "b": "5", "v": "1.1", "t": "YWJj==", "csv": "x,y", "list": [1]}"#;
+    let outputs = |strictness: Strictness| {
+        Vec::from_iter(
+            [("q".into(), Proof(quote.into()))].into_iter().chain(strictness.as_output()),
+        )
     };
-    assert_eq!(sent("input", None).as_deref(), Some("/1005"));
-    assert_eq!(sent("quote", Some("pay")).as_deref(), Some("/1005"));
-    // No check could have seen these.
-    assert_eq!((sent("quote", None), sent("pay", Some("pay"))), (None, None));
+    for (media, body, first_that_sends, sent) in [
+        ("text/plain", "n {{q.a + q.b}}", 1, "n 1005"),
+        ("application/vnd.acme", "cancel {{q.t}}", 1, "cancel YWJj=="),
+        ("text/csv", "1,red|{{q.csv}}", 2, "1,red|x,y"),
+        ("text/xml", "{{q}}", 2, quote),
+        ("application/x-www-form-urlencoded", "{{q.list}}", 2, "[1]"),
+    ] {
+        let headers = vec![("content-type".into(), media.into())];
+        let call = Call { headers, body: format!("\"{body}\""), ..Call::default() };
+        for (at, strictness) in [Strict, TooLateToAbort, FirstRelease].into_iter().enumerate() {
+            let (outputs, wanted) = (outputs(strictness), (at >= first_that_sends).then_some(sent));
+            let filled = render(&call, "", &outputs).ok().map(|call| call.body);
+            assert_eq!(filled.as_deref(), wanted, "{body} {strictness:?}");
+            assert_eq!(check_meaning(&call, ("", &outputs), None).is_ok(), wanted.is_some());
+        }
+    }
+    let condition = "q.v != '1.10'";
+    assert!(check_meaning_of_condition(condition, ("", &outputs(Strict))).is_err());
+    assert_eq!(evaluate(condition, "", &outputs(FirstRelease)), Ok(true));
+}
+
+#[test]
+fn only_the_terms_of_a_new_run_are_strict_and_its_trace_state_stays() {
+    for given in ["", "congo=t61"] {
+        let mut terms =
+            handfast_core::plan::Terms { trace_state: given.into(), ..Default::default() };
+        assert_eq!(Strictness::of_run(&terms), Strictness::FirstRelease);
+        terms.trace_state = stored_trace_state(given);
+        assert_eq!(
+            (Strictness::of_run(&terms), given_trace_state(&terms)),
+            (Strictness::Strict, given)
+        );
+    }
 }
 
 #[test]

@@ -2,12 +2,14 @@
 
 use handfast_core::plan::Call;
 use handfast_participants::http::{BODY_BYTES_MAX, content::is_json_type};
-use handfast_saga::template::{BodyType, BodyValue, Placeholder, Segment, TextBody, segments};
+use handfast_saga::template::{
+    BodyType, BodyValue, Placeholder, Segment, TextBody, percent_encoded, segments,
+};
 use serde_json::value::RawValue;
 
 use super::{
-    EVENT_TYPE, PUBLISH, TemplateError, Values, form::form_of, has_template, put::as_text,
-    too_long, values::Checked,
+    EVENT_TYPE, PUBLISH, Strictness, TemplateError, Values, form::form_of, has_template,
+    put::as_text, too_long,
 };
 
 /// The `Content-Type` among these headers. Of several, the last is sent.
@@ -24,6 +26,9 @@ impl Values<'_> {
         headers: &[(String, String)],
     ) -> Result<String, TemplateError> {
         let own = content_type_in(&call.headers);
+        if self.strictness == Strictness::FirstRelease {
+            return self.body_of_first_release(&call.body, own);
+        }
         let is_for_broker = call.method == PUBLISH;
         let may_have_type = || is_for_broker && call.body.contains("\"headers\":");
         if own == Some(EVENT_TYPE) && (has_template(&call.body) || may_have_type()) {
@@ -33,65 +38,84 @@ impl Values<'_> {
         let content_type = self.resource_type.or(content_type_in(headers));
         match declared.and(content_type).filter(|_| own != Some(EVENT_TYPE)) {
             Some(content_type) if !call.body.is_empty() => {
-                self.body_of_type(&call.body, content_type, own == Some(content_type))
+                self.body_of_type(&call.body, content_type)
             }
             _ if has_template(&call.body) => self.body(&call.body),
             _ => Ok(call.body.clone()),
         }
     }
 
-    /// Fills in a body, given as JSON, whose type is not JSON itself. `is_type_fixed`: the type was
-    /// known when the run began.
+    /// A body as the first release wrote it, so that a call that is repeated stays the same.
+    fn body_of_first_release(
+        &self,
+        body: &str,
+        content_type: Option<&str>,
+    ) -> Result<String, TemplateError> {
+        let kind = match content_type {
+            Some(it) if body.starts_with('"') && !is_json_type(it) => BodyType::of(it),
+            _ if !has_template(body) => return Ok(body.into()),
+            Some(EVENT_TYPE) => return self.event(body, false),
+            _ => return self.body(body),
+        };
+        let text = text_of(body)?;
+        let (segments, mut filled) = (segments(&text)?, String::new());
+        for segment in &segments {
+            match *segment {
+                Segment::Text(literal) => filled += literal,
+                Segment::Value(placeholder) => {
+                    let value = self.value_or_empty(placeholder)?;
+                    let text = if value.get() == "null" { "null".into() } else { as_text(&value) };
+                    match kind {
+                        BodyType::Form if segments.len() > 1 => filled += &percent_encoded(&text),
+                        BodyType::Xml | BodyType::Html if segments.len() > 1 => {
+                            filled += &with_entities(&text);
+                        }
+                        _ => filled += &text,
+                    }
+                }
+            }
+            if filled.len() > BODY_BYTES_MAX {
+                return Err(too_long());
+            }
+        }
+        Ok(filled)
+    }
+
+    /// Fills in a body, given as JSON, whose type is not JSON itself.
     pub(super) fn body_of_type(
         &self,
         body: &str,
         content_type: &str,
-        is_type_fixed: bool,
     ) -> Result<String, TemplateError> {
         let kind = BodyType::of(content_type);
         if body.starts_with('"') {
-            let text: String =
-                serde_json::from_str(body).map_err(|why| format!("the body is not JSON: {why}"))?;
+            let text = text_of(body)?;
             return match Placeholder::whole(&text) {
                 Some(only) => self.whole_body(only, kind),
-                None => self.text_body(&segments(&text)?, content_type, is_type_fixed),
+                None => self.text_body(&segments(&text)?, content_type),
             };
         }
         let json = self.body(body)?;
-        if !json.starts_with(['{', '[']) {
-            return Ok(json);
-        }
-        if self.unknown.is_some() && self.checked == Checked::Nothing {
-            kind.check_structured(json.starts_with('[')).map_err(String::from)?;
-        }
-        self.in_form_if_needed(json, kind)
+        if json.starts_with(['{', '[']) { structured_body(json, kind) } else { Ok(json) }
     }
 
-    /// A value that is the whole body is its author's choice of a document, so it is not escaped.
+    /// A text that is the whole body is its author's choice of a document, so it is not escaped.
     fn whole_body(&self, only: Placeholder<'_>, kind: BodyType) -> Result<String, TemplateError> {
-        let value = self.value_for_text(only)?;
-        match value.as_deref() {
-            Some(object) if object.get().starts_with('{') => {
-                self.in_form_if_needed(object.get().into(), kind)
+        let body = match self.value_for_text(only)?.as_deref() {
+            Some(value) if value.get().starts_with(['{', '[']) => {
+                structured_body(value.get().into(), kind)?
             }
-            Some(value) if value.get() != "null" || kind == BodyType::Json => {
-                let text = if value.get() == "null" { "null".into() } else { as_text(value) };
-                if text.len() > BODY_BYTES_MAX { Err(too_long()) } else { Ok(text.into()) }
-            }
-            _ => Ok(String::new()),
-        }
-    }
-
-    fn in_form_if_needed(&self, json: String, kind: BodyType) -> Result<String, TemplateError> {
-        let is_needed = kind == BodyType::Form && self.checked != Checked::Everything;
-        if is_needed { form_of(&json) } else { Ok(json) }
+            Some(value) if value.get() == "null" && kind == BodyType::Json => "null".into(),
+            Some(value) => as_text(value).into(),
+            None => String::new(),
+        };
+        if body.len() > BODY_BYTES_MAX { Err(too_long()) } else { Ok(body) }
     }
 
     fn text_body(
         &self,
         segments: &[Segment<'_>],
         content_type: &str,
-        is_type_fixed: bool,
     ) -> Result<String, TemplateError> {
         let literal_at = |at: usize| match segments.get(at) {
             Some(Segment::Text(literal)) => Some(*literal),
@@ -99,11 +123,8 @@ impl Values<'_> {
             None => Some(""),
         };
         let template: String = (0..segments.len()).filter_map(literal_at).collect();
-        // In these types, a value that is refused has never arrived as it was given.
-        let never_fits = [BodyType::Xml, BodyType::Html, BodyType::Multipart];
-        let may_pass = is_type_fixed && !never_fits.contains(&BodyType::of(content_type))
-            || self.checked == Checked::Everything;
         let mut body = TextBody::new(content_type, &template);
+        let may_pass = self.strictness != Strictness::Strict;
         for (at, segment) in segments.iter().enumerate() {
             match *segment {
                 Segment::Text(literal) => body.push_literal(literal),
@@ -113,9 +134,7 @@ impl Values<'_> {
                     let value = body_value(json.as_deref(), &text);
                     match body.push_value(value, literal_at(at + 1)) {
                         Ok(()) => {}
-                        Err(_) if may_pass && self.is_checked(placeholder) => {
-                            body.push_literal(&text);
-                        }
+                        Err(_) if may_pass && !body.has_known_syntax() => body.push_literal(&text),
                         Err(why) => return Err(TemplateError::unfit(placeholder, why)),
                     }
                 }
@@ -126,6 +145,21 @@ impl Values<'_> {
         }
         Ok(body.text().into())
     }
+}
+
+fn text_of(string: &str) -> Result<String, String> {
+    serde_json::from_str(string).map_err(|why| format!("the body is not JSON: {why}"))
+}
+
+/// An object or a list, as a body of this type.
+fn structured_body(json: String, kind: BodyType) -> Result<String, TemplateError> {
+    kind.check_structured(json.starts_with('[')).map_err(String::from)?;
+    if kind == BodyType::Form { form_of(&json) } else { Ok(json) }
+}
+
+fn with_entities(text: &str) -> String {
+    let entities = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&#39;")];
+    entities.iter().fold(text.into(), |text: String, (it, entity)| text.replace(*it, entity))
 }
 
 fn body_value<'a>(json: Option<&RawValue>, text: &'a str) -> BodyValue<'a> {

@@ -14,22 +14,7 @@ use handfast_saga::{
 use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
-use super::{Fields, TemplateError, shorten};
-
-/// The values that were found to fit before anything depended on them.
-///
-/// Such a value can be unfit only in a run that an earlier release began, which joined amounts and
-/// escaped less. It is filled in as it was then, so that the run can finish and undo its steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Checked<'a> {
-    Nothing,
-    /// It is checked when a run begins.
-    Input,
-    /// All but the output of this step. They are checked before its do is sent.
-    AllButOutputOf(&'a str),
-    /// Only to find out why a call does not fit.
-    Everything,
-}
+use super::{Fields, Strictness, TemplateError, shorten};
 
 /// The values that templates can use.
 pub(super) struct Values<'a> {
@@ -39,7 +24,7 @@ pub(super) struct Values<'a> {
     pub(super) outputs: &'a [(String, Proof)],
     /// Replaces the output of any other branch, if given.
     pub(super) unknown: Option<&'a RawValue>,
-    pub(super) checked: Checked<'a>,
+    pub(super) strictness: Strictness,
     /// The `Content-Type` among the resource's headers.
     pub(super) resource_type: Option<&'a str>,
     pub(super) fields: Fields<'a>,
@@ -47,8 +32,8 @@ pub(super) struct Values<'a> {
 
 impl<'a> Values<'a> {
     pub(super) fn of(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
-        let (checked, fields) = (Checked::Nothing, Fields::default());
-        Self { input, outputs, unknown: None, checked, resource_type: None, fields }
+        let (strictness, fields) = (Strictness::among(outputs), Fields::default());
+        Self { input, outputs, unknown: None, strictness, resource_type: None, fields }
     }
 
     /// With one digit in place of each output that does not exist yet.
@@ -115,32 +100,18 @@ impl<'a> Values<'a> {
         Ok(self.value_for_text(it)?.unwrap_or_else(empty))
     }
 
-    /// Whether all that a placeholder reads is [`Checked`].
-    pub(super) fn is_checked(&self, placeholder: Placeholder<'_>) -> bool {
-        match self.checked {
-            Checked::Nothing => false,
-            Checked::Input => placeholder.roots().iter().all(|root| root == Name::INPUT),
-            Checked::AllButOutputOf(step) => placeholder.roots().iter().all(|root| root != step),
-            Checked::Everything => true,
-        }
-    }
-
     fn calculate(
         &self,
         placeholder: Placeholder<'_>,
         expression: &Expression,
     ) -> Result<Calculated, String> {
         let outputs = Vec::from_iter(self.outputs.iter().map(|(name, it)| (&**name, &*it.0)));
-        let calculate = |takes_amounts_as_texts| {
-            let mut options = TemplateOptions::default();
-            options.is_optional = placeholder.is_optional();
-            options.takes_amounts_as_texts = takes_amounts_as_texts;
-            // Values of users reach a library here. Its panic would come again after every restart.
-            catch_unwind(AssertUnwindSafe(|| expression.calculate(self.input, &outputs, options)))
-                .unwrap_or_else(|_| Err("the evaluator has failed".into()))
-        };
-        calculate(false)
-            .or_else(|why| if self.is_checked(placeholder) { calculate(true) } else { Err(why) })
+        let mut options = TemplateOptions::default();
+        options.is_optional = placeholder.is_optional();
+        options.takes_amounts_as_texts = self.strictness != Strictness::Strict;
+        // Values of users reach a library here. Its panic would come again after every restart.
+        catch_unwind(AssertUnwindSafe(|| expression.calculate(self.input, &outputs, options)))
+            .unwrap_or_else(|_| Err("the evaluator has failed".into()))
             .map_err(|why| format!("`{placeholder}` cannot be evaluated: {why}"))
     }
 

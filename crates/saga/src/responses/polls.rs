@@ -1,8 +1,6 @@
 //! What the response to the do of a step with `poll` means. A 2xx says only that the service has
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
-use crate::Expression;
-
 use super::{Match, Meaning, Response, Rule, has_field_of, matching};
 
 /// The meaning of the response to a do.
@@ -21,13 +19,6 @@ pub struct PollRules<'a> {
     pub rules: Vec<Rule<'a>>,
     /// Whether the poll goes to the `Location` of the first response.
     pub needs_location: bool,
-}
-
-/// Whether one of these rules reads `body.status`, which is the state of the job at an
-/// `Operation-Location`.
-pub fn reads_operation_status(rules: &[Rule<'_>]) -> bool {
-    let mut conditions = rules.iter().filter_map(|rule| Expression::compile(rule.text).ok());
-    conditions.any(|it| it.reads().iter().any(|it| it.root == "body" && it.path == ["status"]))
 }
 
 /// `found` is what the do's `own` rules and those of its resource say. `input` is JSON.

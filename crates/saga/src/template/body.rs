@@ -138,6 +138,11 @@ trait Syntax {
     /// Notes the author's text.
     fn read(&mut self, _literal: &str) {}
 
+    /// Whether the escapes at this place are known.
+    fn is_known(&self) -> bool {
+        true
+    }
+
     /// The value as it is written at this place. `next` is the text that follows it.
     fn write(&mut self, value: BodyValue<'_>, next: &str) -> Result<String, Unfit>;
 }
@@ -157,6 +162,10 @@ fn syntax_of(content_type: &str, template: &str) -> Box<dyn Syntax> {
 
 /// The types that write a value alike in every place.
 impl Syntax for BodyType {
+    fn is_known(&self) -> bool {
+        *self != Self::Unknown
+    }
+
     fn write(&mut self, value: BodyValue<'_>, _: &str) -> Result<String, Unfit> {
         let text = value.text();
         match self {
@@ -200,6 +209,11 @@ impl TextBody {
     /// An empty body. `template` is all of the author's text, without the placeholders.
     pub fn new(content_type: &str, template: &str) -> Self {
         Self { text: String::new(), syntax: syntax_of(content_type, template) }
+    }
+
+    /// Whether the escapes at this place are known. If not, a refused value may well be right.
+    pub fn has_known_syntax(&self) -> bool {
+        self.syntax.is_known()
     }
 
     /// Appends text that is a part of the syntax.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{answering, run, step, world};
+use super::{answering, mail, run, step, until, world};
 use crate::{
     requests::{Answer, World},
     service::Service,
@@ -31,6 +31,8 @@ async fn what_would_change_its_meaning_is_refused_before_the_first_call() {
         (json!({ "if": "input.c == input.d" }), "double(a) == double(b)"),
         (json!({ "do": typed("multipart/form-data; boundary=B", &parts) }), "{{input.note}}"),
         (json!({ "do": typed("text/xml", &json!({ "a": 1 })) }), "as a text"),
+        (json!({ "do": typed("text/xml", &json!("{{input}}")) }), "as a text"),
+        (json!({ "do": typed(FORM, &json!("{{[input.a]}}")) }), "as an object"),
     ] {
         let answer = send(&world, &input, &[step("first", json!({})), step("pay", more)]).await;
         assert!(answer.body["detail"].as_str().unwrap().contains(said), "{}", answer.body);
@@ -46,6 +48,34 @@ async fn a_step_is_not_done_if_its_undo_could_not_take_an_earlier_output() {
     run(&world, "a", &[step("quote", json!({})), pay]).await;
     ends(&world, "a", "aborted").await;
     assert_eq!(service.calls(), ["do POST /quote", "undo DELETE /quote"]);
+}
+
+#[tokio::test]
+async fn what_could_be_stuck_after_the_decision_is_refused_before_it_or_sent() {
+    let quote = json!({ "a": "100", "b": "5", "v": "1.1" });
+    let service = answering("POST /quote", 200, quote).await;
+    let world = world(&service);
+    let quote = step("quote", json!({ "undo": "DELETE /{{quote.a + quote.b}}" }));
+    let joins = json!({ "do": "POST /{{quote.a + quote.b}}" });
+    for (gid, later) in [("a", mail(joins)), ("b", mail(json!({ "if": "quote.v == '1.10'" })))] {
+        run(&world, gid, &[quote.clone(), later]).await;
+        ends(&world, gid, "aborted").await;
+    }
+    assert_eq!(service.calls(), ["do POST /quote", "undo DELETE /1005"].repeat(2));
+}
+
+#[tokio::test]
+async fn a_rule_that_cannot_tell_amounts_from_versions_waits_for_an_operator() {
+    let service = answering("POST /quote", 200, json!({ "v": "1.1" })).await;
+    let world = world(&service);
+    let quote = |rule: &str| [step("quote", json!({ "responses": { "refused": [rule] } }))];
+    run(&world, "a", &quote("string(body.v) == string('1.10')")).await;
+    ends(&world, "a", "committed").await;
+    let body = json!({ "gid": "b", "wait": "none", "branches": quote("body.v == '1.10'") });
+    world.post("/v1/transactions", body).await;
+    let shown = until(&world, "b", |shown| shown["stuck"] == true).await;
+    assert_eq!(shown["state"], "running");
+    assert_eq!(service.calls(), ["do POST /quote"; 2]);
 }
 
 #[tokio::test]
@@ -133,7 +163,7 @@ async fn polls_follow_relative_addresses_operations_and_redirections() {
         match &*heard.call {
             "POST /dot" => to(202, json!({ "location": "./jobs/1" })),
             "POST /operation" => to(202, json!({ "operation-location": "/jobs/1" })),
-            "POST /both" => to(202, json!({ "operation-location": "/jobs/1", "location": "/no" })),
+            "POST /both" => to(202, json!({ "operation-location": "/no", "location": "/jobs/1" })),
             "POST /other" => to(303, json!({ "location": "/jobs/1" })),
             "GET /jobs/1" => to(303, json!({ "location": "../results/1" })),
             "GET /results/1" => (200, json!({ "status": "Succeeded" })),

@@ -10,7 +10,7 @@ use handfast_core::{
     transaction::{AckWhen, Answer, Command, Fate, Index, Known, Late, Receipt, Voted},
     vote::Proof,
 };
-use handfast_saga::{signals::accepts, template::strings_in};
+use handfast_saga::{signals::accepts_with, template::strings_in};
 use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
@@ -22,13 +22,13 @@ use super::{
 };
 use crate::coordinator::{
     execution::calls,
-    model::{Rejected, command_input, first_run_id, is_over_before_turn, is_published, view},
+    model::{Rejected, command_input, first_run_id, is_output_checked, is_over_before_turn, view},
     runs::ResponseDetail,
 };
 use crate::{
     config::spelling::nearest,
     problem::{Problem, codes},
-    template,
+    template::{self, Strictness},
 };
 
 /// How long a cancellation waits for the result of a call that is under way.
@@ -139,10 +139,9 @@ impl Scoped<'_> {
         let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
         if let (Ok(output), Some(known), false) = (&result, &known, undo)
             && let Some(at) = index_of(known, &branch)
-            && known
-                .plan
-                .as_ref()
-                .is_some_and(|plan| plan.reply_within_ms(at).is_some() && is_published(plan, at))
+            && known.plan.as_ref().is_some_and(|plan| {
+                plan.reply_within_ms(at).is_some() && is_output_checked(plan, at)
+            })
         {
             let gid = gid.into();
             Box::pin(self.api.execution.check_output((&gid, known.run, at), output)).await;
@@ -302,7 +301,9 @@ fn ignoring_wait(known: &Known, signal: &str, data: &str) -> Result<Option<Strin
     let Some(accept) = plan.rules(at).and_then(|it| it.accepts.as_ref()) else { return Ok(None) };
     let name = &known.branches[usize::from(at)].name;
     // To ignore a signal that cannot be judged could lose a payment.
-    let is_accepted = accepts(accept, signal, data, &plan.terms.input).map_err(|why| {
+    let as_texts = Strictness::of_run(&plan.terms) != Strictness::Strict;
+    let is_accepted = accepts_with(accept, (signal, data), &plan.terms.input, as_texts);
+    let is_accepted = is_accepted.map_err(|why| {
         let detail = format!("`accept`, `{accept}`, fails with this `data`: {why}");
         let cure = "Send the field, or let `accept` ask first: `has(data.a) && …`.";
         Problem::new(&codes::BAD_EXPRESSION, detail).cure(cure).branch(name)

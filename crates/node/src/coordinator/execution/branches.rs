@@ -185,9 +185,9 @@ impl BranchCall {
         if let (Vote::Yes(_) | Vote::ReadOnly, Some(filling)) = (&prepared.vote, &self.filling) {
             let (run, branch) = (self.run, self.branch);
             let output = filling.output(branch, Proof(rows));
-            let published = filling.is_published(branch).then(|| output.clone());
+            let to_check = filling.is_output_checked(branch).then(|| output.clone());
             self.execution.runs.send(&self.gid, Input::Returned { run, branch, output });
-            if let Some(output) = published {
+            if let Some(output) = to_check {
                 self.execution.check_output((&self.gid, run, branch), &output).await;
             }
         }

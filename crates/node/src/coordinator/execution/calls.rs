@@ -204,7 +204,7 @@ impl ReplyOnce<'_> {
         resource.replied(reply.as_ref().unwrap_or(&Reply::InProgress(0)));
         if let Some(Reply::Done(answer)) = &reply
             && is_act
-            && filling.is_published(*branch)
+            && filling.is_output_checked(*branch)
         {
             let (of, output) =
                 ((&self.request.gid, *run, *branch), filling.output(*branch, answer.clone()));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use handfast_core::{
     id::RunId,
-    plan::Call,
+    plan::{Call, Kind},
     rules::Rules,
     transaction::{Branch, Command, Index, Known, Voted},
     vote::Proof,
@@ -27,7 +27,7 @@ use crate::coordinator::{
 use crate::{
     coordinator::resources::brokers::{self, Destination},
     problem::{Problem, codes},
-    template,
+    template::{self, Strictness},
 };
 
 impl Execution {
@@ -64,7 +64,7 @@ impl Execution {
         checked.map_err(|problem| problem.branch(name))
     }
 
-    /// Aborts the run if a delivery cannot be published with this output. The output must reach the
+    /// Aborts the run if a call after the commit cannot take this output. The output must reach the
     /// machine afterwards in any case, so that its branch is undone.
     pub(crate) async fn check_output(
         self: &Arc<Self>,
@@ -108,7 +108,7 @@ impl Execution {
             let recorded = || known.output(at).filter(|output| !output.0.is_empty());
             Some((other.name.clone(), if at == branch { output } else { recorded()? }.clone()))
         });
-        let outputs: Vec<_> = outputs.collect();
+        let outputs: Vec<_> = outputs.chain(Strictness::of_run(&plan.terms).as_output()).collect();
         let values = (&*plan.terms.input, &*outputs);
         for at in users(plan, branch) {
             let (user, planned) =
@@ -116,11 +116,25 @@ impl Execution {
             // An output that is still to come may change the value of a condition.
             let is_settled = plan.rules(at).is_none_or(|rules| rules.only_if.is_none())
                 || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());
-            if is_settled && is_wanted(plan.rules(at), values) == Some(true) {
+            let unfit = |why| Problem::new(&codes::BAD_CALL, why).branch(&user.name);
+            let rules = plan.rules(at).filter(|rules| !rules.on_abort);
+            if let Some(only_if) = rules.and_then(|rules| rules.only_if.as_ref()) {
+                template::check_meaning_of_condition(only_if, values)
+                    .map_err(|why| unfit(format!("`if` cannot be evaluated: {why}")))?;
+            }
+            if !is_settled || is_wanted(plan.rules(at), values) != Some(true) {
+                continue;
+            }
+            if planned.kind == Kind::Deliver && publishes(&planned.work) {
                 let checked = self
                     .check_work(&user.resource, &planned.work, is_keyless(planned), values)
                     .await;
                 checked.map_err(|problem| problem.branch(&user.name))?;
+            } else if let Work::Calls(calls) = &planned.work {
+                let resource_type =
+                    self.resources.get(&user.resource).and_then(|it| it.content_type());
+                template::check_meaning(&calls.act, values, resource_type.as_deref())
+                    .map_err(unfit)?;
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     events::BranchWork,
     platform::partition_host::Partition,
-    template::{self, CallTerms},
+    template::{self, CallTerms, Strictness},
 };
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
@@ -53,6 +53,13 @@ pub(crate) struct Filling {
     attempt: u32,
     is_early: bool,
     is_repeated: bool,
+}
+
+/// Whether a run is decided, or its point of no return is done and so can no longer be refused.
+fn cannot_abort(known: &Known) -> bool {
+    let point = known.plan.as_ref().and_then(|plan| plan.no_return());
+    let is_done = |at: Index| known.branches[usize::from(at)].vote == Voted::Yes;
+    known.decision.is_some() || point.is_some_and(is_done) && known.is_past_no_return()
 }
 
 impl Filling {
@@ -93,6 +100,8 @@ impl Filling {
         };
         let mut outputs: Vec<_> = outputs.into_iter().filter_map(named).collect();
         outputs.extend(responses::other_values(gid, known));
+        let strictness = Strictness::of_run(&plan.terms);
+        outputs.extend(strictness.too_late_if(known.is_some_and(cannot_abort)).as_output());
         let names = known.iter().flat_map(|known| &known.branches);
         let names = names.map(|branch| branch.name.clone()).collect();
         let is_undecided = known.is_some_and(|known| known.decision.is_none());
@@ -113,7 +122,8 @@ impl Filling {
     }
 
     /// The values for evaluating the rules of a branch whose turn has come.
-    pub(super) fn for_rules(plan: Plan, outputs: Vec<(String, Proof)>) -> Self {
+    pub(super) fn for_rules(plan: Plan, mut outputs: Vec<(String, Proof)>) -> Self {
+        outputs.extend(Strictness::of_run(&plan.terms).as_output());
         Self { plan: Arc::new(plan), outputs, ..Self::default() }
     }
 
@@ -133,6 +143,10 @@ impl Filling {
             self.outputs.extend(items::values(index.into(), value));
         }
         self
+    }
+
+    pub(crate) fn strictness(&self) -> Strictness {
+        Strictness::among(&self.outputs)
     }
 
     pub(crate) fn item(&self) -> Option<ItemIndex> {
@@ -161,9 +175,9 @@ impl Filling {
         template::evaluate(expression, &self.plan.terms.input, &self.outputs)
     }
 
-    /// Whether a delivery publishes something of this branch's output.
-    pub(crate) fn is_published(&self, branch: Index) -> bool {
-        self.item.is_none() && messages::is_published(&self.plan, branch)
+    /// Whether the output of this branch is checked for calls that come too late to abort.
+    pub(crate) fn is_output_checked(&self, branch: Index) -> bool {
+        self.item.is_none() && messages::is_output_checked(&self.plan, branch)
     }
 
     /// A short text, with its templates filled in.
@@ -251,8 +265,7 @@ impl Filling {
         }
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing_output("the plan has no such call".into()))?;
-        let ends = matches!(verb, Verb::Undo | Verb::Cancel | Verb::Confirm);
-        let ends_step = self.names.get(usize::from(branch)).filter(|_| ends).map(String::as_str);
+        let ends_step = matches!(verb, Verb::Undo | Verb::Cancel | Verb::Confirm);
         if let Some(sql) = call.sql.clone() {
             let sql = Some(self.filled_sql(*sql, as_texts, ends_step)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
@@ -307,15 +320,10 @@ impl Filling {
 
     /// The statements, with the outputs of other branches as parameters.
     pub(crate) fn sql(&self, sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
-        self.filled_sql(sql, as_texts, None)
+        self.filled_sql(sql, as_texts, false)
     }
 
-    fn filled_sql(
-        &self,
-        mut sql: Sql,
-        as_texts: bool,
-        ends_step: Option<&str>,
-    ) -> Result<Sql, Refusal> {
+    fn filled_sql(&self, mut sql: Sql, as_texts: bool, ends_step: bool) -> Result<Sql, Refusal> {
         let has_rows = |name: &str| {
             let mut branches = self.names.iter().zip(&self.plan.branches);
             branches.find(|(other, _)| *other == name).is_some_and(|(_, planned)| {
@@ -378,7 +386,7 @@ impl Filling {
             attempt: self.attempt,
             call,
             trace,
-            trace_state: self.plan.terms.trace_state.clone(),
+            trace_state: template::given_trace_state(&self.plan.terms).into(),
             within,
             absent,
             is_repeated,

@@ -41,8 +41,10 @@ pub(crate) fn of(
         return Err(wrong(format!("has {} items; the limit is {ITEMS_MAX}", items.len())));
     }
     let items: Arc<[Proof]> = items.into_iter().map(|item| Proof(item.get().into())).collect();
+    let strictness = template::Strictness::among(outputs);
     for (index, item) in items.iter().enumerate() {
-        let values = values(index, item.clone());
+        let values =
+            Vec::from_iter(values(index, item.clone()).into_iter().chain(strictness.as_output()));
         let mut calls = calls.into_iter().flat_map(Calls::all);
         let checked = calls.try_for_each(|call| check(call, input, &values));
         checked.map_err(|why| format!("item {index} of `{list}` cannot be called: {why}"))?;

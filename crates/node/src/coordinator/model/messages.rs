@@ -32,15 +32,26 @@ pub(crate) fn is_keyless(planned: &Planned) -> bool {
     has_none && planned.kind == Kind::Deliver
 }
 
-/// The deliveries that publish something of a branch's output.
+/// The branches that must be checked with this one's output, because their turn comes too late to
+/// abort: deliveries that publish it, and the calls in which it may change its meaning.
 pub(crate) fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
-    (0..).zip(&plan.branches).filter_map(move |(at, planned)| {
-        let uses = planned.kind == Kind::Deliver && planned.uses.contains(&branch);
-        (uses && publishes(&planned.work)).then_some(at)
+    let users = (0..).zip(&plan.branches).filter(move |(_, it)| it.uses.contains(&branch));
+    users.filter_map(move |(at, planned)| {
+        let (is_delivery, rules) = (planned.kind == Kind::Deliver, plan.rules(at));
+        let follows = |point| plan.followers(point).any(|it| it == at);
+        let is_late = is_delivery || plan.no_return().is_some_and(follows);
+        let only_if = rules.and_then(|rules| rules.only_if.as_deref());
+        let calls = if let Work::Calls(calls) = &planned.work { Some(calls) } else { None };
+        let is_at_risk = is_late
+            && at != branch
+            && rules.is_none_or(|rules| !rules.on_abort)
+            && (only_if.is_some_and(template::has_operator_for_amounts)
+                || calls.is_some_and(|calls| template::may_change_meaning(&calls.act)));
+        (is_at_risk || is_delivery && publishes(&planned.work)).then_some(at)
     })
 }
 
-pub(crate) fn is_published(plan: &Plan, branch: Index) -> bool {
+pub(crate) fn is_output_checked(plan: &Plan, branch: Index) -> bool {
     users(plan, branch).next().is_some()
 }
 

@@ -18,6 +18,7 @@ use super::{
     filling::Filling,
     marked_calls::{UNMARKED, needs_mark},
 };
+use crate::template::Strictness;
 
 /// What a response means for the machine.
 pub(crate) struct Interpreted {
@@ -45,6 +46,32 @@ impl rules::Response for Received<'_> {
 
     fn body(&self) -> String {
         self.response.body()
+    }
+
+    fn takes_amounts_as_texts(&self) -> bool {
+        self.filling.strictness() != Strictness::Strict
+            || !matches!(self.response.verb(), Verb::Do | Verb::Try | Verb::Ask)
+    }
+}
+
+/// A response whose rules compare amounts as texts, to find out why one of them fails.
+struct AmountsAsTexts<'a>(&'a dyn rules::Response);
+
+impl rules::Response for AmountsAsTexts<'_> {
+    fn status(&self) -> u16 {
+        self.0.status()
+    }
+
+    fn headers(&self) -> BTreeMap<String, String> {
+        self.0.headers()
+    }
+
+    fn body(&self) -> String {
+        self.0.body()
+    }
+
+    fn takes_amounts_as_texts(&self) -> bool {
+        true
     }
 }
 
@@ -207,6 +234,10 @@ impl Received<'_> {
         };
         let is_act = matches!(self.response.verb(), Verb::Do | Verb::Try | Verb::Ask);
         match found {
+            // Another call would get the same response, so an operator must judge it.
+            Match::Failed(rule, why) if self.fails_only_for_amounts(*rule) => {
+                Reply::Broken(self.described(&format!("the rule `{rule}` is undecided: {why}")))
+            }
             Match::Failed(rule, why) => unknown(format!("the rule `{rule}` fails: {why}")),
             Match::Unconfirmed(rule) => unknown(rule.not_confirmed()),
             Match::Rule(rule) => match rule.meaning {
@@ -217,6 +248,11 @@ impl Received<'_> {
                 Meaning::Retry => unknown(format!("rule `{rule}`")),
             },
         }
+    }
+
+    fn fails_only_for_amounts(&self, rule: Rule<'_>) -> bool {
+        let found = rules::matching(&[rule], &AmountsAsTexts(self), self.filling.input());
+        !matches!(found, Some(Match::Failed(..)))
     }
 
     /// Without a rule, 202 may as well mean "accepted". Then each repetition is another mail, so

@@ -213,7 +213,7 @@ impl Filling {
         }
         let Some(sql) = &call.sql else {
             let nulls = self.null_names().map(|name| (name.clone(), Proof("null".into())));
-            let nulls: Vec<_> = nulls.collect();
+            let nulls: Vec<_> = nulls.chain(self.strictness().as_output()).collect();
             return template::check(call, &self.plan.terms.input, &nulls)
                 .map_err(|why| (field, why));
         };

@@ -9,19 +9,14 @@ use handfast_core::{
 };
 use handfast_participants::service::ServiceResponse;
 use handfast_saga::{
-    ABSENT_FIELDS, response_name,
-    responses::reads_operation_status,
-    result_name,
+    ABSENT_FIELDS, response_name, result_name,
     template::{GID, Placeholder},
 };
 use handfast_wire::template::escape;
 use serde_json::{Value, json, value::RawValue};
 
 use super::Filling;
-use crate::{
-    coordinator::model::responses::rules_of,
-    template::{TemplateError, Used, may_use_responses, reads_location},
-};
+use crate::template::{TemplateError, Used, may_use_responses, reads_location};
 
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
@@ -154,16 +149,6 @@ impl Filling {
         Some(Call { path: escape(&path), ..poll.clone() })
     }
 
-    /// The `Operation-Location` of a response, if that is to be polled. Beside a `Location`, only
-    /// rules that were written for it may judge it: it responds with 200 while the job runs.
-    fn operation_to_poll(&self, branch: Index, response: &ServiceResponse<'_>) -> Option<String> {
-        let operation = response.operation_location()?;
-        let rules = self.calls(branch)?.poll.as_ref()?.call.responses.as_deref()?;
-        let is_meant = !response.headers().contains_key("location")
-            || reads_operation_status(&rules_of(rules));
-        is_meant.then_some(operation)
-    }
-
     pub(crate) fn input(&self) -> &str {
         &self.plan.terms.input
     }
@@ -215,7 +200,11 @@ impl Filling {
         let headers = kept_headers(&response.headers(), named);
         let (status, location) = (response.status(), response.location());
         let mut values = json!({ "status": status, "location": location, "headers": headers });
-        if begins_polling && let Some(operation) = self.operation_to_poll(branch, response) {
+        // Beside a `Location`, nothing tells which of the two the poll's rules were written for.
+        if begins_polling
+            && let Some(operation) = response.operation_location()
+            && !response.headers().contains_key("location")
+        {
             values[OPERATION] = operation.into();
         }
         let mut values = values.to_string();

@@ -12,7 +12,7 @@ use handfast_wire::{BranchState, BranchView, SentCall, Transaction};
 use super::branch::{each_call, line, output, verb_word};
 use crate::{
     coordinator::model::{filling, items},
-    template::{self, TemplateError},
+    template::{self, Strictness, TemplateError},
 };
 
 /// No more calls are filled in once their bodies have this many bytes together.
@@ -30,6 +30,7 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
         }
         let mut outputs = outputs(known, live, &planned.uses);
         outputs.extend(filling::other_values(&view.gid, Some(known)));
+        outputs.extend(Strictness::of_run(&plan.terms).as_output());
         let first = filling::first_body(known, at as Index);
         let first = first.as_deref().map(|body| (known.branches[at].name.as_str(), body));
         let item = shown_item(&mut view.branches[at], known.items(at as Index), &mut outputs);
