@@ -74,6 +74,11 @@ public final class HandfastAutoConfiguration {
     return Binder.get(environment).bindOrCreate("handfast", HandfastProperties.class);
   }
 
+  private static boolean isCalledService(Environment environment) {
+    HandfastProperties.Join join = earlyProperties(environment).join();
+    return !join.paths().isEmpty() || !join.optionalPaths().isEmpty();
+  }
+
   @Bean
   @Primary
   @Conditional(NameIsFree.class)
@@ -214,9 +219,8 @@ public final class HandfastAutoConfiguration {
   static final class Jpa {
     @Bean
     static BeanPostProcessor handfastPersistenceUnits(BeanFactory beans, Environment environment) {
-      HandfastProperties.Join join = earlyProperties(environment).join();
-      boolean isCalledService = !join.paths().isEmpty() || !join.optionalPaths().isEmpty();
-      return new JpaPostProcessor(later(beans, HandfastTransactionManager.class), isCalledService);
+      return new JpaPostProcessor(
+          later(beans, HandfastTransactionManager.class), isCalledService(environment));
     }
   }
 
@@ -261,6 +265,13 @@ public final class HandfastAutoConfiguration {
       // Work on another thread would be outside the caller's transaction.
       registration.setAsyncSupported(false);
       return registration;
+    }
+
+    @Bean
+    static BeanPostProcessor handfastCallerTransaction(BeanFactory beans, Environment environment) {
+      return isCalledService(environment)
+          ? new CallerTransactionPostProcessor(later(beans, HandfastTransactionManager.class))
+          : new BeanPostProcessor() {};
     }
 
     /** A request without a ticket may be asynchronous here. */

@@ -92,6 +92,12 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     return scopes.get();
   }
 
+  /** Whether this thread serves a calling service, and is in no transactional method. */
+  boolean isInCallOutsideMethods() {
+    Scope scope = scopes.get();
+    return scope != null && scope.origin == Origin.CALLER;
+  }
+
   /** Puts a scope, or none, on the thread without touching Spring's resources. */
   Scope swap(Scope scope) {
     Scope previous = scopes.get();
@@ -145,7 +151,16 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     var service = new CalledService(joined);
     ManagedTransaction request = service.request();
     Scope outer = swap(new Scope(request, Origin.CALLER, null, service));
+    if (outer != null) {
+      outer.transaction.unbindResources();
+    }
     try {
+      // MyBatis and private transaction managers commit a connection that they do not find bound.
+      for (ThreadResource.Factory factory : factories) {
+        if (factory instanceof ManagedDataSource) {
+          request.add(factory.open(request));
+        }
+      }
       work.call();
       for (int at = 0; at < service.beforeCommit().size(); at++) {
         Runnable listener = service.beforeCommit().get(at);
@@ -158,6 +173,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
       throw e;
     } finally {
       swap(outer);
+      if (outer != null) {
+        outer.transaction.bindResources();
+      }
       observers.forEach(observer -> observer.accept(request));
     }
   }
@@ -239,14 +257,15 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   /** Spring has suspended nothing, because it sees no transaction in a called service's request. */
   private void leaveCalledService() {
-    Scope request = scopes.get();
-    if (request != null && request.origin == Origin.CALLER) {
-      swap(null);
+    if (isInCallOutsideMethods()) {
+      Scope request = swap(null);
+      request.transaction.unbindResources();
       TransactionSynchronizationManager.registerSynchronization(
           new TransactionSynchronization() {
             @Override
             public void afterCompletion(int status) {
               swap(request);
+              request.transaction.bindResources();
             }
           });
     }

@@ -41,7 +41,7 @@ final class ConnectionHandle extends Handle {
   }
 
   private Object newStatement(Method method, Object[] args) throws SQLException {
-    String sql = args != null && args[0] instanceof String text ? text : null;
+    String sql = replaceSql(args);
     Object statement = guard.callForSql(() -> forward(method, args));
     return new StatementHandle(guard, statement, sql).as(method.getReturnType());
   }

@@ -102,6 +102,11 @@ public final class Guard {
     staleReads.noteMethod(isRunning);
   }
 
+  /** Returns the text to send in the place of the application's: see {@link StaleReads}. */
+  String withLatestRows(String sql) throws SQLException {
+    return staleReads == null ? sql : (String) callForSql(() -> staleReads.withLatestRows(sql));
+  }
+
   /** Whether a statement has failed, or the application may have sent one unseen. */
   public boolean mayHaveFailed() {
     return mayHaveFailed;

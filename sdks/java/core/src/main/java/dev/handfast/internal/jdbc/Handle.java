@@ -82,6 +82,16 @@ class Handle implements InvocationHandler {
         });
   }
 
+  /** Puts the text to send in the arguments of a call and returns it, or null if they have none. */
+  final String replaceSql(Object[] args) throws SQLException {
+    if (args == null || !(args[0] instanceof String text)) {
+      return null;
+    }
+    String sql = guard.withLatestRows(text);
+    args[0] = sql;
+    return sql;
+  }
+
   final Object wrap(Object maker, Object result) {
     if (result instanceof ResultSet) {
       return new Handle(guard, result, maker instanceof Statement ? maker : null)

@@ -21,11 +21,16 @@ final class Reads {
   // These mark FOR UPDATE, FOR SHARE, LOCK IN SHARE MODE, and MySQL's named locks.
   private static final Set<String> LOCK_WORDS = Set.of("update", "share", "get_lock");
 
+  // After these, a locking clause at the end would miss some tables, or not be valid.
+  private static final Set<String> NOT_SIMPLE =
+      Set.of("select", "table", "union", "intersect", "except", "into", "procedure", ";");
+
   /** What a statement does with rows. */
   enum Access {
     PLAIN_READ,
     TABLE_LOCK,
-    ROW_LOCK_OR_WRITE
+    ROW_LOCK,
+    WRITE
   }
 
   private Reads() {}
@@ -33,7 +38,7 @@ final class Reads {
   /** Lists the statements of a text that use rows. Null is a text that writes. */
   static List<Access> accessesOf(String sql, Dialect dialect) {
     if (sql == null) {
-      return List.of(Access.ROW_LOCK_OR_WRITE);
+      return List.of(Access.WRITE);
     }
     List<Access> found = new ArrayList<>();
     String verb = null;
@@ -46,13 +51,32 @@ final class Reads {
         if (QUERY_VERBS.contains(verb)) {
           found.add(Access.PLAIN_READ);
         } else if (!VERBS_WITHOUT_ROWS.contains(verb)) {
-          found.add(verb.equals("lock") ? Access.TABLE_LOCK : Access.ROW_LOCK_OR_WRITE);
+          found.add(verb.equals("lock") ? Access.TABLE_LOCK : Access.WRITE);
         }
       } else if (verb != null && QUERY_VERBS.contains(verb) && LOCK_WORDS.contains(token)) {
-        found.set(found.size() - 1, Access.ROW_LOCK_OR_WRITE);
+        found.set(found.size() - 1, Access.ROW_LOCK);
       }
     }
     return found;
+  }
+
+  /** Returns what may be names in a text of MySQL that is one plain SELECT; otherwise null. */
+  static List<String> namesOfSimpleQuery(String sql) {
+    Lexer tokens = new Lexer(sql, Dialect.MYSQL);
+    if (!tokens.next().equalsIgnoreCase("select")) {
+      return null;
+    }
+    List<String> names = new ArrayList<>();
+    while (tokens.hasMore()) {
+      String token = tokens.next();
+      String word = token.toLowerCase(Locale.ROOT);
+      if (NOT_SIMPLE.contains(word) || LOCK_WORDS.contains(word)) {
+        return null;
+      } else if (!token.startsWith("'")) {
+        names.add(token.replace("`", "").replace("\"", ""));
+      }
+    }
+    return names;
   }
 
   static boolean onlyReads(String sql, Dialect dialect) {

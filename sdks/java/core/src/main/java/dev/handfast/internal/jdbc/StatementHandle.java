@@ -25,7 +25,8 @@ final class StatementHandle extends Handle {
   Object handle(Object proxy, Method method, Object[] args) throws SQLException {
     switch (method.getName()) {
       case "execute", "executeQuery", "executeUpdate", "executeLargeUpdate" -> {
-        String sql = args != null && args[0] instanceof String text ? text : preparedSql;
+        String text = replaceSql(args);
+        String sql = text == null ? preparedSql : text;
         guard.checkAccess(sql);
         return execute(proxy, sql, effectOf(args), method, args);
       }

@@ -32,8 +32,7 @@ class ComparisonTest {
   private static final Map<String, String> REFUSALS =
       Map.of(
           "aCaughtErrorOfPostgres", "current transaction is aborted",
-          "aCalledMethodSendsATransactedMessage", "Add a delivery",
-          "aCalledMethodBooksAfterASnapshotInItsSession", "the snapshot of an earlier query");
+          "aCalledMethodSendsATransactedMessage", "Add a delivery");
 
   private static Clinic spring;
   private static Clinic handfast;

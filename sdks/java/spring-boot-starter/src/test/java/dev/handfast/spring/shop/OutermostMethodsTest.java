@@ -12,12 +12,17 @@ import dev.handfast.Request;
 import dev.handfast.service.Database;
 import dev.handfast.spring.shop.Methods.Work;
 import java.math.BigDecimal;
+import java.sql.Connection;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.dao.DataAccessException;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.StatementCallback;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionTimedOutException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.web.client.HttpServerErrorException;
@@ -118,6 +123,74 @@ class OutermostMethodsTest extends ShopTestBase {
         });
     assertEquals(List.of("90", "70", "50", "10"), heard);
     assertBooks(10, 10);
+  }
+
+  /** The work must roll back with its caller, and then commit with it. */
+  private void inServiceTwice(Work work) throws Exception {
+    routes.work = work;
+    rolledBack(() -> post("/stock/work"));
+    inService(work);
+  }
+
+  @Test
+  void whatNeedsATransactionFindsTheCallers() throws Exception {
+    inServiceTwice(() -> in.mandatory(this::buy));
+    inServiceTwice(() -> accounts.debit(id));
+    assertBooks(40, 9);
+    inService(() -> accounts.removeById(id));
+    assertFalse(accounts.existsById(id));
+    assertThrows(IllegalTransactionStateException.class, () -> in.mandatory(this::take));
+  }
+
+  @Test
+  void aLibraryFindsTheRequestsConnectionBound() throws Exception {
+    DataSource source = source("stockDataSource");
+    var ofLibrary = new DataSourceTransactionManager(source("dataSource"));
+    inServiceTwice(
+        () -> {
+          // As MyBatis does.
+          Connection connection = DataSourceUtils.getConnection(source);
+          take();
+          if (!DataSourceUtils.isConnectionTransactional(connection, source)) {
+            connection.commit();
+          }
+          DataSourceUtils.releaseConnection(connection, source);
+          // As ShedLock does. This commits both times.
+          Trial.run(
+              ofLibrary,
+              alone -> alone.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW),
+              this::debitBySql);
+          in.notSupported(() -> stock.queryForList("SELECT 1"));
+          take();
+        });
+    assertBooks(40, 8);
+  }
+
+  @Test
+  void aLaterMethodIsRefusedAReadThatNoLockRenews() {
+    shop.stock.observer().execute("CREATE VIEW total AS SELECT sum(n) FROM item");
+    shop.stock
+        .observer()
+        .execute(
+            "CREATE FUNCTION kinds() RETURNS int READS SQL DATA"
+                + " RETURN (SELECT count(*) FROM item)");
+    for (String read :
+        List.of("SELECT * FROM `total`", "SELECT KINDS()", "SELECT (SELECT sum(n) FROM item)")) {
+      Work takeAndRead =
+          () -> {
+            take();
+            var refusal = assertThrows(DataAccessException.class, () -> stock.queryForList(read));
+            heard.add(refusal.getMostSpecificCause().getMessage());
+          };
+      Work work =
+          () -> {
+            stock.queryForList("SELECT n FROM item");
+            in.required(takeAndRead);
+          };
+      assertThrows(HttpServerErrorException.class, () -> inService(work));
+      assertTrue(heard.remove(0).contains("the snapshot of an earlier query"), read);
+    }
+    assertBooks(100, 10);
   }
 
   @Test

@@ -256,11 +256,12 @@ final class Scenarios {
     clinic.inRequest(() -> write(trial::sendMessage));
   }
 
-  private void bookAfter(Work earlier) throws Exception {
+  private void bookAfter(Work earlier, Work beforeLock) throws Exception {
     JdbcTemplate mysql = clinic.mysql;
     trial.mysqlRival.update("INSERT INTO item VALUES (?, 1)", trial.id);
     Work book =
         () -> {
+          beforeLock.run();
           mysql.queryForList("SELECT n FROM item WHERE id = ? FOR UPDATE", trial.id);
           if (trial.visits(mysql) == 0) {
             mysql.update("INSERT INTO visit VALUES (?, 2)", trial.id);
@@ -276,10 +277,16 @@ final class Scenarios {
 
   public void aCalledMethodBooksAfterAReadOnlyOne() throws Exception {
     Work look = () -> trial.visits(clinic.mysql);
-    bookAfter(() -> Trial.run(clinic.mysqlManager, options -> options.setReadOnly(true), look));
+    bookAfter(
+        () -> Trial.run(clinic.mysqlManager, options -> options.setReadOnly(true), look), () -> {});
   }
 
   public void aCalledMethodBooksAfterASnapshotInItsSession() throws Exception {
-    bookAfter(() -> trial.visits(clinic.mysql));
+    bookAfter(() -> trial.visits(clinic.mysql), () -> {});
+  }
+
+  public void aCalledMethodReadsAndThenBooksAfterSuchASnapshot() throws Exception {
+    bookAfter(
+        () -> trial.visits(clinic.mysql), () -> clinic.mysql.queryForList("SELECT n FROM item"));
   }
 }
