@@ -7,6 +7,7 @@ import pytest
 import sqlalchemy as sa
 from django.db import models, router, transaction
 from libraries import POSTGRES, Item, both, done, over
+from psycopg.rows import dict_row
 from sqlalchemy import event, orm
 
 pytestmark = pytest.mark.anyio
@@ -164,6 +165,15 @@ async def test_a_table_lock_after_settings_and_savepoints_precedes_the_snapshot(
                 seen = "name || current_setting('app.tenant')"
                 await app.run(f"INSERT INTO item SELECT {seen} FROM item WHERE name = '{app.gid}'")
     assert app.has(f"{app.gid}a;")
+
+
+@over([("postgres", "psycopg")])
+async def test_a_table_lock_works_with_rows_that_are_dictionaries(app):
+    app.db.row_factory = dict_row
+    async with app.joined():
+        await app.run("LOCK TABLE item")
+        await app.run(f"INSERT INTO item VALUES ('{app.gid}')")
+    assert app.has(app.gid)
 
 
 @over([("postgres", "session")])

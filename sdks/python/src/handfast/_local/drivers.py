@@ -1,4 +1,4 @@
-"""Guards for a function whose `db` is a connection of PyMySQL, mysqlclient or sqlite3."""
+"""Guards for a function whose `db` is a connection of PyMySQL, mysqlclient, psycopg2 or sqlite3."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from .._db.connection import ENDS_EARLY
+from .._db.connection import ENDS_EARLY, finish
 from .running import RunningStep, address
 
 # Constants of SQLite's authorizer. Python can be built without the module sqlite3.
@@ -16,6 +16,8 @@ _SQLITE_OK, _SQLITE_DENY, _SQLITE_TRANSACTION = 0, 1, 22
 def guard(db: Any, step: RunningStep) -> contextlib.AbstractContextManager[None]:
     if hasattr(db, "set_authorizer"):
         return _guard_sqlite(db, step)
+    if hasattr(db, "cursor_factory"):
+        return _guard_psycopg2(db, step)
     return _guard_mysql(db, step) if hasattr(db, "query") else contextlib.nullcontext()
 
 
@@ -42,6 +44,29 @@ def _guard_sqlite(db: Any, step: RunningStep) -> Iterator[None]:
         raise
     finally:
         db.set_authorizer(lambda *_: _SQLITE_OK)
+
+
+@contextlib.contextmanager
+def _guard_psycopg2(db: Any, step: RunningStep) -> Iterator[None]:
+    """Keeps table locks before the snapshot. A cursor with a factory of its own is not seen."""
+    watch, original = step.watch, db.cursor_factory
+    with db.cursor() as cursor:
+        base: Any = type(cursor)
+
+    def execute(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+        text = query.as_string(self) if hasattr(query, "as_string") else query
+        text = text.decode(errors="replace") if isinstance(text, bytes) else str(text)
+        finish(watch.lock_first(text))
+        result = base.execute(self, query, *arguments, **options)
+        if watch.table_locks and not watch.is_paused:
+            watch.table_locks.note_sent(text)
+        return result
+
+    db.cursor_factory = type(base.__name__, (base,), {"execute": execute})
+    try:
+        yield
+    finally:
+        db.cursor_factory = original
 
 
 @contextlib.contextmanager

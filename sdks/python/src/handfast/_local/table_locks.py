@@ -18,17 +18,17 @@ from .statements import texts
 
 # The isolation level; whether the transaction has used no table but the SDK's, since the hooks do
 # not see `COPY`; how to set what a lock depends on without a query; and how to restore what the
-# SDK's statements depend on.
+# SDK's statements depend on. The columns have names because a row may be a dictionary.
 _SETTINGS = """SELECT
 current_setting('transaction_isolation'), (
 SELECT count(DISTINCT relation) <= 1 FROM pg_locks JOIN pg_class ON pg_class.oid = relation
 WHERE pid = pg_backend_pid() AND relation >= 16384 AND relkind NOT IN ('i', 't')
-AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')),
+AND mode IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')) AS is_unused,
 string_agg(concat('SET LOCAL ', name, ' = ', CASE name WHEN 'search_path' THEN (
 SELECT coalesce(string_agg(quote_ident(s), ', '), 'pg_catalog')
 FROM unnest(current_schemas(false)) s) ELSE quote_literal(current_setting(name)) END), '; '),
 'SELECT ' || string_agg(concat('set_config(', quote_literal(name), ', ',
-quote_literal(current_setting(name)), ', true)'), ', ') FILTER (WHERE n > 3)
+quote_literal(current_setting(name)), ', true)'), ', ') FILTER (WHERE n > 3) AS restore
 FROM unnest(ARRAY['application_name', 'statement_timeout', 'idle_in_transaction_session_timeout',
 'lock_timeout', 'search_path', 'role']) WITH ORDINALITY AS setting (name, n)"""
 _ROLL_BACK = "ROLLBACK AND CHAIN"
