@@ -117,6 +117,10 @@ pub struct Terms {
     /// secret is a hash of the owner, so this also recognises the owner.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ticket_hash: String,
+    /// Whether the run refuses values that may change their meaning in a template or condition.
+    /// Every new plan says so. A run that an older node began ends by the rules it began with.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub strict_values: bool,
 }
 
 /// The service that has added a branch with the transaction's ticket.

@@ -38,7 +38,7 @@ pub(crate) use self::{
     error::TemplateError,
     events::{fill_events, unescape_events},
     shorten::shorten,
-    strictness::{Strictness, given_trace_state, stored_trace_state},
+    strictness::Strictness,
     used::{Used, may_use_responses, reads_location},
 };
 use self::{

@@ -5,10 +5,6 @@
 use handfast_core::{plan::Terms, vote::Proof};
 use handfast_saga::AMOUNTS_AS_TEXTS;
 
-/// Ends the stored `tracestate` of every run that this release begins. The stored terms have no
-/// field for a version, and to an earlier release this is white space that W3C allows.
-const STRICT_MARK: char = ' ';
-
 /// What is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strictness {
@@ -23,7 +19,7 @@ pub(crate) enum Strictness {
 impl Strictness {
     /// That of a run, while it can abort.
     pub(crate) fn of_run(terms: &Terms) -> Self {
-        if terms.trace_state.ends_with(STRICT_MARK) { Self::Strict } else { Self::FirstRelease }
+        if terms.strict_values { Self::Strict } else { Self::FirstRelease }
     }
 
     /// The one that [`Self::as_output`] has put among the outputs. The first counts.
@@ -44,14 +40,4 @@ impl Strictness {
     pub(crate) fn too_late_if(self, is_too_late: bool) -> Self {
         if is_too_late && self == Self::Strict { Self::TooLateToAbort } else { self }
     }
-}
-
-/// The `tracestate` as a new run stores it.
-pub(crate) fn stored_trace_state(given: &str) -> String {
-    format!("{given}{STRICT_MARK}")
-}
-
-/// The `tracestate` as the caller gave it.
-pub(crate) fn given_trace_state(terms: &Terms) -> &str {
-    terms.trace_state.strip_suffix(STRICT_MARK).unwrap_or(&terms.trace_state)
 }

@@ -278,17 +278,10 @@ fn a_run_refuses_less_once_it_cannot_abort_and_nothing_new_if_the_first_release_
 }
 
 #[test]
-fn only_the_terms_of_a_new_run_are_strict_and_its_trace_state_stays() {
-    for given in ["", "congo=t61"] {
-        let mut terms =
-            handfast_core::plan::Terms { trace_state: given.into(), ..Default::default() };
-        assert_eq!(Strictness::of_run(&terms), Strictness::FirstRelease);
-        terms.trace_state = stored_trace_state(given);
-        assert_eq!(
-            (Strictness::of_run(&terms), given_trace_state(&terms)),
-            (Strictness::Strict, given)
-        );
-    }
+fn stored_terms_are_strict_only_if_they_say_so() {
+    let of = |stored| Strictness::of_run(&serde_json::from_str(stored).unwrap());
+    assert_eq!(of(r#"{"timeout_ms":5000}"#), Strictness::FirstRelease);
+    assert_eq!(of(r#"{"timeout_ms":5000,"strict_values":true}"#), Strictness::Strict);
 }
 
 #[test]

@@ -386,7 +386,7 @@ impl Filling {
             attempt: self.attempt,
             call,
             trace,
-            trace_state: template::given_trace_state(&self.plan.terms).into(),
+            trace_state: self.plan.terms.trace_state.clone(),
             within,
             absent,
             is_repeated,

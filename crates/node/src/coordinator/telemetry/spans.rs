@@ -43,7 +43,6 @@ use crate::{
         telemetry::otlp::{Collector, Ids, Kind, Span},
     },
     platform::{context::Context, partition_host::Partition},
-    template::given_trace_state,
 };
 
 /// The spans of a coordinator. If tracing is off, each call returns at once.
@@ -129,8 +128,8 @@ impl Spans {
     pub(crate) fn begun(&self, run: RunId, begin: &Begin, trace: &Trace, began_ns: u64) {
         let Some(tracer) = &self.0 else { return };
         let (parent, state) = match &begin.terms {
-            Some(terms) => (&terms.trace, given_trace_state(terms)),
-            None => (&trace.parent, &*trace.state),
+            Some(terms) => (&terms.trace, &terms.trace_state),
+            None => (&trace.parent, &trace.state),
         };
         let mut traced = tracer.traced(begin.gid.as_str().into(), run, parent, state);
         traced.began_ns = Some(began_ns);
@@ -189,8 +188,7 @@ impl Tracer {
     fn entry(&self, gid: &Arc<str>, run: RunId, saved: &Saved, live: &Live) -> Arc<RunTrace> {
         let again = || {
             if let Some(Plan { terms, .. }) = plan(saved, live) {
-                let state = given_trace_state(terms);
-                return Arc::new(self.traced(gid.clone(), run, &terms.trace, state));
+                return Arc::new(self.traced(gid.clone(), run, &terms.trace, &terms.trace_state));
             }
             // Its first trace has ended with its node. This one differs in bits that do not sample.
             let mut traced = self.traced(gid.clone(), run, "", "");

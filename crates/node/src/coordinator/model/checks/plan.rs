@@ -21,10 +21,7 @@ use crate::{
     config::BranchContent,
     coordinator::model::{items, messages::is_wanted, requests::Begin},
     problem::{Problem, codes},
-    template::{
-        check, check_meaning, check_meaning_of_parameters, check_parameters, evaluate,
-        stored_trace_state,
-    },
+    template::{check, check_meaning, check_meaning_of_parameters, check_parameters, evaluate},
 };
 
 /// The maximum time in which a transaction must be decided.
@@ -340,10 +337,11 @@ impl Rules {
             input: input(request)?,
             saga: None,
             trace: trace.parent.clone(),
-            trace_state: stored_trace_state(&trace.state),
+            trace_state: trace.state.clone(),
             rules: rules::of_all(request)?,
             serializable: request.isolation == Some(wire::TransactionIsolation::Serializable),
             ticket_hash: String::new(),
+            strict_values: true,
         })
     }
 
