@@ -239,10 +239,17 @@ def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(
         return print()
 
     def bare(gid):
-        return print(gid)
+        def line():
+            return gid[0]
+
+        return print(line())
 
     def no_row() -> dict | None:
         return None
+
+    def first_row(gid):
+        rows = gid.split()[1:]
+        return rows[0] if rows else None
 
     def note(declared, bare, earlier, sized, unasked):
         seen.extend([declared, bare, earlier, sized, unasked])
@@ -252,12 +259,14 @@ def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(
     saga.transaction(bare, only_if="true")
     saga.transaction(bare, only_if="false", name="skipped")
     saga.transaction(no_row, only_if="true")
+    saga.transaction(first_row, only_if="true")
     saga.transaction(bare, name="always")
     saga.transaction(declared, name="earlier")
     saga.transaction(declared, name="sized")
     saga.transaction(bare, on_refusal="continue", name="unasked")
     nulls = "skipped == null && no_row == null && always == null && !refused(unasked)"
     saga.wait("check", require=f"declared != null && null != outputs['bare'] && {nulls}")
+    saga.wait("missing", require="first_row == null")
     saga.wait("empty", require="sized == {}")
     saga.transaction(note)
     saga.wait("end", require="input.commits")

@@ -104,7 +104,7 @@ export class Declaration {
   outputForUndefined(name: string): object | null {
     const known = this.#outputsForNothing.get(name);
     if (known !== undefined) return known;
-    const output = outputForNothing(name, this.#branches);
+    const output = outputForNothing(name, String(this.functions.get(name)?.do), this.#branches);
     this.#outputsForNothing.set(name, output);
     if (output) {
       const why = 'a condition that tests its output takes that for "has run", not for null';

@@ -8,6 +8,9 @@ const MARK = "handfast.nothing";
 const ABOUT_STEP = /\b(?:refused|refusal|response)\([^)]*\)/g;
 const IN_OUTPUTS = /\boutputs(?:\.(\w+)|\[\s*["']([^"']+)["']\s*\])/g;
 
+const LAST_RETURN = /\breturn +([^;]*?);?\s*\}$/;
+const ITEM = /(?:\]|\.at\([^()]*\))(?:\??\.\w+)*$/;
+
 /** An output as a function gets it. */
 export function unmarked(output: unknown): unknown {
   const fields = Object(output) as Record<string, unknown>;
@@ -15,7 +18,11 @@ export function unmarked(output: unknown): unknown {
 }
 
 /** Null, unless a condition would then take the step for one that has not run. */
-export function outputForNothing(name: string, branches: readonly wire.Branch[]): object | null {
+export function outputForNothing(
+  name: string,
+  source: string,
+  branches: readonly wire.Branch[],
+): object | null {
   const step = branches.find((branch) => branch.name === name);
   if (!step || step.for_each !== undefined) return null;
   const start = String.raw`(?<![\w.'"])${name.replaceAll(".", "\\.")}`;
@@ -31,7 +38,17 @@ export function outputForNothing(name: string, branches: readonly wire.Branch[])
   const isOptional = step.if !== undefined || step.on_refusal === "continue";
   // Any other step has run, unless the run has aborted, so the question is about its value.
   const mayBeLeftOut = isOptional || askers.every(({ when }) => when === "aborted");
-  return askers.length > 0 && mayBeLeftOut ? { [MARK]: true } : null;
+  return askers.length > 0 && mayBeLeftOut && !returnsItem(source) ? { [MARK]: true } : null;
+}
+
+/**
+ * Whether a function ends by returning an item of a list, so that `undefined` is a missing one.
+ * A call or another variable does not count, because it may pass on a function's lack of a result.
+ */
+function returnsItem(source: string): boolean {
+  const last = source.endsWith("}") ? (LAST_RETURN.exec(source)?.[1] ?? "") : source;
+  if (!/^\w+$/.test(last)) return ITEM.test(last);
+  return new RegExp(String.raw`\b(?:const|let|var)\b[^=;]*\[\s*${last}\s*[\],]`).test(source);
 }
 
 /** All strings, with each output under its plain name. */

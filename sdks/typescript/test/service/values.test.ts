@@ -170,6 +170,30 @@ suite("with a node", needsPostgres, () => {
     assert.deepEqual(warned, ["card", "gift", "earlier", "sized"]);
   });
 
+  test("a missing item of a list is null, also from a step that can be left out", async () => {
+    const [step, rows] = [steps({ pool: db.pool, secret: false }), [] as { id: string }[]];
+    const saga = step
+      .saga("missing", { version: 1, resource: "shop" })
+      .transaction("short", { do: () => rows[0], if: "true" })
+      .transaction("field", {
+        do() {
+          return rows.at(-1)?.id;
+        },
+        on_refusal: "continue",
+      })
+      .transaction("named", {
+        do() {
+          const [row] = rows;
+          return row;
+        },
+        if: "true",
+      })
+      .wait("check", { require: "short == null && field == null && named == null" });
+    handler = step.mount(saga);
+    await step.register(node.client);
+    await node.client.saga(saga, { gid: "missing", input: {} });
+  });
+
   test("a signal's data that JSON would lose is refused with its name", async () => {
     await assert.rejects(node.client.signal("any", "paid", { seats: new Set([1]) }), /data\.seats/);
   });

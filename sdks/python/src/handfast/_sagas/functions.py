@@ -137,6 +137,8 @@ class Function:
         # With a type such as `Row | None`, None is a value of its own.
         output = self.output_for_nothing() if self.returns in (Any, type(None)) else None
         if output is not None and self.returns is Any:
+            if output == nothing.MARK and nothing.returns_values(self.work):
+                return None
             _log.warning(
                 "`%s` has returned None, and a condition that tests its output takes that for "
                 "'has run', not for null. Declare `-> None` if that is meant, and otherwise a "

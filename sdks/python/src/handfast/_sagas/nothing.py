@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import ast
+import inspect
 import re
-from collections.abc import Iterator, Mapping, Sequence
+import textwrap
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 MARK = {"handfast.nothing": True}
@@ -39,6 +42,34 @@ def output_for(name: str, branches: Sequence[Mapping[str, Any]]) -> dict[str, An
     # Any other step has run, unless the run has aborted, so the question is about its value.
     may_be_left_out = is_optional or all(one.get("when") == "aborted" for one in askers)
     return MARK if askers and may_be_left_out else None
+
+
+def returns_values(work: Callable[..., Any]) -> bool:
+    """Whether its source shows that the function has results, so that None is a missing one."""
+    try:
+        function = ast.parse(textwrap.dedent(inspect.getsource(work))).body[0]
+    except (OSError, TypeError, SyntaxError):
+        return False
+    # The source of a lambda is that of the statement around it.
+    is_own = getattr(function, "name", None) == inspect.unwrap(work).__name__
+    return is_own and any(map(_is_value, _returned(function)))
+
+
+def _returned(node: ast.AST) -> Iterator[ast.expr]:
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.Return) and child.value:
+            yield child.value
+        elif not isinstance(child, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            yield from _returned(child)
+
+
+def _is_value(node: ast.expr) -> bool:
+    """A call or a variable does not count, because it may pass on a function's lack of a result."""
+    if isinstance(node, ast.IfExp):
+        return _is_value(node.body) or _is_value(node.orelse)
+    if isinstance(node, ast.Constant):
+        return node.value is not None
+    return isinstance(node, (ast.Subscript, ast.Attribute, ast.Dict, ast.List, ast.Tuple))
 
 
 def _texts(tree: Any) -> Iterator[str]:
