@@ -100,6 +100,24 @@ fn an_output_is_judged_as_a_node_judges_it() {
 }
 
 #[test]
+fn an_output_that_a_call_after_the_commit_cannot_take_aborts_the_run() {
+    let quote = "name: s\nversion: 1\nbranches:\n\
+        - {name: q, resource: r, kind: step, do: POST /q, undo: 'DELETE /q/{{q.b}}'}\n";
+    for later in [
+        "- {name: d, resource: r, kind: deliver, do: 'POST /{{q.a + q.b}}'}",
+        "- {name: d, resource: r, kind: deliver, do: POST /d, if: q.a == q.c}",
+        "- {name: d, resource: events, kind: deliver, message: {to: s, type: t, data: '{{q.x}}'}}",
+        "- {name: p, resource: r, kind: step, do: POST /p, no_return: true}\n\
+         - {name: d, resource: r, kind: step, do: 'POST /{{q.a + q.b}}'}",
+    ] {
+        let output = r#"q={"a": "100", "b": "5", "c": "100.0"}"#;
+        let (code, out) = test(&format!("{quote}{later}"), "", &["--output", output]);
+        let is_undone = out.contains("DELETE /q/5") && out.contains("[caller_abort]");
+        assert!(code == 0 && is_undone, "{later}: {code}\n{out}");
+    }
+}
+
+#[test]
 fn refusals_and_whole_responses_go_through_the_rules() {
     let saga = "name: s\nversion: 1\nbranches:\n\
         - {name: card, resource: r, kind: step, do: POST /card, \

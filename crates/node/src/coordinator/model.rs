@@ -22,7 +22,9 @@ pub(crate) use self::{
     filling::{Filling, other_values},
     growing::{GROWTHS_MAX, Growing},
     marked_calls::{needs_mark, require_marks},
-    messages::{Values, is_keyless, is_output_checked, is_wanted, messages_of, publishes, users},
+    messages::{
+        NewOutput, Values, is_keyless, is_output_checked, is_wanted, messages_of, publishes,
+    },
     records::{first_run_id, known_from, marked_run, parse_run, replay},
     replies::{SERVICE_REFUSED, fault, refusal, reply_input, unasked, unfilled},
     requests::{Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input},

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use handfast_core::{
     id::RunId,
-    plan::{Call, Kind},
+    plan::Call,
     rules::Rules,
-    transaction::{Branch, Command, Index, Known, Voted},
+    transaction::{Branch, Command, Index, Known},
     vote::Proof,
     work::Work,
 };
@@ -18,8 +18,8 @@ use handfast_core::{
 use super::Execution;
 use crate::coordinator::{
     model::{
-        Begin, Values, command_input, first_run_id, is_keyless, is_wanted, messages_of, publishes,
-        users,
+        Begin, NewOutput, Values, command_input, first_run_id, is_keyless, is_wanted, messages_of,
+        publishes,
     },
     resources::MessageReceiver,
     runs::ResponseDetail,
@@ -27,7 +27,7 @@ use crate::coordinator::{
 use crate::{
     coordinator::resources::brokers::{self, Destination},
     problem::{Problem, codes},
-    template::{self, Strictness},
+    template,
 };
 
 impl Execution {
@@ -100,42 +100,12 @@ impl Execution {
         branch: Index,
         output: &Proof,
     ) -> Result<(), Problem> {
-        let is_new = |at: usize| known.branches.get(at).is_some_and(|it| it.vote != Voted::Yes);
-        let Some(plan) = known.plan.as_ref().filter(|_| is_new(usize::from(branch))) else {
-            return Ok(());
-        };
-        let outputs = (0..).zip(&known.branches).filter_map(|(at, other)| {
-            let recorded = || known.output(at).filter(|output| !output.0.is_empty());
-            Some((other.name.clone(), if at == branch { output } else { recorded()? }.clone()))
-        });
-        let outputs: Vec<_> = outputs.chain(Strictness::of_run(&plan.terms).as_output()).collect();
-        let values = (&*plan.terms.input, &*outputs);
-        for at in users(plan, branch) {
-            let (user, planned) =
-                (&known.branches[usize::from(at)], &plan.branches[usize::from(at)]);
-            // An output that is still to come may change the value of a condition.
-            let is_settled = plan.rules(at).is_none_or(|rules| rules.only_if.is_none())
-                || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());
-            let unfit = |why| Problem::new(&codes::BAD_CALL, why).branch(&user.name);
-            let rules = plan.rules(at).filter(|rules| !rules.on_abort);
-            if let Some(only_if) = rules.and_then(|rules| rules.only_if.as_ref()) {
-                template::check_meaning_of_condition(only_if, values)
-                    .map_err(|why| unfit(format!("`if` cannot be evaluated: {why}")))?;
-            }
-            if !is_settled || is_wanted(plan.rules(at), values) != Some(true) {
-                continue;
-            }
-            if planned.kind == Kind::Deliver && publishes(&planned.work) {
-                let checked = self
-                    .check_work(&user.resource, &planned.work, is_keyless(planned), values)
-                    .await;
-                checked.map_err(|problem| problem.branch(&user.name))?;
-            } else if let Work::Calls(calls) = &planned.work {
-                let resource_type =
-                    self.resources.get(&user.resource).and_then(|it| it.content_type());
-                template::check_meaning(&calls.act, values, resource_type.as_deref())
-                    .map_err(unfit)?;
-            }
+        let Some(new) = NewOutput::of(known, branch, output) else { return Ok(()) };
+        let messages = new.check_users(|name| self.resources.get(name)?.content_type())?;
+        for (at, planned) in messages {
+            let (user, is_keyless) = (&known.branches[usize::from(at)], is_keyless(planned));
+            let checked = self.check_work(&user.resource, &planned.work, is_keyless, new.values());
+            checked.await.map_err(|problem| problem.branch(&user.name))?;
         }
         Ok(())
     }

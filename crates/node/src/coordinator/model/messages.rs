@@ -3,12 +3,15 @@
 use handfast_core::{
     plan::{Call, Kind, Plan, Planned},
     rules::Rules,
-    transaction::Index,
+    transaction::{Index, Known, Voted},
     vote::Proof,
     work::Work,
 };
 
-use crate::template::{self, PUBLISH};
+use crate::{
+    problem::{Problem, codes},
+    template::{self, PUBLISH, Strictness},
+};
 
 /// The input, and the outputs that exist, by the names of their branches.
 pub(crate) type Values<'a> = (&'a str, &'a [(String, Proof)]);
@@ -34,7 +37,7 @@ pub(crate) fn is_keyless(planned: &Planned) -> bool {
 
 /// The branches that must be checked with this one's output, because their turn comes too late to
 /// abort: deliveries that publish it, and the calls in which it may change its meaning.
-pub(crate) fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
+fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
     let users = (0..).zip(&plan.branches).filter(move |(_, it)| it.uses.contains(&branch));
     users.filter_map(move |(at, planned)| {
         let (is_delivery, rules) = (planned.kind == Kind::Deliver, plan.rules(at));
@@ -53,6 +56,66 @@ pub(crate) fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
 
 pub(crate) fn is_output_checked(plan: &Plan, branch: Index) -> bool {
     users(plan, branch).next().is_some()
+}
+
+/// An output that has just come, with the others that exist.
+pub(crate) struct NewOutput<'a> {
+    known: &'a Known,
+    plan: &'a Plan,
+    branch: Index,
+    outputs: Vec<(String, Proof)>,
+}
+
+impl<'a> NewOutput<'a> {
+    /// `None` if the branch was done before.
+    pub(crate) fn of(known: &'a Known, branch: Index, output: &Proof) -> Option<Self> {
+        let is_new = known.branches.get(usize::from(branch))?.vote != Voted::Yes;
+        let plan = known.plan.as_deref().filter(|_| is_new)?;
+        let outputs = (0..).zip(&known.branches).filter_map(|(at, other)| {
+            let recorded = || known.output(at).filter(|output| !output.0.is_empty());
+            Some((other.name.clone(), if at == branch { output } else { recorded()? }.clone()))
+        });
+        let outputs = outputs.chain(Strictness::of_run(&plan.terms).as_output()).collect();
+        Some(Self { known, plan, branch, outputs })
+    }
+
+    pub(crate) fn values(&self) -> Values<'_> {
+        (&*self.plan.terms.input, &*self.outputs)
+    }
+
+    /// Checks that the output keeps its meaning in its [`users`]. Returns those that publish it,
+    /// whose messages are still to be checked.
+    pub(crate) fn check_users(
+        &self,
+        content_type_of: impl Fn(&str) -> Option<String>,
+    ) -> Result<Vec<(Index, &'a Planned)>, Problem> {
+        let (known, plan, branch, values) = (self.known, self.plan, self.branch, self.values());
+        let mut messages = Vec::new();
+        for at in users(plan, branch) {
+            let (user, planned) =
+                (&known.branches[usize::from(at)], &plan.branches[usize::from(at)]);
+            // An output that is still to come may change the value of a condition.
+            let is_settled = plan.rules(at).is_none_or(|rules| rules.only_if.is_none())
+                || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());
+            let unfit = |why| Problem::new(&codes::BAD_CALL, why).branch(&user.name);
+            let rules = plan.rules(at).filter(|rules| !rules.on_abort);
+            if let Some(only_if) = rules.and_then(|rules| rules.only_if.as_ref()) {
+                template::check_meaning_of_condition(only_if, values)
+                    .map_err(|why| unfit(format!("`if` cannot be evaluated: {why}")))?;
+            }
+            if !is_settled || is_wanted(plan.rules(at), values) != Some(true) {
+                continue;
+            }
+            if planned.kind == Kind::Deliver && publishes(&planned.work) {
+                messages.push((at, planned));
+            } else if let Work::Calls(calls) = &planned.work {
+                let resource_type = content_type_of(&user.resource);
+                template::check_meaning(&calls.act, values, resource_type.as_deref())
+                    .map_err(unfit)?;
+            }
+        }
+        Ok(messages)
+    }
 }
 
 /// The value of a branch's `if`, as far as it is known.

@@ -1,8 +1,9 @@
 //! Answers the calls of a run, as its script says.
 
 use handfast_core::{
+    id::RequestId,
     plan::{Call, Verb},
-    transaction::{Effect, Index, Input},
+    transaction::{Command, Effect, Index, Input},
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
     work::{Sql, Work},
 };
@@ -16,8 +17,13 @@ use super::{
     run::{RUN, Run},
     scenario::{CallRole, Target, name_of},
 };
-use crate::coordinator::{
-    CallKind, Filling, SERVICE_REFUSED, fault, param_value, reply_input, unfilled,
+use crate::{
+    coordinator::{
+        CallKind, Filling, NewOutput, SERVICE_REFUSED, command_input, fault, messages_of,
+        param_value, reply_input, unfilled,
+    },
+    problem::{Problem, codes},
+    template,
 };
 
 /// A call that the machine wants made.
@@ -147,8 +153,11 @@ impl<'a> Run<'a> {
         let AttemptResult { reply, took_ms, .. } = result;
         let input = match reply {
             Some(Reply::Done(output)) => {
-                let reply = Reply::Done(wanted.filling.output(branch, output));
-                reply_input(verb, RUN, target, reply, took_ms)
+                let output = wanted.filling.output(branch, output);
+                if matches!(verb, Verb::Do | Verb::Try) {
+                    self.check_output(&wanted.filling, branch, &output);
+                }
+                reply_input(verb, RUN, target, Reply::Done(output), took_ms)
             }
             Some(reply) => reply_input(verb, RUN, target, reply, took_ms),
             None => {
@@ -156,6 +165,30 @@ impl<'a> Run<'a> {
             }
         };
         self.answer(took_ms, input);
+    }
+
+    /// Aborts the run, as a node does, if a call after the commit cannot take this output.
+    fn check_output(&mut self, filling: &Filling, branch: Index, output: &Proof) {
+        let is_checked = filling.is_output_checked(branch);
+        let known = self.saved.known.as_ref().filter(|it| is_checked && it.decision.is_none());
+        let Some(new) = known.and_then(|known| NewOutput::of(known, branch, output)) else {
+            return;
+        };
+        let (input, outputs) = new.values();
+        let checked = new.check_users(|_| None).and_then(|users| {
+            for (at, planned) in users {
+                for message in messages_of(&planned.work) {
+                    template::foresee(message, input, outputs).map_err(|why| {
+                        Problem::new(&codes::BAD_CALL, why).branch(&self.branch(at).name)
+                    })?;
+                }
+            }
+            Ok(())
+        });
+        if let Err(problem) = checked {
+            let reason = problem.line();
+            self.answer(0, command_input(RequestId(1), Command::Abort, &reason, "the node"));
+        }
     }
 
     fn answer_without_call(&mut self, wanted: &WantedCall, reply: Reply) {
@@ -355,7 +388,8 @@ impl<'a> Run<'a> {
             Reply::Done(output) => {
                 if filling.is_used(branch) {
                     let output = filling.output(branch, output);
-                    self.answer(0, Input::Returned { run, branch, output });
+                    self.answer(0, Input::Returned { run, branch, output: output.clone() });
+                    self.check_output(filling, branch, &output);
                 }
                 Vote::Yes(Proof::default())
             }
