@@ -63,8 +63,10 @@ const DESTINATION_BYTES_MAX: usize = 256;
 pub(crate) struct CallTerms<'a> {
     /// The `Content-Type` among the resource's headers.
     pub(crate) resource_type: Option<&'a str>,
-    /// Whether the call is an undo, cancel or confirm, whose refusal would be stuck.
-    pub(crate) ends_step: bool,
+    /// Whether the call is an undo or cancel.
+    pub(crate) is_undo: bool,
+    /// Whether a refusal would be stuck. A body of an unknown type then takes any text.
+    pub(crate) cannot_abort: bool,
 }
 
 /// Fills in the templates of a call.
@@ -91,10 +93,10 @@ pub(crate) fn render(
 pub(crate) fn render_with(
     call: &Call,
     (input, outputs): (&str, &[(String, Proof)]),
-    CallTerms { resource_type, ends_step }: CallTerms<'_>,
+    CallTerms { resource_type, is_undo, cannot_abort }: CallTerms<'_>,
 ) -> Result<Call, TemplateError> {
-    let strictness = Strictness::among(outputs).too_late_if(ends_step);
-    Values { strictness, resource_type, ..Values::of(input, outputs) }.call(call)
+    let strictness = Strictness::among(outputs).undoing_if(is_undo);
+    Values { strictness, resource_type, cannot_abort, ..Values::of(input, outputs) }.call(call)
 }
 
 /// Checks only that the values of a later call keep their meaning: that no amounts are joined, and
@@ -230,7 +232,7 @@ pub(crate) fn fill(
 }
 
 /// As [`fill`], to run the statements. `has_rows` tells the branches whose outputs are rows: their
-/// binary columns become bytes again, and their timestamps get their offsets. `ends_step` is as in
+/// binary columns become bytes again, and their timestamps get their offsets. `is_undo` is as in
 /// [`CallTerms`].
 ///
 /// # Errors
@@ -238,11 +240,11 @@ pub(crate) fn fill(
 pub(crate) fn fill_from_rows(
     sql: &mut Sql,
     (input, outputs): (&str, &[(String, Proof)]),
-    ends_step: bool,
+    is_undo: bool,
     as_texts: bool,
     has_rows: impl Fn(&str) -> bool,
 ) -> Result<(), TemplateError> {
-    let strictness = Strictness::among(outputs).too_late_if(ends_step);
+    let strictness = Strictness::among(outputs).undoing_if(is_undo);
     let values = Values { strictness, ..Values::of(input, outputs) };
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };

@@ -10,14 +10,14 @@ use handfast_saga::AMOUNTS_AS_TEXTS;
 pub(crate) enum Strictness {
     /// Every value that may change its meaning.
     Strict,
-    /// Only what is certainly wrong. The run can no longer abort, so a refusal would be stuck.
-    TooLateToAbort,
+    /// Only what is certainly wrong. An abort must be able to end, and a refusal would stop it.
+    Undoing,
     /// Nothing that the first release took, because it began the run. Bodies are written as it did.
     FirstRelease,
 }
 
 impl Strictness {
-    /// That of a run, while it can abort.
+    /// That of a run, unless it undoes its work.
     pub(crate) fn of_run(terms: &Terms) -> Self {
         if terms.strict_values { Self::Strict } else { Self::FirstRelease }
     }
@@ -27,7 +27,7 @@ impl Strictness {
         match outputs.iter().find(|(name, _)| name == AMOUNTS_AS_TEXTS) {
             None => Self::Strict,
             Some((_, Proof(is_first))) if is_first == "true" => Self::FirstRelease,
-            Some(_) => Self::TooLateToAbort,
+            Some(_) => Self::Undoing,
         }
     }
 
@@ -36,8 +36,8 @@ impl Strictness {
         (self != Self::Strict).then(|| (AMOUNTS_AS_TEXTS.into(), Proof(is_first.to_string())))
     }
 
-    /// The same, once a refusal could not abort the run.
-    pub(crate) fn too_late_if(self, is_too_late: bool) -> Self {
-        if is_too_late && self == Self::Strict { Self::TooLateToAbort } else { self }
+    /// The same, for an undo or cancel, and after an abort.
+    pub(crate) fn undoing_if(self, is_undoing: bool) -> Self {
+        if is_undoing && self == Self::Strict { Self::Undoing } else { self }
     }
 }

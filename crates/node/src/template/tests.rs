@@ -248,8 +248,8 @@ fn a_long_input_gives_its_own_values_beside_one_of_the_same_length() {
 }
 
 #[test]
-fn a_run_refuses_less_once_it_cannot_abort_and_nothing_new_if_the_first_release_began_it() {
-    use Strictness::{FirstRelease, Strict, TooLateToAbort};
+fn a_run_refuses_less_in_an_undo_and_nothing_new_if_the_first_release_began_it() {
+    use Strictness::{FirstRelease, Strict, Undoing};
     let quote = r#"{"a": "100", "b": "5", "v": "1.1", "t": "YWJj==", "csv": "x,y", "list": [1]}"#;
     let outputs = |strictness: Strictness| {
         Vec::from_iter(
@@ -265,7 +265,7 @@ fn a_run_refuses_less_once_it_cannot_abort_and_nothing_new_if_the_first_release_
     ] {
         let headers = vec![("content-type".into(), media.into())];
         let call = Call { headers, body: format!("\"{body}\""), ..Call::default() };
-        for (at, strictness) in [Strict, TooLateToAbort, FirstRelease].into_iter().enumerate() {
+        for (at, strictness) in [Strict, Undoing, FirstRelease].into_iter().enumerate() {
             let (outputs, wanted) = (outputs(strictness), (at >= first_that_sends).then_some(sent));
             let filled = render(&call, "", &outputs).ok().map(|call| call.body);
             assert_eq!(filled.as_deref(), wanted, "{body} {strictness:?}");

@@ -124,7 +124,7 @@ impl Values<'_> {
         };
         let template: String = (0..segments.len()).filter_map(literal_at).collect();
         let mut body = TextBody::new(content_type, &template);
-        let may_pass = self.strictness != Strictness::Strict;
+        let may_pass = self.cannot_abort || self.strictness != Strictness::Strict;
         for (at, segment) in segments.iter().enumerate() {
             match *segment {
                 Segment::Text(literal) => body.push_literal(literal),

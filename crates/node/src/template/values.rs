@@ -25,6 +25,8 @@ pub(super) struct Values<'a> {
     /// Replaces the output of any other branch, if given.
     pub(super) unknown: Option<&'a RawValue>,
     pub(super) strictness: Strictness,
+    /// As in [`super::CallTerms`].
+    pub(super) cannot_abort: bool,
     /// The `Content-Type` among the resource's headers.
     pub(super) resource_type: Option<&'a str>,
     pub(super) fields: Fields<'a>,
@@ -33,7 +35,15 @@ pub(super) struct Values<'a> {
 impl<'a> Values<'a> {
     pub(super) fn of(input: &'a str, outputs: &'a [(String, Proof)]) -> Self {
         let (strictness, fields) = (Strictness::among(outputs), Fields::default());
-        Self { input, outputs, unknown: None, strictness, resource_type: None, fields }
+        Self {
+            input,
+            outputs,
+            unknown: None,
+            strictness,
+            cannot_abort: false,
+            resource_type: None,
+            fields,
+        }
     }
 
     /// With one digit in place of each output that does not exist yet.

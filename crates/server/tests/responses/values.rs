@@ -65,6 +65,35 @@ async fn what_could_be_stuck_after_the_decision_is_refused_before_it_or_sent() {
 }
 
 #[tokio::test]
+async fn amounts_that_come_too_late_to_abort_are_not_joined() {
+    let quote = json!({ "a": "100", "b": "5", "v": "1.1", "token": "YWJj==" });
+    let service = answering("POST /q", 200, quote).await;
+    let world = world(&service);
+    let pivot = json!({ "name": "q", "resource": "svc", "kind": "step", "do": "POST /q",
+        "no_return": true });
+    let list = step("q", json!({ "for_each": "[1]" }));
+    let reserve = json!({ "name": "q", "resource": "svc", "try": "POST /q",
+        "confirm": "POST /{{q.a + q.b}}", "cancel": "DELETE /q" });
+    for (gid, branches) in [
+        ("a", vec![pivot.clone(), mail(json!({ "do": "POST /{{q.a + q.b}}" }))]),
+        ("b", vec![pivot.clone(), mail(json!({ "if": "q.v == '1.10'" }))]),
+        ("c", vec![list, mail(json!({ "do": "POST /{{q[0].a + q[0].b}}" }))]),
+        ("d", vec![reserve]),
+    ] {
+        let body =
+            json!({ "gid": gid, "wait": "none", "timeout_ms": 300_000, "branches": branches });
+        world.post("/v1/transactions", body).await;
+        let shown = until(&world, gid, |shown| shown["stuck"] == true).await;
+        assert!(shown.to_string().contains("double(a)"), "{shown}");
+    }
+    assert!(service.heard().iter().all(|heard| heard.call == "POST /q"));
+    let own_type = typed("application/vnd.acme", &json!("pay {{q.token}}"));
+    run(&world, "e", &[pivot, mail(json!({ "do": own_type }))]).await;
+    until(&world, "e", |shown| shown["state"] == "committed").await;
+    assert_eq!(service.heard().pop().unwrap().text, "pay YWJj==");
+}
+
+#[tokio::test]
 async fn a_rule_that_cannot_tell_amounts_from_versions_waits_for_an_operator() {
     let service = answering("POST /quote", 200, json!({ "v": "1.1" })).await;
     let world = world(&service);
