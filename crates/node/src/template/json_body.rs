@@ -7,7 +7,7 @@ use handfast_saga::template::{BodyType, Segment, is_key, segments, strings_in};
 use serde_json::value::RawValue;
 
 use super::{
-    TemplateError, Values,
+    Strictness, TemplateError, Values,
     broker_message::TEXT_DATA,
     has_template,
     put::{as_text, in_header},
@@ -127,6 +127,9 @@ impl Values<'_> {
         for segment in segments {
             match segment {
                 Segment::Text(plain) => text += plain,
+                Segment::Value(it) if self.strictness == Strictness::FirstRelease => {
+                    text += &self.text_of_first_release(it)?;
+                }
                 Segment::Value(it) => text += &as_text(&self.value_or_empty(it)?),
             }
             if text.len() > BODY_BYTES_MAX {

@@ -278,6 +278,19 @@ fn a_run_refuses_less_in_an_undo_and_nothing_new_if_the_first_release_began_it()
 }
 
 #[test]
+fn a_run_of_the_first_release_repeats_its_bodies_with_null_and_exponents() {
+    let outputs = Vec::from_iter(Strictness::FirstRelease.as_output());
+    let body = r#""{{input.none}} {{input.none?}} {{input.tiny}}{{input.absent?}}""#;
+    for (media, sent) in
+        [("text/plain", "null null 1e-7"), ("application/json", r#""null null 1e-7""#)]
+    {
+        let headers = vec![("content-type".into(), media.into())];
+        let call = Call { headers, body: body.into(), ..Call::default() };
+        assert_eq!(render(&call, r#"{"none": null, "tiny": 1e-7}"#, &outputs).unwrap().body, sent);
+    }
+}
+
+#[test]
 fn stored_terms_are_strict_only_if_they_say_so() {
     let of = |stored| Strictness::of_run(&serde_json::from_str(stored).unwrap());
     assert_eq!(of(r#"{"timeout_ms":5000}"#), Strictness::FirstRelease);

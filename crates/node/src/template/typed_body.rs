@@ -63,8 +63,7 @@ impl Values<'_> {
             match *segment {
                 Segment::Text(literal) => filled += literal,
                 Segment::Value(placeholder) => {
-                    let value = self.value_or_empty(placeholder)?;
-                    let text = if value.get() == "null" { "null".into() } else { as_text(&value) };
+                    let text = self.text_of_first_release(placeholder)?;
                     match kind {
                         BodyType::Form if segments.len() > 1 => filled += &percent_encoded(&text),
                         BodyType::Xml | BodyType::Html if segments.len() > 1 => {
@@ -79,6 +78,15 @@ impl Values<'_> {
             }
         }
         Ok(filled)
+    }
+
+    /// The first release wrote null as that word, and a number as it stands in its JSON.
+    pub(super) fn text_of_first_release(
+        &self,
+        placeholder: Placeholder<'_>,
+    ) -> Result<String, TemplateError> {
+        let Some(value) = self.value(placeholder)? else { return Ok(String::new()) };
+        Ok(if value.get() == "null" { "null".into() } else { as_text(&value).into_owned() })
     }
 
     /// Fills in a body, given as JSON, whose type is not JSON itself.
