@@ -63,8 +63,6 @@ const DESTINATION_BYTES_MAX: usize = 256;
 pub(crate) struct CallTerms<'a> {
     /// The `Content-Type` among the resource's headers.
     pub(crate) resource_type: Option<&'a str>,
-    /// Whether the call is an undo or cancel.
-    pub(crate) is_undo: bool,
     /// Whether a refusal would be stuck. A body of an unknown type then takes any text.
     pub(crate) cannot_abort: bool,
 }
@@ -93,10 +91,9 @@ pub(crate) fn render(
 pub(crate) fn render_with(
     call: &Call,
     (input, outputs): (&str, &[(String, Proof)]),
-    CallTerms { resource_type, is_undo, cannot_abort }: CallTerms<'_>,
+    CallTerms { resource_type, cannot_abort }: CallTerms<'_>,
 ) -> Result<Call, TemplateError> {
-    let strictness = Strictness::among(outputs).undoing_if(is_undo);
-    Values { strictness, resource_type, cannot_abort, ..Values::of(input, outputs) }.call(call)
+    Values { resource_type, cannot_abort, ..Values::of(input, outputs) }.call(call)
 }
 
 /// Checks only that the values of a later call keep their meaning: that no amounts are joined, and
@@ -222,7 +219,7 @@ pub(crate) fn fill(
     outputs: &[(String, Proof)],
     as_texts: bool,
 ) -> Result<(), TemplateError> {
-    fill_from_rows(sql, (input, outputs), false, as_texts, |_| false)?;
+    fill_from_rows(sql, (input, outputs), as_texts, |_| false)?;
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         if let Some(value) = TemplateValue::of(param) {
             *param = Param::Text(value.text().into());
@@ -232,20 +229,17 @@ pub(crate) fn fill(
 }
 
 /// As [`fill`], to run the statements. `has_rows` tells the branches whose outputs are rows: their
-/// binary columns become bytes again, and their timestamps get their offsets. `is_undo` is as in
-/// [`CallTerms`].
+/// binary columns become bytes again, and their timestamps get their offsets.
 ///
 /// # Errors
 /// Says what is missing. The statements must not be run then.
 pub(crate) fn fill_from_rows(
     sql: &mut Sql,
     (input, outputs): (&str, &[(String, Proof)]),
-    is_undo: bool,
     as_texts: bool,
     has_rows: impl Fn(&str) -> bool,
 ) -> Result<(), TemplateError> {
-    let strictness = Strictness::among(outputs).undoing_if(is_undo);
-    let values = Values { strictness, ..Values::of(input, outputs) };
+    let values = Values::of(input, outputs);
     for param in sql.statements.iter_mut().flat_map(|statement| &mut statement.params) {
         let Param::Output(text) = param else { continue };
         let placeholder = Placeholder(text);

@@ -35,7 +35,7 @@ pub(crate) fn check_meaning_of_condition(
         catch_unwind(AssertUnwindSafe(|| evaluate(expression, input, outputs))).ok()
     };
     let Some(Err(why)) = value(outputs) else { return Ok(()) };
-    let as_texts = outputs.iter().cloned().chain(Strictness::Undoing.as_output());
+    let as_texts = outputs.iter().cloned().chain(Strictness::FirstRelease.as_output());
     if matches!(value(&Vec::from_iter(as_texts)), Some(Ok(_))) { Err(why) } else { Ok(()) }
 }
 

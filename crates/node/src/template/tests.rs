@@ -248,8 +248,8 @@ fn a_long_input_gives_its_own_values_beside_one_of_the_same_length() {
 }
 
 #[test]
-fn a_run_refuses_less_in_an_undo_and_nothing_new_if_the_first_release_began_it() {
-    use Strictness::{FirstRelease, Strict, Undoing};
+fn a_run_refuses_less_once_it_cannot_abort_and_nothing_new_if_the_first_release_began_it() {
+    use Strictness::{FirstRelease, Strict};
     let quote = r#"{"a": "100", "b": "5", "v": "1.1", "t": "YWJj==", "csv": "x,y", "list": [1]}"#;
     let outputs = |strictness: Strictness| {
         Vec::from_iter(
@@ -257,7 +257,7 @@ fn a_run_refuses_less_in_an_undo_and_nothing_new_if_the_first_release_began_it()
         )
     };
     for (media, body, first_that_sends, sent) in [
-        ("text/plain", "n {{q.a + q.b}}", 1, "n 1005"),
+        ("text/plain", "n {{q.a + q.b}}", 2, "n 1005"),
         ("application/vnd.acme", "cancel {{q.t}}", 1, "cancel YWJj=="),
         ("text/csv", "1,red|{{q.csv}}", 2, "1,red|x,y"),
         ("text/xml", "{{q}}", 2, quote),
@@ -265,11 +265,14 @@ fn a_run_refuses_less_in_an_undo_and_nothing_new_if_the_first_release_began_it()
     ] {
         let headers = vec![("content-type".into(), media.into())];
         let call = Call { headers, body: format!("\"{body}\""), ..Call::default() };
-        for (at, strictness) in [Strict, Undoing, FirstRelease].into_iter().enumerate() {
+        let runs = [(Strict, false), (Strict, true), (FirstRelease, false)];
+        for (at, (strictness, cannot_abort)) in runs.into_iter().enumerate() {
             let (outputs, wanted) = (outputs(strictness), (at >= first_that_sends).then_some(sent));
-            let filled = render(&call, "", &outputs).ok().map(|call| call.body);
+            let terms = CallTerms { cannot_abort, ..CallTerms::default() };
+            let filled = render_with(&call, ("", &outputs), terms).ok().map(|call| call.body);
             assert_eq!(filled.as_deref(), wanted, "{body} {strictness:?}");
-            assert_eq!(check_meaning(&call, ("", &outputs), None).is_ok(), wanted.is_some());
+            let is_refused_ahead = check_meaning(&call, ("", &outputs), None).is_err();
+            assert_eq!(is_refused_ahead, strictness == Strict, "{body}");
         }
     }
     let condition = "q.v != '1.10'";

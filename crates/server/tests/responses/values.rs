@@ -51,17 +51,17 @@ async fn a_step_is_not_done_if_its_undo_could_not_take_an_earlier_output() {
 }
 
 #[tokio::test]
-async fn what_could_be_stuck_after_the_decision_is_refused_before_it_or_sent() {
+async fn what_could_be_stuck_after_the_decision_is_refused_before_it() {
     let quote = json!({ "a": "100", "b": "5", "v": "1.1" });
     let service = answering("POST /quote", 200, quote).await;
     let world = world(&service);
-    let quote = step("quote", json!({ "undo": "DELETE /{{quote.a + quote.b}}" }));
+    let quote = step("quote", json!({ "undo": "DELETE /{{double(quote.a) + double(quote.b)}}" }));
     let joins = json!({ "do": "POST /{{quote.a + quote.b}}" });
     for (gid, later) in [("a", mail(joins)), ("b", mail(json!({ "if": "quote.v == '1.10'" })))] {
         run(&world, gid, &[quote.clone(), later]).await;
         ends(&world, gid, "aborted").await;
     }
-    assert_eq!(service.calls(), ["do POST /quote", "undo DELETE /1005"].repeat(2));
+    assert_eq!(service.calls(), ["do POST /quote", "undo DELETE /105"].repeat(2));
 }
 
 #[tokio::test]
@@ -74,7 +74,10 @@ async fn amounts_that_come_too_late_to_abort_are_not_joined() {
     let list = step("q", json!({ "for_each": "[1]" }));
     let reserve = json!({ "name": "q", "resource": "svc", "try": "POST /q",
         "confirm": "POST /{{q.a + q.b}}", "cancel": "DELETE /q" });
+    let refund = step("q", json!({ "undo": "DELETE /{{q.a + q.b}}" }));
+    let refusal = json!({ "name": "check", "kind": "wait", "require": "q.a == 'none'" });
     for (gid, branches) in [
+        ("undo", vec![refund, refusal]),
         ("a", vec![pivot.clone(), mail(json!({ "do": "POST /{{q.a + q.b}}" }))]),
         ("b", vec![pivot.clone(), mail(json!({ "if": "q.v == '1.10'" }))]),
         ("c", vec![list, mail(json!({ "do": "POST /{{q[0].a + q[0].b}}" }))]),

@@ -11,7 +11,7 @@ use handfast_core::{
     limits::OUTPUT_BYTES_MAX,
     plan::{self, Ask, CallContext, Calls, Kind, Plan, Verb},
     rules::{Rules, Time},
-    transaction::{Decision, Index, Item, ItemIndex, Known, Transaction, Voted},
+    transaction::{Index, Item, ItemIndex, Known, Transaction, Voted},
     vote::{Proof, Refusal},
     work::{Sql, Work},
 };
@@ -101,8 +101,7 @@ impl Filling {
         };
         let mut outputs: Vec<_> = outputs.into_iter().filter_map(named).collect();
         outputs.extend(responses::other_values(gid, known));
-        let is_aborted = known.is_some_and(|it| matches!(it.decision, Some(Decision::Abort(_))));
-        outputs.extend(Strictness::of_run(&plan.terms).undoing_if(is_aborted).as_output());
+        outputs.extend(Strictness::of_run(&plan.terms).as_output());
         let names = known.iter().flat_map(|known| &known.branches);
         let names = names.map(|branch| branch.name.clone()).collect();
         let is_undecided = known.is_some_and(|known| known.decision.is_none());
@@ -267,15 +266,15 @@ impl Filling {
         }
         let call = self.template(verb, branch);
         let call = call.ok_or_else(|| missing_output("the plan has no such call".into()))?;
-        let is_undo = matches!(verb, Verb::Undo | Verb::Cancel);
         if let Some(sql) = call.sql.clone() {
-            let sql = Some(self.filled_sql(*sql, as_texts, is_undo)?.into());
+            let sql = Some(self.filled_sql(*sql, as_texts)?.into());
             return Ok(plan::Call { sql, ..plan::Call::default() });
         }
         let at_operation = self.poll_of_operation(verb, branch, call);
         let call = at_operation.as_ref().unwrap_or(call);
         let input = &*self.plan.terms.input;
-        let terms = CallTerms { resource_type, is_undo, cannot_abort: self.cannot_abort };
+        let cannot_abort = self.cannot_abort || matches!(verb, Verb::Undo | Verb::Cancel);
+        let terms = CallTerms { resource_type, cannot_abort };
         let fill = |outputs: &[_]| template::render_with(call, (input, outputs), terms);
         fill_own_call(verb, self.first_response(branch), &self.outputs, fill)
             .map_err(|error| missing_output(error.into()))
@@ -323,10 +322,10 @@ impl Filling {
 
     /// The statements, with the outputs of other branches as parameters.
     pub(crate) fn sql(&self, sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
-        self.filled_sql(sql, as_texts, false)
+        self.filled_sql(sql, as_texts)
     }
 
-    fn filled_sql(&self, mut sql: Sql, as_texts: bool, is_undo: bool) -> Result<Sql, Refusal> {
+    fn filled_sql(&self, mut sql: Sql, as_texts: bool) -> Result<Sql, Refusal> {
         let has_rows = |name: &str| {
             let mut branches = self.names.iter().zip(&self.plan.branches);
             branches.find(|(other, _)| *other == name).is_some_and(|(_, planned)| {
@@ -337,7 +336,7 @@ impl Filling {
             })
         };
         let values = (&*self.plan.terms.input, &*self.outputs);
-        template::fill_from_rows(&mut sql, values, is_undo, as_texts, has_rows)
+        template::fill_from_rows(&mut sql, values, as_texts, has_rows)
             .map_err(|error| missing_output(error.into()))?;
         Ok(sql)
     }
