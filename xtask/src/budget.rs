@@ -15,6 +15,8 @@ const CRATES_MAX: u64 = 410;
 const DEMO_CRATES_MAX: u64 = 322;
 /// Code and constants of the program that the tests build, in MB.
 const TESTED_CODE_MAX: u64 = 150;
+/// The file that `cargo install` makes with all features, in MB.
+const INSTALLED_MAX: u64 = 75;
 
 /// Each system has other crates, so they are counted for one.
 const COUNTED_TARGET: &str = "x86_64-unknown-linux-gnu";
@@ -25,6 +27,9 @@ pub struct Options {
     /// The program that the tests have built [default: target/debug/handfast].
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Also weigh this program, which was built with the profile `release` and all features.
+    #[arg(long, value_name = "FILE")]
+    installed: Option<PathBuf>,
 }
 
 /// A figure with its limit.
@@ -39,11 +44,17 @@ pub fn run(options: &Options) -> Result<()> {
     let tested = repo::target_directory()?.join("debug/handfast");
     let code = code_bytes(options.binary.as_ref().unwrap_or(&tested))?.div_ceil(1_000_000);
     let demo = ["--no-default-features", "--features=demo"];
-    check(&[
+    let mut weights = vec![
         Weight { name: "crates", found: crates(&[])?, limit: CRATES_MAX },
         Weight { name: "crates of the demo", found: crates(&demo)?, limit: DEMO_CRATES_MAX },
         Weight { name: "MB of code in the tests' build", found: code, limit: TESTED_CODE_MAX },
-    ])
+    ];
+    if let Some(file) = &options.installed {
+        let size = file.metadata().map_err(|error| format!("{}: {error}", file.display()))?;
+        let found = size.len().div_ceil(1_000_000);
+        weights.push(Weight { name: "MB of the installed program", found, limit: INSTALLED_MAX });
+    }
+    check(&weights)
 }
 
 fn check(weights: &[Weight]) -> Result<()> {
