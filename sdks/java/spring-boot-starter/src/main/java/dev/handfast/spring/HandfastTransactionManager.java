@@ -192,6 +192,12 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     return scope != null && scope.origin.isSpringTransaction && scope.transaction.outcome() == null;
   }
 
+  /** See {@link NestedTransactions}. */
+  @Override
+  protected boolean useSavepointForNestedTransaction() {
+    return true;
+  }
+
   @Override
   protected void doBegin(Object handle, TransactionDefinition definition) {
     Scope scope = newScope(definition, scopes.get());
