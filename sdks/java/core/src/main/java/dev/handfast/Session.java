@@ -2,8 +2,10 @@ package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Dialect;
 import dev.handfast.internal.jdbc.Guard;
 import java.sql.SQLException;
+import java.util.List;
 import javax.sql.DataSource;
 
 /** A branch that the application works on, and that is prepared in the same connection. */
@@ -13,6 +15,7 @@ final class Session {
   final Guard guard;
   private final BorrowedConnection connection;
   private final JsonObject statements;
+  private volatile boolean isBeginFirst;
 
   /** Begins the branch in a new transaction. After a failure, it has given the connection up. */
   Session(String resource, BorrowedConnection connection, int isolation, JsonObject statements)
@@ -23,6 +26,7 @@ final class Session {
       connection.begin(isolation);
       sendBegin();
       guard.addOpening(this::sendBegin);
+      guard.beginAgainWith(this::beginAgain);
       hasBegun = true;
     } finally {
       if (!hasBegun) {
@@ -53,6 +57,25 @@ final class Session {
     } catch (SQLException e) {
       throw failure("begin", e);
     }
+  }
+
+  /** For a transaction that has begun again, and has no savepoint yet. */
+  void sendBeginFirst() throws SQLException {
+    sendBegin();
+    isBeginFirst = true;
+  }
+
+  /** Whether {@link #sendBeginFirst} has put the branch's mark before all savepoints. */
+  boolean isBeginFirst() {
+    return isBeginFirst;
+  }
+
+  /** To the node, this is the same as a branch that begins late. */
+  private void beginAgain() throws SQLException {
+    boolean isPostgres = connection.dialect() == Dialect.POSTGRES;
+    connection.send(isPostgres ? List.of("ROLLBACK AND CHAIN") : statements.texts("rollback"));
+    sendBegin();
+    guard.addOpening(this::sendBegin);
   }
 
   void prepare() throws SQLException {

@@ -148,7 +148,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
               new Session(resource, connection, guard, member.addSession(resource, resource));
           register(resource, session);
           beginLate(session);
-          guard.addOpening(session::sendBegin);
+          guard.addOpening(session::sendBeginFirst);
           return null;
         });
   }
@@ -159,7 +159,9 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     session.guard.onRollback(
         maker -> {
           try {
-            beginLate(session);
+            if (!session.isBeginFirst()) {
+              beginLate(session);
+            }
           } catch (SQLException e) {
             fail(e);
           }

@@ -15,6 +15,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.springframework.core.NestedExceptionUtils;
@@ -47,6 +48,9 @@ final class Branches {
 
   /** Whether the sessions are those of a called service's request, which ends them. */
   private boolean sharesSessions;
+
+  /** Whether the application has got the node's transaction, in any method of a request. */
+  private AtomicBoolean isGivenOut = new AtomicBoolean();
 
   private int isolation;
   private Transaction global;
@@ -85,6 +89,7 @@ final class Branches {
     var method = new Branches(null, isReadOnly, isolation, global);
     method.sessions = sessions;
     method.sharesSessions = true;
+    method.isGivenOut = isGivenOut;
     return method;
   }
 
@@ -94,6 +99,17 @@ final class Branches {
 
   boolean isGlobal() {
     return global != null;
+  }
+
+  /** Whether the application can have added a branch. A block has its transaction at once. */
+  boolean mayHaveBranches() {
+    return isCalledService() ? isGivenOut.get() : global != null;
+  }
+
+  /** Returns the node's transaction for the application to add branches. */
+  Transaction giveOut(Duration timeLeft) {
+    isGivenOut.set(true);
+    return global(null, timeLeft);
   }
 
   boolean hasSessions() {
@@ -154,7 +170,7 @@ final class Branches {
     if (known != null) {
       return known;
     }
-    boolean mayHaveBranches = global != null;
+    boolean mayHaveBranches = mayHaveBranches();
     Connection added = addConnection(source, timeLeft);
     if (writeRefusal != null) {
       refuseWrites(writeRefusal);
@@ -224,7 +240,7 @@ final class Branches {
    *
    * @param nextResource the resource that joins next, or null
    */
-  Transaction global(String nextResource, Duration timeLeft) {
+  private Transaction global(String nextResource, Duration timeLeft) {
     if (global != null) {
       return global;
     } else if (node == null && locals.isEmpty()) {

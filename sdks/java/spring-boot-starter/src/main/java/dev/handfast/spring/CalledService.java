@@ -16,6 +16,17 @@ final class CalledService {
 
   CalledService(JoinedTransaction joined) {
     request = new ManagedTransaction(Branches.in(joined), TransactionDefinition.TIMEOUT_DEFAULT);
+    request.add(
+        new ThreadResource() {
+          /** The thread is back from a method, which may have committed without the caller. */
+          @Override
+          public void bind() {
+            request.branches().noteMethod(false);
+          }
+
+          @Override
+          public void release() {}
+        });
   }
 
   /** The owner of the sessions, which also takes the statements outside of methods. */

@@ -16,14 +16,12 @@ import org.jspecify.annotations.NullMarked;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.NoTransactionException;
-import org.springframework.transaction.SavepointManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.DefaultTransactionStatus;
-import org.springframework.transaction.support.SmartTransactionObject;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -182,26 +180,32 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   @Override
   protected Object doGetTransaction() {
-    return new Handle(scopes.get());
+    boolean isStandIn =
+        isInCallOutsideMethods() && TransactionSynchronizationManager.isSynchronizationActive();
+    return new TransactionHandle(scopes.get(), isStandIn);
   }
 
   /** In a callback after the commit, a {@code @Transactional} method gets a new transaction. */
   @Override
   protected boolean isExistingTransaction(Object handle) {
-    Scope scope = ((Handle) handle).scope;
-    return scope != null && scope.origin.isSpringTransaction && scope.transaction.outcome() == null;
+    Scope scope = ((TransactionHandle) handle).scope;
+    return isStandIn(handle)
+        || scope != null && scope.origin.isSpringTransaction && scope.transaction.outcome() == null;
   }
 
-  /** See {@link NestedTransactions}. */
+  /** Outside of a called service's methods, NESTED begins an outermost one. */
   @Override
   protected boolean useSavepointForNestedTransaction() {
-    return true;
+    return !isInCallOutsideMethods();
   }
 
   @Override
   protected void doBegin(Object handle, TransactionDefinition definition) {
+    if (isStandIn(handle)) {
+      return;
+    }
     Scope scope = newScope(definition, scopes.get());
-    ((Handle) handle).scope = scope;
+    ((TransactionHandle) handle).scope = scope;
     if (scope.outer != null) {
       scope.outer.transaction.unbindResources();
     }
@@ -238,7 +242,15 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
   @Override
   protected void prepareSynchronization(
       DefaultTransactionStatus status, TransactionDefinition definition) {
-    if (status.hasTransaction() && scopeOf(status).transaction.methods() != null) {
+    int propagation = definition.getPropagationBehavior();
+    if (status.hasTransaction() && handleOf(status).isStandIn) {
+      beginBehind(handleOf(status), definition);
+      return;
+    } else if (propagation == TransactionDefinition.PROPAGATION_NEVER && isInCallOutsideMethods()) {
+      throw new IllegalTransactionStateException(
+          "A NEVER method cannot run in the transaction of a calling service: "
+              + "use NOT_SUPPORTED to commit without the caller, or SUPPORTS to commit with it");
+    } else if (status.hasTransaction() && scopeOf(status).transaction.methods() != null) {
       ManagedTransaction transaction = scopeOf(status).transaction;
       if (definition.getIsolationLevel() != TransactionDefinition.ISOLATION_DEFAULT) {
         transaction.requireIsolation(definition.getIsolationLevel());
@@ -255,9 +267,21 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
           TransactionSynchronizationManager.registerSynchronization(resource.synchronization());
         }
       }
-    } else if (definition.getPropagationBehavior()
-        == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
+    } else if (propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
       leaveCalledService();
+    }
+  }
+
+  private void beginBehind(TransactionHandle standIn, TransactionDefinition definition) {
+    if (definition.getPropagationBehavior() != TransactionDefinition.PROPAGATION_SUPPORTS) {
+      var suspended = suspend(null);
+      try {
+        TransactionStatus own = getTransaction(definition);
+        standIn.standInFor(own, scopes.get(), () -> resume(null, suspended));
+      } catch (RuntimeException | Error e) {
+        resume(null, suspended);
+        throw e;
+      }
     }
   }
 
@@ -266,27 +290,27 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     if (isInCallOutsideMethods()) {
       Scope request = swap(null);
       request.transaction.unbindResources();
-      TransactionSynchronizationManager.registerSynchronization(
-          new TransactionSynchronization() {
-            @Override
-            public void afterCompletion(int status) {
-              swap(request);
-              request.transaction.bindResources();
-            }
+      LastCallback.register(
+          () -> {
+            swap(request);
+            request.transaction.bindResources();
           });
     }
   }
 
   @Override
   protected void prepareForCommit(DefaultTransactionStatus status) {
-    if (status.hasTransaction() && handleOf(status).isOutermostMethod) {
+    if (status.hasTransaction() && handleOf(status).isStandIn) {
+      handleOf(status).endOwn(this::commit);
+    } else if (status.hasTransaction() && handleOf(status).isOutermostMethod) {
       scopeOf(status).transaction.methods().commit();
     }
   }
 
   @Override
   protected Object doSuspend(Object handle) {
-    ((Handle) handle).scope = null;
+    ((TransactionHandle) handle).scope = null;
+    ((TransactionHandle) handle).isStandIn = false;
     Scope suspended = swap(null);
     suspended.transaction.unbindResources();
     return suspended;
@@ -300,6 +324,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   @Override
   protected void doCommit(DefaultTransactionStatus status) {
+    if (handleOf(status).isStandIn) {
+      return;
+    }
     ManagedTransaction transaction = scopeOf(status).transaction;
     boolean isCalledService = transaction.branches().isCalledService();
     if (isCalledService) {
@@ -332,6 +359,10 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   @Override
   protected void doRollback(DefaultTransactionStatus status) {
+    if (handleOf(status).isStandIn) {
+      handleOf(status).endOwn(this::rollback);
+      return;
+    }
     ManagedTransaction transaction = scopeOf(status).transaction;
     TransactionSynchronizationManager.setActualTransactionActive(false);
     transaction.rollBack();
@@ -343,6 +374,10 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   @Override
   protected void doSetRollbackOnly(DefaultTransactionStatus status) {
+    if (handleOf(status).isStandIn) {
+      handleOf(status).endOwn(this::rollback);
+      return;
+    }
     scopeOf(status).transaction.setRollbackOnly();
     if (handleOf(status).isOutermostMethod) {
       scopeOf(status).transaction.methods().rollBack();
@@ -351,7 +386,10 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   @Override
   protected void doCleanupAfterCompletion(Object handle) {
-    Scope scope = ((Handle) handle).scope;
+    if (isStandIn(handle)) {
+      return;
+    }
+    Scope scope = ((TransactionHandle) handle).scope;
     try {
       // Spring neither commits nor rolls back if `beforeCommit` throws a TransactionException.
       scope.transaction.rollBack();
@@ -367,12 +405,16 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     }
   }
 
+  private static boolean isStandIn(Object handle) {
+    return ((TransactionHandle) handle).isStandIn;
+  }
+
   private static Scope scopeOf(DefaultTransactionStatus status) {
     return handleOf(status).scope;
   }
 
-  private static Handle handleOf(DefaultTransactionStatus status) {
-    return (Handle) status.getTransaction();
+  private static TransactionHandle handleOf(DefaultTransactionStatus status) {
+    return (TransactionHandle) status.getTransaction();
   }
 
   /** Who has begun a transaction. */
@@ -424,42 +466,6 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     @Override
     public int getPropagationBehavior() {
       return PROPAGATION_REQUIRES_NEW;
-    }
-  }
-
-  private static final class Handle implements SmartTransactionObject, SavepointManager {
-    private Scope scope;
-    private boolean isOutermostMethod;
-
-    Handle(Scope scope) {
-      this.scope = scope;
-    }
-
-    @Override
-    public boolean isRollbackOnly() {
-      return scope != null && scope.transaction.isRollbackOnly();
-    }
-
-    @Override
-    public void flush() {
-      if (scope != null) {
-        scope.transaction.flush();
-      }
-    }
-
-    @Override
-    public Object createSavepoint() {
-      return new NestedTransactions(scope.transaction).createSavepoint();
-    }
-
-    @Override
-    public void rollbackToSavepoint(Object savepoint) {
-      new NestedTransactions(scope.transaction).rollbackToSavepoint(savepoint);
-    }
-
-    @Override
-    public void releaseSavepoint(Object savepoint) {
-      new NestedTransactions(scope.transaction).releaseSavepoint(savepoint);
     }
   }
 }

@@ -162,7 +162,7 @@ final class ManagedTransaction {
 
   Transaction global() {
     try {
-      return branches.global(null, timeLeft());
+      return branches.giveOut(timeLeft());
     } catch (RuntimeException e) {
       throw fail(e);
     }

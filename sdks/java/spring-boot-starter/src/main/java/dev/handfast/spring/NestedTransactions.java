@@ -35,7 +35,7 @@ record NestedTransactions(ManagedTransaction transaction) implements SavepointMa
     if (statementCount() != mark.entityStatements
         || transaction.resources().stream().anyMatch(ThreadResource::hasChanges)) {
       refuse("has used JPA, whose entities no savepoint restores: use JDBC there, or REQUIRES_NEW");
-    } else if (transaction.branches().isGlobal() && !mark.level.holdsBranches()) {
+    } else if (transaction.branches().mayHaveBranches() && !mark.level.holdsBranches()) {
       refuse("may have added a branch before any database had joined: use a database first");
     }
     try {

@@ -37,7 +37,8 @@ public final class Guard {
 
   private final BorrowedConnection connection;
   private final Connection handle;
-  private final LockPrelude prelude;
+  private volatile LockPrelude prelude;
+  private volatile Precaution restart;
   private volatile StaleReads staleReads;
   private volatile boolean mayHaveFailed;
   // It is held while a statement runs. A monitor would pin a virtual thread before Java 24.
@@ -92,6 +93,31 @@ public final class Guard {
    */
   public void addOpening(Precaution opening) {
     prelude.addOpening(opening);
+  }
+
+  /** Sets how to roll the transaction back, and begin it anew: see {@link StaleReads}. */
+  public void beginAgainWith(Precaution value) {
+    restart = value;
+  }
+
+  /** Whether the application holds nothing that needs this transaction, apart from its work. */
+  boolean canBeginAgain(Statement next) throws SQLException {
+    for (Statement open : statements) {
+      // It may be streaming a result.
+      if (open != next && !open.isClosed() && open.getFetchSize() != 0) {
+        return false;
+      }
+    }
+    return restart != null && !mayHaveFailed && !hasSavepoint();
+  }
+
+  void beginAgain() throws SQLException {
+    prelude = new LockPrelude(this, connection);
+    try {
+      restart.take();
+    } catch (SQLException | RuntimeException e) {
+      throw fail("the transaction could not begin with a new snapshot: " + e.getMessage(), e);
+    }
   }
 
   /** Notes the start or the end of one of several methods: see {@link StaleReads}. */
@@ -281,7 +307,7 @@ public final class Guard {
         () -> {
           admit(effect);
           if (staleReads != null) {
-            staleReads.check(sql);
+            staleReads.check(sql, statement);
           }
           if (effect.kind() == SqlEffect.Kind.OPAQUE) {
             takePrecaution();

@@ -18,6 +18,7 @@ final class Reads {
   private static final Set<String> QUERY_VERBS = Set.of("select", "with", "table", "values");
   private static final Set<String> VERBS_WITHOUT_ROWS =
       Set.of("set", "reset", "show", "savepoint", "release", "rollback");
+  private static final Set<String> SAVEPOINT_VERBS = Set.of("savepoint", "release", "rollback");
   // These mark FOR UPDATE, FOR SHARE, LOCK IN SHARE MODE, and MySQL's named locks.
   private static final Set<String> LOCK_WORDS = Set.of("update", "share", "get_lock");
 
@@ -74,6 +75,31 @@ final class Reads {
         return null;
       } else if (!token.startsWith("'")) {
         names.add(token.replace("`", "").replace("\"", ""));
+      }
+    }
+    return names;
+  }
+
+  /** Returns what may be names in a text that neither locks rows nor writes; otherwise null. */
+  static List<String> namesOfPlainReads(String sql, Dialect dialect) {
+    List<String> names = new ArrayList<>();
+    boolean isVerb = true;
+    for (Lexer tokens = new Lexer(sql, dialect); tokens.hasMore(); ) {
+      String token = tokens.next();
+      String word = token.toLowerCase(Locale.ROOT);
+      if (word.isEmpty() || word.equals(";")) {
+        isVerb = true;
+      } else if (isVerb && !word.equals("(")) {
+        isVerb = false;
+        if (!QUERY_VERBS.contains(word) && !SAVEPOINT_VERBS.contains(word)) {
+          return null;
+        }
+      } else if (WRITES.contains(word) || word.equals("share") || word.equals("into")) {
+        return null;
+      } else if (word.charAt(0) == '"' || word.charAt(0) == '`') {
+        names.add(token.replace("`", "").replace("\"", ""));
+      } else if (Character.isLetter(word.charAt(0)) || word.charAt(0) == '_') {
+        names.add(dialect == Dialect.POSTGRES ? word : token);
       }
     }
     return names;

@@ -1,26 +1,27 @@
 package dev.handfast.internal.jdbc;
 
 import java.sql.Connection;
-import java.sql.PreparedStatement;
-import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
+import java.util.regex.Pattern;
 
 /**
  * Watches a transaction that holds several methods, each of which is written as a transaction of
- * its own. Such a method may lock, and then trust what it reads. That is wrong if an earlier method
- * has taken the snapshot, which no database can renew. So this makes the read a locking one, which
- * InnoDB answers with the latest rows, or else refuses it.
+ * its own, and so expects a snapshot of its own. While the transaction has only read, it begins
+ * again for each method.
+ *
+ * <p>After a write, no database can renew the snapshot. A method may lock, and then trust what it
+ * reads. So this makes that read a locking one, which InnoDB answers with the latest rows, or else
+ * refuses it. Other reads keep the snapshot: their locks would last until the caller decides, and
+ * block the request's own REQUIRES_NEW methods.
  */
 final class StaleReads {
-  // A view or a stored function may read the snapshot even in a locking read.
-  private static final String HIDDEN_READS =
-      """
-      SELECT 1 FROM information_schema.tables WHERE FIND_IN_SET(table_name, ?)
-      AND FIND_IN_SET(table_schema, CONCAT_WS(',', DATABASE(), ?)) AND table_type = 'VIEW'
-      UNION ALL SELECT 1 FROM information_schema.routines WHERE FIND_IN_SET(routine_name, ?)
-      AND FIND_IN_SET(routine_schema, CONCAT_WS(',', DATABASE(), ?))
-      """;
+  // A query of the SDK before these functions would change their result.
+  private static final Pattern ABOUT_LAST_STATEMENT =
+      Pattern.compile("(?i)\\b(row_count|found_rows)\\s*\\(");
 
   private final Guard guard;
   private final BorrowedConnection connection;
@@ -30,6 +31,10 @@ final class StaleReads {
   // Whether that method would have taken a snapshot by now, in a transaction of its own.
   private boolean hasRead;
   private boolean hasLocked;
+  // Whether the next statement would begin a transaction.
+  private boolean wantsNewSnapshot;
+  // The names in the transaction's queries, or null if it cannot begin again.
+  private Set<String> namesRead = new HashSet<>();
 
   StaleReads(Guard guard, BorrowedConnection connection) {
     this.guard = guard;
@@ -38,6 +43,7 @@ final class StaleReads {
 
   void noteMethod(boolean isRunning) {
     isSnapshotTooOld = isRunning && hasSnapshot;
+    wantsNewSnapshot = hasSnapshot;
     hasRead = false;
     hasLocked = false;
   }
@@ -48,26 +54,23 @@ final class StaleReads {
       return sql;
     }
     List<String> names = Reads.namesOfSimpleQuery(sql);
+    if (names == null || isAboutLastStatement(sql)) {
+      return sql;
+    }
     // The line break ends a comment.
-    return names != null && keepsSnapshot(false) && !hasHiddenReads(names)
+    return keepsSnapshot(false) && !HiddenWork.mayRead(connection, names)
         ? sql + "\nLOCK IN SHARE MODE"
         : sql;
   }
 
-  private boolean hasHiddenReads(List<String> names) throws SQLException {
-    try (PreparedStatement query = connection.raw().prepareStatement(HIDDEN_READS)) {
-      for (int parameter = 1; parameter <= 4; parameter++) {
-        query.setString(parameter, String.join(",", names));
-      }
-      try (ResultSet rows = query.executeQuery()) {
-        return rows.next();
-      }
-    }
-  }
-
   /** Takes null for a call that writes. */
-  void check(String sql) throws SQLException {
-    if (hasSnapshot && !isSnapshotTooOld) {
+  void check(String sql, Statement statement) throws SQLException {
+    if (wantsNewSnapshot && namesRead != null) {
+      renewSnapshot(statement);
+    }
+    wantsNewSnapshot = false;
+    noteNames(sql);
+    if ((hasSnapshot && !isSnapshotTooOld) || (hasLocked && readsNoRows(sql))) {
       return;
     }
     boolean isPostgres = connection.dialect() == Dialect.POSTGRES;
@@ -89,6 +92,42 @@ final class StaleReads {
         hasRead = true;
       }
     }
+  }
+
+  private void renewSnapshot(Statement next) throws SQLException {
+    if (!guard.canBeginAgain(next)) {
+      return;
+    } else if (!keepsSnapshot(connection.dialect() == Dialect.POSTGRES)
+        || HiddenWork.mayWrite(connection, namesRead)) {
+      namesRead = null;
+      return;
+    }
+    guard.beginAgain();
+    namesRead.clear();
+    hasSnapshot = false;
+    isSnapshotTooOld = false;
+  }
+
+  private void noteNames(String sql) {
+    if (namesRead != null) {
+      List<String> names = sql == null ? null : Reads.namesOfPlainReads(sql, connection.dialect());
+      if (names == null) {
+        namesRead = null;
+      } else {
+        namesRead.addAll(names);
+      }
+    }
+  }
+
+  private static boolean isAboutLastStatement(String sql) {
+    return sql != null && ABOUT_LAST_STATEMENT.matcher(sql).find();
+  }
+
+  /** A query with both such a function and a table is refused like any that cannot lock. */
+  private boolean readsNoRows(String sql) {
+    List<String> names =
+        isAboutLastStatement(sql) ? Reads.namesOfPlainReads(sql, connection.dialect()) : null;
+    return names != null && names.stream().noneMatch("from"::equalsIgnoreCase);
   }
 
   /** In InnoDB, each read of a serializable transaction locks, and so sees the latest rows. */

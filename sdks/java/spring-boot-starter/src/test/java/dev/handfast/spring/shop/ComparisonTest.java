@@ -14,6 +14,7 @@ import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -32,7 +33,9 @@ class ComparisonTest {
   private static final Map<String, String> REFUSALS =
       Map.of(
           "aCaughtErrorOfPostgres", "current transaction is aborted",
-          "aCalledMethodSendsATransactedMessage", "Add a delivery");
+          "aCalledMethodSendsATransactedMessage", "Add a delivery",
+          "aCalledServiceRunsNever", "use NOT_SUPPORTED",
+          "aCalledServiceRunsNeverInsideSupports", "propagation 'never'");
 
   private static Clinic spring;
   private static Clinic handfast;
@@ -45,6 +48,10 @@ class ComparisonTest {
     String visits = "CREATE TABLE visit (id varchar(64), n int, UNIQUE (id, n)";
     shop.ledger.observer().execute(visits + " INITIALLY DEFERRED); CREATE TABLE seat (n int)");
     shop.stock.observer().execute(visits + ")");
+    String addVisit = "CREATE FUNCTION add_visit(who varchar(64)) RETURNS int ";
+    String insert = "INSERT INTO visit VALUES (who, 7);";
+    shop.ledger.observer().execute(addVisit + "LANGUAGE sql AS '" + insert + " SELECT 7'");
+    shop.stock.observer().execute(addVisit + "DETERMINISTIC BEGIN " + insert + " RETURN 7; END");
     spring = new Clinic(false, shop.ledger.jdbcUrl());
     handfast = new Clinic(true, shop.ledger.jdbcUrl());
   }
@@ -55,12 +62,12 @@ class ComparisonTest {
     handfast.close();
   }
 
-  private static Observed observe(Method scenario, Clinic clinic, Runnable extend)
+  private static Observed observe(Method scenario, Clinic clinic, Function<Trial, Object> scenarios)
       throws IllegalAccessException {
     var trial = new Trial(clinic);
     Throwable failure = null;
     try {
-      scenario.invoke(new Scenarios(trial, extend));
+      scenario.invoke(scenarios.apply(trial));
     } catch (InvocationTargetException e) {
       failure = e.getCause();
     }
@@ -72,26 +79,55 @@ class ComparisonTest {
 
   /** Under Handfast, it runs as a local transaction, and then with a second participant. */
   private static void compare(Method scenario) throws IllegalAccessException {
-    Observed expected = observe(scenario, spring, () -> {});
+    Observed expected = observe(scenario, spring, trial -> new Scenarios(trial, () -> {}));
     for (Runnable extend : List.<Runnable>of(() -> {}, handfast::addSecondParticipant)) {
-      Observed actual = observe(scenario, handfast, extend);
+      Observed actual = observe(scenario, handfast, trial -> new Scenarios(trial, extend));
       String refusal = REFUSALS.get(scenario.getName());
       if (refusal != null) {
         assertNull(expected.failure);
         assertNotNull(actual.failure);
         ShopTestBase.assertSays(refusal, actual.failure);
-      } else if (!expected.facts.equals(actual.facts)) {
-        throw new AssertionError(expected.facts + " became " + actual.facts, actual.failure);
+      } else {
+        assertAlike(scenario, expected, actual);
       }
     }
   }
 
+  private static void compareSnapshots(Method scenario, boolean isMysql)
+      throws IllegalAccessException {
+    Function<Trial, Object> scenarios = trial -> new SnapshotScenarios(trial, isMysql);
+    Observed expected = observe(scenario, spring, scenarios);
+    assertNull(expected.failure);
+    assertAlike(scenario, expected, observe(scenario, handfast, scenarios));
+  }
+
+  private static void assertAlike(Method scenario, Observed expected, Observed actual) {
+    if (!expected.facts.equals(actual.facts)) {
+      String change = expected.facts + " became " + actual.facts;
+      throw new AssertionError(scenario.getName() + ": " + change, actual.failure);
+    }
+  }
+
+  private static Stream<Method> scenariosOf(Class<?> type) {
+    return Arrays.stream(type.getDeclaredMethods())
+        .filter(method -> Modifier.isPublic(method.getModifiers()))
+        .sorted(Comparator.comparing(Method::getName));
+  }
+
   @TestFactory
   Stream<DynamicTest> eachScenarioEndsAsUnderSpring() {
-    return Arrays.stream(Scenarios.class.getDeclaredMethods())
-        .filter(method -> Modifier.isPublic(method.getModifiers()))
-        .sorted(Comparator.comparing(Method::getName))
+    return scenariosOf(Scenarios.class)
         .map(scenario -> dynamicTest(scenario.getName(), () -> compare(scenario)));
+  }
+
+  @TestFactory
+  Stream<DynamicTest> eachSnapshotScenarioEndsAsUnderSpring() {
+    return scenariosOf(SnapshotScenarios.class)
+        .flatMap(
+            one ->
+                Stream.of(
+                    dynamicTest(one.getName() + "InPostgres", () -> compareSnapshots(one, false)),
+                    dynamicTest(one.getName() + "InMysql", () -> compareSnapshots(one, true))));
   }
 
   /** The application's own tests. */

@@ -143,6 +143,43 @@ class OutermostMethodsTest extends ShopTestBase {
   }
 
   @Test
+  void workInsideSupportsReturnsToTheCaller() throws Exception {
+    Work work =
+        () -> {
+          in.notSupported(this::debitBySql);
+          take();
+          assertThrows(Failure.class, () -> in.notSupported(thenFail(() -> {})));
+          take();
+          in.required(this::take);
+          in.nested(this::take);
+          in.mandatory(this::take);
+          in.requiresNew(() -> {});
+          in.supports(this::take);
+        };
+    inServiceTwice(() -> in.supports(work));
+    assertBooks(40, 4);
+    Work caught = () -> in.supports(() -> rolledBack(this::take));
+    assertThrows(HttpServerErrorException.class, () -> inService(caught));
+    assertBooks(40, 4);
+  }
+
+  @Test
+  void aSessionWithANewSnapshotEndsWithTheCaller() throws Exception {
+    inServiceTwice(
+        () -> {
+          in.required(() -> stock.queryForList("SELECT n FROM item"));
+          in.required(this::take);
+        });
+    assertBooks(100, 9);
+  }
+
+  @Test
+  void aFirstNestedMethodCannotTakeADeliveryBack() {
+    Work nested = () -> assertThrows(Failure.class, () -> in.nested(thenFail(() -> deliver("a"))));
+    assertThrows(HttpServerErrorException.class, () -> inService(() -> in.required(nested)));
+  }
+
+  @Test
   void aLibraryFindsTheRequestsConnectionBound() throws Exception {
     DataSource source = source("stockDataSource");
     var ofLibrary = new DataSourceTransactionManager(source("dataSource"));
@@ -184,6 +221,7 @@ class OutermostMethodsTest extends ShopTestBase {
           };
       Work work =
           () -> {
+            take();
             stock.queryForList("SELECT n FROM item");
             in.required(takeAndRead);
           };

@@ -3,9 +3,11 @@ package dev.handfast.spring.shop;
 import static org.springframework.transaction.TransactionDefinition.ISOLATION_REPEATABLE_READ;
 import static org.springframework.transaction.TransactionDefinition.ISOLATION_SERIALIZABLE;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NESTED;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NEVER;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NOT_SUPPORTED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_SUPPORTS;
 
 import dev.handfast.spring.clinic.Owner;
 import dev.handfast.spring.shop.Methods.Work;
@@ -13,7 +15,9 @@ import dev.handfast.spring.stock.Entry;
 import jakarta.persistence.EntityManager;
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.util.List;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
@@ -50,6 +54,20 @@ final class Scenarios {
   private static void with(PlatformTransactionManager manager, int propagation, Work work)
       throws Exception {
     Trial.run(manager, options -> options.setPropagationBehavior(propagation), work);
+  }
+
+  /** Puts the work in a method of each propagation, the outermost first. */
+  private Work within(List<Integer> propagations, Work work) {
+    if (propagations.isEmpty()) {
+      return work;
+    }
+    Work inner = within(propagations.subList(1, propagations.size()), work);
+    return () -> with(clinic.jdbcManager, propagations.get(0), inner);
+  }
+
+  private void repeatably(Work work) throws Exception {
+    Trial.run(
+        clinic.jdbcManager, options -> options.setIsolationLevel(ISOLATION_REPEATABLE_READ), work);
   }
 
   private Work failingVisit(int number) {
@@ -154,6 +172,31 @@ final class Scenarios {
     with(manager, PROPAGATION_REQUIRED, outer);
   }
 
+  public void nestedRollsBackALeadingLockAfterASecondParticipant() throws Exception {
+    Work inner =
+        () -> {
+          extend.run();
+          clinic.sql.execute("LOCK TABLE visit");
+          failingVisit(1).run();
+        };
+    repeatably(
+        () -> {
+          clinic.sql.execute("SET LOCAL lock_timeout = '50s'");
+          trial.attempt(within(List.of(PROPAGATION_NESTED), inner));
+          trial.visit(2);
+        });
+  }
+
+  public void aCalledMethodsFirstNestedRollsBackAlone() throws Exception {
+    Work work =
+        () -> {
+          trial.attempt(within(List.of(PROPAGATION_NESTED), ShopTestBase.thenFail(() -> {})));
+          trial.attempt(within(List.of(PROPAGATION_NESTED), failingVisit(1)));
+          trial.visit(2);
+        };
+    clinic.inRequest(within(List.of(PROPAGATION_REQUIRED), work));
+  }
+
   public void aPrivateManagerSuspendsOrJoins() throws Exception {
     var own = new DataSourceTransactionManager(clinic.sql.getDataSource());
     Work work =
@@ -252,6 +295,79 @@ final class Scenarios {
         });
   }
 
+  public void aCalledServiceLeavesItsCallerFromEveryMethod() throws Exception {
+    List<List<Integer>> outers =
+        List.of(
+            List.of(),
+            List.of(PROPAGATION_SUPPORTS),
+            List.of(PROPAGATION_SUPPORTS, PROPAGATION_SUPPORTS),
+            List.of(PROPAGATION_SUPPORTS, PROPAGATION_REQUIRED),
+            List.of(PROPAGATION_SUPPORTS, PROPAGATION_NESTED),
+            List.of(PROPAGATION_REQUIRED, PROPAGATION_SUPPORTS));
+    List<List<Integer>> inners =
+        List.of(
+            List.of(PROPAGATION_NOT_SUPPORTED),
+            List.of(PROPAGATION_NOT_SUPPORTED, PROPAGATION_NEVER),
+            List.of(PROPAGATION_NOT_SUPPORTED, PROPAGATION_SUPPORTS),
+            List.of(PROPAGATION_NOT_SUPPORTED, PROPAGATION_REQUIRED),
+            List.of(PROPAGATION_REQUIRES_NEW));
+    var number = new AtomicInteger();
+    Work visit = () -> trial.visit(number.incrementAndGet());
+    Work each =
+        () -> {
+          for (List<Integer> inner : inners) {
+            trial.visits(clinic.sql);
+            within(inner, visit).run();
+            trial.attempt(within(inner, ShopTestBase.thenFail(visit)));
+            trial.seen.add(trial.visits(trial.rival));
+          }
+        };
+    clinic.inRequest(
+        () -> {
+          for (List<Integer> outer : outers) {
+            within(outer, each).run();
+          }
+        });
+  }
+
+  public void aCallbackAfterNotSupportedIsOutsideOfTheCaller() throws Exception {
+    Work register =
+        () ->
+            TransactionSynchronizationManager.registerSynchronization(
+                new TransactionSynchronization() {
+                  @Override
+                  public void afterCompletion(int status) {
+                    trial.visit(1);
+                    trial.seen.add(trial.visits(trial.rival));
+                  }
+                });
+    clinic.inRequest(within(List.of(PROPAGATION_NOT_SUPPORTED), register));
+  }
+
+  public void aCalledMethodInsideSupportsEndsAsItsOwn() throws Exception {
+    Work work =
+        () -> {
+          trial.register();
+          trial.owner();
+          trial.read(() -> trial.owner().credit = 2);
+          trial.attempt(() -> trial.read(ShopTestBase.thenFail(trial::owner)));
+          write(() -> trial.owner().credit--);
+          with(clinic.manager, PROPAGATION_NESTED, () -> trial.owner().credit--);
+          trial.seen.add(TransactionSynchronizationManager.isSynchronizationActive());
+          trial.seen.add(TransactionSynchronizationManager.isActualTransactionActive());
+        };
+    clinic.inRequest(() -> with(clinic.manager, PROPAGATION_SUPPORTS, work));
+  }
+
+  public void aCalledServiceRunsNever() throws Exception {
+    clinic.inRequest(within(List.of(PROPAGATION_NEVER), () -> trial.visit(1)));
+  }
+
+  public void aCalledServiceRunsNeverInsideSupports() throws Exception {
+    clinic.inRequest(
+        within(List.of(PROPAGATION_SUPPORTS, PROPAGATION_NEVER), () -> trial.visit(1)));
+  }
+
   public void aCalledMethodSendsATransactedMessage() throws Exception {
     clinic.inRequest(() -> write(trial::sendMessage));
   }
@@ -281,12 +397,21 @@ final class Scenarios {
         () -> Trial.run(clinic.mysqlManager, options -> options.setReadOnly(true), look), () -> {});
   }
 
-  public void aCalledMethodBooksAfterASnapshotInItsSession() throws Exception {
+  /** Gives the session a snapshot that it must keep. */
+  private void writeAndRead() {
+    clinic.mysql.update("UPDATE item SET n = n + 1 WHERE id = ?", trial.id);
+    trial.visits(clinic.mysql);
+  }
+
+  public void aCalledMethodBooksAfterARead() throws Exception {
     bookAfter(() -> trial.visits(clinic.mysql), () -> {});
   }
 
+  public void aCalledMethodBooksAfterASnapshotInItsSession() throws Exception {
+    bookAfter(this::writeAndRead, () -> {});
+  }
+
   public void aCalledMethodReadsAndThenBooksAfterSuchASnapshot() throws Exception {
-    bookAfter(
-        () -> trial.visits(clinic.mysql), () -> clinic.mysql.queryForList("SELECT n FROM item"));
+    bookAfter(this::writeAndRead, () -> clinic.mysql.queryForList("SELECT n FROM item"));
   }
 }
