@@ -8,6 +8,7 @@ from typing import Any
 
 from .._db.connection import ENDS_EARLY, finish
 from .running import RunningStep, address
+from .unseen_locks import UnseenLocks
 
 # Constants of SQLite's authorizer. Python can be built without the module sqlite3.
 _SQLITE_OK, _SQLITE_DENY, _SQLITE_TRANSACTION = 0, 1, 22
@@ -48,18 +49,22 @@ def _guard_sqlite(db: Any, step: RunningStep) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _guard_psycopg2(db: Any, step: RunningStep) -> Iterator[None]:
-    """Keeps table locks before the snapshot. A cursor with a factory of its own is not seen."""
-    watch, original = step.watch, db.cursor_factory
+    """Keeps table locks before the snapshot, or refuses those of a cursor with its own factory."""
+    watch, locks, original = step.watch, step.watch.table_locks, db.cursor_factory
+    assert locks is not None
+    unseen = UnseenLocks(locks, watch)
     with db.cursor() as cursor:
         base: Any = type(cursor)
 
     def execute(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
+        if watch.is_paused:
+            return base.execute(self, query, *arguments, **options)
         text = query.as_string(self) if hasattr(query, "as_string") else query
         text = text.decode(errors="replace") if isinstance(text, bytes) else str(text)
-        finish(watch.lock_first(text))
-        result = base.execute(self, query, *arguments, **options)
-        if watch.table_locks and not watch.is_paused:
-            watch.table_locks.note_sent(text)
+        with unseen.around(text):
+            finish(watch.lock_first(text))
+            result = base.execute(self, query, *arguments, **options)
+            locks.note_sent(text)
         return result
 
     db.cursor_factory = type(base.__name__, (base,), {"execute": execute})
@@ -67,6 +72,7 @@ def _guard_psycopg2(db: Any, step: RunningStep) -> Iterator[None]:
         yield
     finally:
         db.cursor_factory = original
+        unseen.check()
 
 
 @contextlib.contextmanager

@@ -80,18 +80,18 @@ class TableLocks:
     def __init__(self, db: Db, opening: Opening, *, is_first: bool) -> None:
         self.db, self._opening, self._is_first = db, opening, is_first
         self._sent: list[str] = []
-        self._has_queried = False
+        self.has_queried = False
 
     def is_needed_for(self, sql: str) -> bool:
         """Whether `lock_first` must run before this string."""
-        if self._has_queried:
+        if self.has_queried:
             return False
         leading = _before_first_query(sql)
-        self._has_queried = len(leading) < len(texts(sql)) or not sql
+        self.has_queried = len(leading) < len(texts(sql)) or not sql
         return any(map(_LOCK.match, leading))
 
     def note_sent(self, sql: str) -> None:
-        if not self._has_queried:
+        if not self.has_queried:
             self._sent += texts(sql)
 
     async def lock_first(self, sql: str, refuse: Callable[[str], Exception]) -> None:
@@ -107,7 +107,7 @@ class TableLocks:
             refuse(f"the transaction could not begin with its lock: {type(error).__name__}")
             raise
         if lock_error:
-            self._has_queried = False
+            self.has_queried = False
             # As after the application's own `LOCK`, only a rollback to a savepoint lets it go on.
             with contextlib.suppress(Exception):
                 await self.db.run([_FAIL_AS_THE_LOCK])
@@ -141,3 +141,7 @@ class TableLocks:
 
 def _before_first_query(sql: str) -> list[str]:
     return list(itertools.takewhile(_SNAPSHOT_FREE.match, texts(sql)))
+
+
+def has_leading_lock(sql: str) -> bool:
+    return any(map(_LOCK.match, _before_first_query(sql)))
