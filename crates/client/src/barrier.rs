@@ -64,6 +64,8 @@ mod sql;
     feature = "barrier-sqlx-sqlite",
 ))]
 mod sqlx;
+#[cfg(any(feature = "barrier-sqlx-postgres", feature = "barrier-tokio-postgres"))]
+mod table_locks;
 #[cfg(feature = "barrier-tokio-postgres")]
 mod tokio_postgres;
 
@@ -212,6 +214,9 @@ pub trait Transaction {
 /// Waits while another transaction works on the same branch, at most as long as the database lets a
 /// transaction wait for a lock. The work must not end the transaction, nor run another barrier in
 /// it. If the future is dropped before it is ready, the transaction must be rolled back.
+///
+/// Above PostgreSQL's read committed, the barrier takes the snapshot, so send `LOCK TABLE` before
+/// it. After such a lock in the work, the call fails if others have committed meanwhile.
 ///
 /// # Errors
 /// Errors of the work, and [`Error`] for those of the barrier. The changes of the work are rolled

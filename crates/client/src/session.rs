@@ -25,7 +25,7 @@ mod postgres;
 #[cfg(any(feature = "barrier-sqlx-postgres", feature = "barrier-tokio-postgres"))]
 mod read_only;
 mod savepoint;
-mod table_locks;
+pub(crate) mod table_locks;
 #[cfg(feature = "barrier-tokio-postgres")]
 mod tokio_postgres;
 
@@ -168,7 +168,7 @@ impl Open {
         }
         let local = database.start(&session.begin).await.inspect_err(|e| self.note_error(e))?;
         if local.has_snapshot && lock.is_none() {
-            session.prepare.insert(0, table_locks::REFUSE_LATE_LOCK.into());
+            session.prepare.insert(0, table_locks::refuse_late_lock("true", table_locks::CURE));
         }
         Ok(Joined { open: self.clone(), local, session })
     }

@@ -20,7 +20,8 @@ macro_rules! suite {
                    old_snapshots, lost_claims, pruning, names);
             suite!(messages of $bed: mark_and_ask, ask_while_marked, mark_while_asked,
                    many_of_both);
-            suite!(races of $bed: every_pair, many_duplicates, opposite_orders, crashes);
+            suite!(races of $bed: every_pair, many_duplicates, opposite_orders, crashes,
+                   table_locks);
         })*
     };
     ($cases:ident of $bed:path: $($case:ident),*) => {

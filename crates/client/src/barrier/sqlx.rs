@@ -9,8 +9,9 @@ mod sqlite;
 
 use super::{Error, Row};
 
-/// Implements the barrier for the transactions of one database. It is a macro because a generic
-/// implementation for all databases of sqlx would have more trait bounds than code.
+/// Implements the barrier for the transactions of MySQL or SQLite. It is a macro because a generic
+/// implementation would have more trait bounds than code.
+#[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-sqlite"))]
 macro_rules! transaction {
     ($database:ty, $connection:ty, $claim:ident, $sql:ident) => {
         impl crate::barrier::Connection for $connection {
@@ -54,6 +55,7 @@ macro_rules! transaction {
         }
     };
 }
+#[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-sqlite"))]
 use transaction;
 
 /// The columns of a row, which all databases return alike.

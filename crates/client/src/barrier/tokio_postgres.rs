@@ -1,8 +1,16 @@
 //! The barrier for tokio-postgres.
 
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{
+    SimpleQueryMessage,
+    types::{ToSql, Type},
+};
 
-use super::{Call, Connection, Error, PRUNE_MAX, Row, Transaction, sql::POSTGRES};
+use super::{
+    Call, Connection, Error, PRUNE_MAX, Row, Transaction,
+    sql::POSTGRES,
+    table_locks::{CHECK, CHECK_AND_TAKE_BACK, CONFLICT, MARK, WATCH, WRITE},
+};
+use crate::session::table_locks::has_one_snapshot;
 
 impl Connection for tokio_postgres::Client {
     type Ref<'t> = &'t Self;
@@ -36,16 +44,37 @@ impl Transaction for tokio_postgres::Transaction<'_> {
             (&call.gid(), Type::TEXT),
             (&call.branch(), Type::TEXT),
         ];
-        let written = self.query_typed(POSTGRES.write, &params).await.map_err(failed)?;
-        if written.len() == 1 { Ok(()) } else { Err(Error::Ended) }
+        let written = self.query_typed(WRITE.as_str(), &params).await.map_err(failed)?;
+        let is_watched = match written.as_slice() {
+            [written] => written.try_get::<_, bool>(1).map_err(failed)?,
+            _ => return Err(Error::Ended),
+        };
+        if is_watched {
+            self.batch_execute(CHECK.as_str()).await.map_err(failed)?;
+        }
+        Ok(())
     }
 
     async fn mark(&mut self) -> Result<(), Error> {
-        self.batch_execute(POSTGRES.mark).await.map_err(failed)
+        let messages = self.simple_query(MARK.as_str()).await.map_err(failed)?;
+        let level = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0),
+            _ => None,
+        });
+        let has_snapshot = level.is_some_and(has_one_snapshot);
+        if has_snapshot {
+            self.batch_execute(WATCH.as_str()).await.map_err(failed)?;
+        }
+        Ok(())
     }
 
     async fn take_back(&mut self) -> Result<(), Error> {
-        self.batch_execute(POSTGRES.take_back).await.map_err(failed)
+        let Err(error) = self.batch_execute(CHECK_AND_TAKE_BACK.as_str()).await else {
+            return Ok(());
+        };
+        self.batch_execute(POSTGRES.take_back).await.map_err(failed)?;
+        let is_late = error.code().is_some_and(|state| state.code() == CONFLICT);
+        if is_late { Err(failed(error)) } else { Ok(()) }
     }
 
     async fn prune(&mut self, before_ms: i64) -> Result<u64, Error> {

@@ -7,22 +7,34 @@
 
 use crate::wire::Session;
 
-/// Fails as a conflict if the transaction has locked a table that it has not created, altered or
-/// truncated, and another has committed since the snapshot. PostgreSQL does not tell which tables
-/// that one has written. The loop ends at the first id that is not given out yet.
-pub(super) const REFUSE_LATE_LOCK: &str = "DO $$DECLARE locked regclass = (\
-    SELECT relation FROM pg_locks JOIN pg_class ON pg_class.oid = relation \
-    WHERE pid = pg_backend_pid() AND relkind IN ('r', 'p') AND age(pg_class.xmin) > 0 AND mode IN \
-    ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1); \
-    seen txid_snapshot = txid_current_snapshot(); other bigint = txid_snapshot_xmax(seen); \
-    is_missed boolean; BEGIN IF locked IS NULL THEN RETURN; END IF; \
-    is_missed = EXISTS (SELECT FROM txid_snapshot_xip(seen) x WHERE txid_status(x) = 'committed'); \
-    BEGIN WHILE NOT is_missed LOOP is_missed = txid_status(other) = 'committed'; \
-    other = other + 1; END LOOP; EXCEPTION WHEN invalid_parameter_value THEN NULL; END; \
-    IF is_missed THEN RAISE serialization_failure USING MESSAGE = concat('Handfast: the table ', \
-    locked, ' was locked after the snapshot of this ', current_setting('transaction_isolation'), \
-    ' transaction was taken, and others have committed since; give the LOCK statement to \
-    `join_with_lock`'); END IF; END$$";
+pub(super) const CURE: &str = "give the LOCK statement to `join_with_lock`";
+
+/// The rows of `pg_locks` that can come from this transaction's `LOCK TABLE`.
+pub(crate) const IS_TABLE_LOCK: &str = "pid = pg_backend_pid() AND mode IN \
+    ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')";
+
+/// A statement that fails as a conflict if the transaction has a lock for which `is_late` holds, on
+/// a table that it has not created, altered or truncated, and another has committed since the
+/// snapshot. PostgreSQL does not tell which tables that one has written.
+///
+/// The age of a very old table wraps around. The loop ends at the first id that is not given out.
+pub(crate) fn refuse_late_lock(is_late: &str, cure: &str) -> String {
+    format!(
+        "DO $$DECLARE locked regclass = (\
+        SELECT relation FROM pg_locks JOIN pg_class ON pg_class.oid = relation \
+        WHERE {IS_TABLE_LOCK} AND {is_late} AND relkind IN ('r', 'p') \
+        AND age(pg_class.xmin) NOT BETWEEN -10000000 AND 0 LIMIT 1); \
+        seen txid_snapshot = txid_current_snapshot(); other bigint = txid_snapshot_xmax(seen); \
+        is_missed boolean; BEGIN IF locked IS NULL THEN RETURN; END IF; is_missed = EXISTS (\
+        SELECT FROM txid_snapshot_xip(seen) x WHERE txid_status(x) = 'committed'); \
+        BEGIN WHILE NOT is_missed LOOP is_missed = txid_status(other) = 'committed'; \
+        other = other + 1; END LOOP; EXCEPTION WHEN invalid_parameter_value THEN NULL; END; \
+        IF is_missed THEN RAISE serialization_failure USING MESSAGE = concat(\
+        'Handfast: the table ', locked, ' was locked after the snapshot of this ', \
+        current_setting('transaction_isolation'), \
+        ' transaction was taken, and others have committed since; {cure}'); END IF; END$$"
+    )
+}
 
 /// `ACCESS EXCLUSIVE` gives the transaction its id. If that precedes a serializable snapshot,
 /// PostgreSQL never sees the prepared transaction end, and fails later ones until it restarts.
@@ -41,6 +53,6 @@ pub(super) fn begin_after(lock: &str, session: &Session) -> Vec<String> {
 
 /// Whether all queries of a transaction at this level read one snapshot.
 #[allow(dead_code, reason = "only the drivers for PostgreSQL use it")]
-pub(super) fn has_one_snapshot(level: &str) -> bool {
+pub(crate) fn has_one_snapshot(level: &str) -> bool {
     matches!(level, "repeatable read" | "serializable")
 }

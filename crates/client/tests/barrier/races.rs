@@ -3,12 +3,12 @@
 
 use std::thread::JoinHandle;
 
-use handfast_client::barrier::Settled;
+use handfast_client::barrier::{Dialect, Settled};
 
 use super::{
     beds::Bed,
     cases::{ORDERS, call, effect, settle, tell, work},
-    session::{Pending, Session},
+    session::{Pending, Session, Work},
 };
 
 /// The last call before and the one now, with two transactions open at once.
@@ -161,4 +161,43 @@ pub fn crashes(bed: &Bed) {
         // The dead one's next attempt.
         settle(bed, &gid, first);
     }
+}
+
+/// The work waits for a table lock, whose holder then commits. Above read committed, the work would
+/// not see that commit, unless the lock has come before the barrier.
+pub fn table_locks(bed: &Bed) {
+    if !matches!(bed.dialect, Dialect::Postgres) {
+        return;
+    }
+    let lock = "LOCK TABLE account IN EXCLUSIVE MODE";
+    let locking = |now: &str| Work { sql: lock.into(), verdict: work(now).verdict };
+    for (gid, level, now, expected) in [
+        ("committed", "READ COMMITTED", "do", Some("done")),
+        ("committed-refuses", "READ COMMITTED", "do!", Some("refused")),
+        ("repeatable", "REPEATABLE READ", "do", None),
+        ("repeatable-refuses", "REPEATABLE READ", "do!", None),
+    ] {
+        let (holder, session) = (bed.open(), bed.open());
+        let id = bed.id(&session);
+        session.sql(&format!("COMMIT; BEGIN ISOLATION LEVEL {level}"));
+        holder.sql("UPDATE account SET v = v + 1");
+        let pending = session.begin(&call(gid, now), locking(now));
+        bed.wait_until_blocked(&session, id);
+        holder.commit().unwrap();
+        let settled = pending.wait();
+        session.commit().unwrap();
+        if let Some(expected) = expected {
+            assert_eq!(tell(&settled.unwrap(), now), expected, "{gid}");
+        } else {
+            let error = format!("{:?}", settled.unwrap_err());
+            assert!(error.contains("before the barrier"), "{gid}: {error}");
+            assert_eq!(settle(bed, gid, "undo"), "empty", "{gid}");
+        }
+    }
+    let session = bed.open();
+    session.sql(&format!("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; {lock}"));
+    session.sql("SELECT v FROM account");
+    assert_eq!(settle(bed, "other", "undo"), "empty");
+    assert_eq!(tell(&session.run(&call("early", "do"), locking("do")).unwrap(), "do"), "done");
+    session.commit().unwrap();
 }
