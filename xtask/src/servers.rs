@@ -43,8 +43,9 @@ pub use self::{
     rabbitmq::RABBITMQ,
 };
 
-/// The longest time from the start of a server to its first answer.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+/// The longest time from the start of a server to its first answer. Beside other work on two cores,
+/// RabbitMQ can need more than a minute.
+const READY_WITHIN: Duration = Duration::from_secs(180);
 /// How often a server is started, because its port may be taken after it was chosen.
 const TRIES: u32 = 3;
 /// A file that asks the task `servers` for a crash. It is removed when the server answers again.
