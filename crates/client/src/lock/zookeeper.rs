@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use tokio::{
     sync::{Mutex, watch},
     task::JoinHandle,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 use uuid::Uuid;
 use zookeeper_client::{Acls, Client, CreateMode, Error as Fault};
@@ -21,6 +21,8 @@ const ROOT: &str = "/handfast/locks";
 const SESSIONS_MAX: usize = 16;
 /// Longer waits and TTLs are cut to this.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+/// The pause before a request whose answer was lost is sent again.
+const REPEAT_AFTER: Duration = Duration::from_millis(10);
 
 /// Locks over ZooKeeper 3.5 or newer: each request has an ephemeral node, and the lowest one holds
 /// the lock. Requests are served in order. Who waits is woken only when the one before it is gone.
@@ -323,12 +325,15 @@ fn has_ended(fault: &Fault) -> bool {
 
 /// Repeats a request if its answer is lost, until the session ends. The client waits for a new
 /// connection by itself.
+///
+/// A runtime that shuts down drops the client's task, after which each request fails at once.
+/// Without the pause this would never yield, and the process could not end.
 async fn sure<T, F: Future<Output = Result<T, Fault>>>(
     request: impl Fn() -> F,
 ) -> Result<T, Fault> {
     loop {
         match request().await {
-            Err(Fault::ConnectionLoss | Fault::Custom(_)) => {}
+            Err(Fault::ConnectionLoss | Fault::Custom(_)) => sleep(REPEAT_AFTER).await,
             answer => return answer,
         }
     }
@@ -360,5 +365,23 @@ impl LockSystem for ZooKeeper {
 
     fn release<'a>(&'a self, wanted: &'a Wanted, _: &'a str) -> Pending<'a, Result<(), NotHeld>> {
         Box::pin(in_time(&self.cluster, wanted, Duration::ZERO, self.unlock(wanted)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, future::ready, pin::pin, task::Context, task::Waker};
+
+    use super::{Fault, sure};
+
+    #[tokio::test]
+    async fn a_request_that_fails_at_once_lets_its_task_be_dropped() {
+        let sent = Cell::new(0);
+        let request = || {
+            sent.set(sent.get() + 1);
+            ready(if sent.get() < 1000 { Err(Fault::ConnectionLoss) } else { Ok(()) })
+        };
+        let mut repeating = pin!(sure(request));
+        assert!(repeating.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     }
 }
