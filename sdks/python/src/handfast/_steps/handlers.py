@@ -25,12 +25,13 @@ from .._db.connection import (
 from .._http import Request, Response
 from .._io import block
 from .._sagas.functions import Function
+from .._serving import deployment
+from .._serving.guards import guarded, is_unused, watch_other_connections
 from ..errors import OpenRuns, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
-from . import deployment, responses
+from . import responses
 from .external_call import ExternalCall
-from .guards import guarded, is_unused, watch_other_connections
 from .row_lease import InProgress, RowLease, spawn
 
 if TYPE_CHECKING:
