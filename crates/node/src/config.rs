@@ -51,6 +51,13 @@ pub use self::{
 /// The shortest time for which the answer to an idempotency key can be kept.
 pub const KEYS_RETAIN_MS_MIN: u64 = 1_000;
 
+/// The resource of workers that exists without settings, unless a configured one has its name.
+pub(crate) const WORKERS: &str = "workers";
+/// The address of a resource of workers.
+pub(crate) const WORKER_URL: &str = "worker:";
+/// The default of `lease_ms`.
+pub(crate) const LEASE_MS: u64 = 10_000;
+
 /// All settings, checked.
 #[derive(Clone, Debug)]
 pub struct Config {

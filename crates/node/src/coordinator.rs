@@ -42,7 +42,7 @@ pub use self::{
         checks,
         requests::{Begin, Present, Rejected, WantedLocks},
     },
-    resources::brokers::check_broker,
+    resources::{brokers::check_broker, workers::protocol as workers},
     transactions::Transactions,
 };
 use self::{lifecycle::Lifecycle, model::checks::trace::Trace};

@@ -17,7 +17,8 @@ use crate::{
 };
 
 const NAME_BYTES_MAX: usize = 64;
-const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
+/// `RUN` calls a function in a worker.
+const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", "RUN"];
 
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.

@@ -31,6 +31,7 @@ mod snapshots;
 mod subjects;
 pub(crate) mod system;
 mod transactions;
+mod workers;
 
 use handfast_node::{Node, config::Config};
 
@@ -78,6 +79,7 @@ const ALL: &[Feature] = &features![
     transactions,
     cuts,
     sagas,
+    workers,
     locks,
     keys,
     events,
@@ -155,7 +157,11 @@ pub(crate) fn routes() -> Routes<Api> {
 
 /// The routes that a share of a spread cluster answers.
 pub(crate) fn of_share() -> Routes<Part> {
-    transactions::of_one().and(sagas::of_run()).and(keys::routes()).and(peers::routes())
+    transactions::of_one()
+        .and(sagas::of_run())
+        .and(keys::routes())
+        .and(peers::routes())
+        .and(workers::of_worker())
 }
 
 /// Generates the OpenAPI document.

@@ -270,6 +270,7 @@ pub(crate) fn check_resources(config: &Config) -> Result<(), String> {
     let mut all = config.resources.iter().zip(config.resources(&cluster, Start::default()));
     all.try_for_each(|(resource, settings)| match resource.is_broker() {
         true => handfast_node::check_broker(settings),
+        false if resource.has_workers() => Ok(()),
         false => handfast_participants::open(settings).map(drop),
     })
 }

@@ -85,7 +85,7 @@ impl Config {
     /// Brokers are opened when their settings are read.
     fn open_resources(&self, is_read: impl Fn(&str) -> bool) -> Vec<Unusable> {
         let cluster = self.cluster.clone().unwrap_or_else(|| Cluster::new("any").expect("a name"));
-        let others = self.resources.iter().filter(|resource| !resource.is_broker());
+        let others = self.resources.iter().filter(|it| !it.is_broker() && !it.has_workers());
         let keyed = others.map(|resource| (format!("resources.{}.url", resource.name), resource));
         let unusable = keyed.filter(|(key, _)| is_read(key)).filter_map(|(key, resource)| {
             let settings = resource.settings(&cluster, Start::default());

@@ -10,7 +10,7 @@ use handfast_participants::{Secret, ServiceSettings, Settings, Start, TlsMode};
 use handfast_wire::fence::Dialect;
 use sha2::{Digest, Sha256};
 
-use super::{Hidden, Role, TlsFiles, count, layers::Layers, secrets};
+use super::{Hidden, Role, TlsFiles, WORKER_URL, count, layers::Layers, secrets};
 
 const TOKEN_CHARS_MIN: usize = 16;
 
@@ -46,7 +46,7 @@ pub struct Resource {
     pub connect_timeout_ms: u64,
     /// The time limit for a statement, if the branch does not set one.
     pub statement_timeout_ms: u64,
-    /// The time limit for a lock, if the branch does not set one.
+    /// The time limit for a lock, if the branch does not set one. For workers: that of a lease.
     pub lock_timeout_ms: u64,
     /// For databases: the table for the marks of branches.
     pub marker_table: String,
@@ -150,7 +150,11 @@ impl Resource {
             connections_max: count(from, &key("connections_max")),
             connect_timeout_ms: from.number(&key("connect_timeout_ms")),
             statement_timeout_ms: from.number(&key("statement_timeout_ms")),
-            lock_timeout_ms: from.number(&key("lock_timeout_ms")),
+            lock_timeout_ms: from.number(&key(if url == WORKER_URL {
+                "lease_ms"
+            } else {
+                "lock_timeout_ms"
+            })),
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
@@ -168,12 +172,18 @@ impl Resource {
         if resource.is_broker() {
             brokers::check(from, &resource);
         }
+        check_workers(from, name, resource.has_workers());
         resource
     }
 
     /// Whether it is Kafka, RabbitMQ or NATS.
     pub fn is_broker(&self) -> bool {
         is_broker(self.url.expose())
+    }
+
+    /// Whether workers take its calls.
+    pub fn has_workers(&self) -> bool {
+        self.url.expose() == WORKER_URL
     }
 
     pub(super) fn settings(&self, cluster: &Cluster, start: Start) -> Settings {
@@ -217,6 +227,24 @@ impl Resource {
     }
 }
 
+/// A resource of workers has only a lease, and no other resource has one.
+fn check_workers(from: &mut Layers, name: &str, has_workers: bool) {
+    let table = format!("resources.{name}.");
+    let is_odd = |key: &str| match key.strip_prefix(&table) {
+        Some("lease_ms") => !has_workers,
+        // With a dot, it may be the setting of a resource with a longer name.
+        Some(field) => has_workers && field != "url" && !field.contains('.'),
+        None => false,
+    };
+    let odd = Vec::from_iter(from.given().map(|(key, _)| key.to_owned()).filter(|key| is_odd(key)));
+    for key in odd {
+        match has_workers {
+            true => from.fault(&key, "workers have only `lease_ms`: remove it"),
+            false => from.fault(&key, "only workers have this setting: remove it"),
+        }
+    }
+}
+
 /// Whether connections to the database at `url` are encrypted, by the setting `key`.
 pub(super) fn tls_mode(from: &mut Layers, key: &str, url: &str) -> TlsMode {
     match from.choice(key).as_deref() {
@@ -242,7 +270,7 @@ fn speaks(url: &str) -> Result<BranchContent, &'static str> {
         Some(("mysql" | "mariadb", _)) => Ok(BranchContent::Sql(Dialect::Mysql)),
         Some(("http" | "https", _)) => Ok(BranchContent::Keys),
         Some(("service+http" | "service+https", _)) => Ok(BranchContent::Service),
-        _ if is_broker(url) => Ok(BranchContent::Service),
+        _ if is_broker(url) || url == WORKER_URL => Ok(BranchContent::Service),
         _ => Err("not an address with a known scheme"),
     }
 }

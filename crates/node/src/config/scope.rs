@@ -134,7 +134,10 @@ impl Scope {
             prefixes: from.parsed(&key("prefixes"), prefixes),
         };
         for name in lists.resources.iter().flatten() {
-            if name != EVENTS && !known.iter().any(|resource| resource.name == *name) {
+            if name != EVENTS
+                && name != super::WORKERS
+                && !known.iter().any(|resource| resource.name == *name)
+            {
                 from.warn(format!(
                     "`{}` names {name:?}, which is not a resource",
                     key("resources")

@@ -19,6 +19,7 @@ mod survey;
 pub(super) mod transactions;
 mod tries;
 mod troubles;
+mod workers;
 
 use std::sync::Arc;
 
@@ -34,6 +35,7 @@ pub(crate) use self::{
     sessions::AddedSession,
     survey::Survey,
     transactions::OperatorCommand,
+    workers::shares::{ExchangeWithWorker, ListWorkers, WaitForWorker},
 };
 use super::{
     execution::Execution,

@@ -3,7 +3,10 @@
 use std::future::ready;
 
 use super::{
-    api::{ChangeTransaction, ReadSnapshot, ShowTransaction, Survey},
+    api::{
+        ChangeTransaction, ExchangeWithWorker, ListWorkers, ReadSnapshot, ShowTransaction, Survey,
+        WaitForWorker,
+    },
     execution::{PeerMessages, WakeLanes},
     isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
     recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
@@ -64,6 +67,11 @@ impl Transactions {
             ChangeTransaction::NAME => {
                 serve(body, |it: ChangeTransaction| it.at(self.unscoped())).await
             }
+            ExchangeWithWorker::NAME => {
+                serve(body, |it: ExchangeWithWorker| it.at(parts.api())).await
+            }
+            WaitForWorker::NAME => serve(body, |it: WaitForWorker| it.at(parts.api())).await,
+            ListWorkers::NAME => serve(body, |it: ListWorkers| it.at(parts.api(), members)).await,
             Survey::NAME => serve(body, |it: Survey| it.at(parts.api(), members)).await,
             _ => Err(no_such_call(name)),
         }

@@ -5,6 +5,7 @@ pub mod checks;
 mod conditions;
 mod convert;
 mod filling;
+pub(super) mod functions;
 mod growing;
 mod items;
 mod marked_calls;

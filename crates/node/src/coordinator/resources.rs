@@ -4,6 +4,7 @@ pub(super) mod brokers;
 mod event_store;
 mod pace;
 mod resource;
+pub(super) mod workers;
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Duration};
 
@@ -12,13 +13,21 @@ use handfast_core::{transaction::Branch, work::Work};
 use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
 
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
+use self::workers::Workers;
 use super::{
-    model::{Growing, Rejected},
+    model::{Growing, Rejected, functions::RUN},
     role::Role,
     runs::{ResourceIndex, Runs},
     telemetry::{ServerAddress, Telemetry},
 };
-use crate::coordinator::resources::brokers::{MESSAGES_PER_CONNECTION, Publisher};
+use crate::{
+    config::WORKER_URL,
+    coordinator::resources::brokers::{MESSAGES_PER_CONNECTION, Publisher},
+    problem::{Problem, codes},
+};
+
+/// Most calls that wait for the workers of one resource or run there. Further ones wait in order.
+const WORKER_CALLS_MAX: usize = 200_000;
 
 pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
 
@@ -47,9 +56,26 @@ pub(crate) struct NewResource {
     pub(crate) receiver: Option<MessageReceiver>,
     pub(crate) service: ServiceSettings,
     pub(crate) server: Option<ServerAddress>,
+    pub(crate) workers: Option<Arc<Workers>>,
 }
 
 impl NewResource {
+    /// A resource that is only its participant.
+    pub(crate) fn of(
+        name: String,
+        participant: Arc<dyn Participant>,
+        calls: (usize, Duration),
+    ) -> Self {
+        let service = ServiceSettings::default();
+        Self { name, participant, calls, receiver: None, service, server: None, workers: None }
+    }
+
+    pub(crate) fn of_workers(name: String, lease: Duration) -> Self {
+        let workers = Arc::new(Workers::new(lease));
+        let bare = Self::of(name, Arc::clone(&workers) as _, (WORKER_CALLS_MAX, Duration::MAX));
+        Self { workers: Some(workers), ..bare }
+    }
+
     /// `broker` is given for a broker, with its destination for replies.
     pub(crate) fn open(
         settings: Settings,
@@ -57,25 +83,22 @@ impl NewResource {
         claimant: &Claimant,
     ) -> Result<Self, String> {
         let name = settings.name.clone();
+        if settings.url == WORKER_URL {
+            return Ok(Self::of_workers(name, settings.lock_timeout));
+        }
         let calls = (settings.connections_max, settings.statement_timeout);
         let (service, server) = (settings.service.clone(), ServerAddress::of(&settings.url));
         let Some(replies) = broker else {
             let calls =
                 (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
             let participant = handfast_participants::open_as(settings, claimant)?;
-            return Ok(Self { name, participant, calls, receiver: None, service, server });
+            return Ok(Self { service, server, ..Self::of(name, participant, calls) });
         };
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
         let participant = Arc::clone(&publisher) as _;
-        Ok(Self {
-            name,
-            participant,
-            calls,
-            receiver: Some(MessageReceiver::Broker(publisher)),
-            service,
-            server,
-        })
+        let receiver = Some(MessageReceiver::Broker(publisher));
+        Ok(Self { receiver, service, server, ..Self::of(name, participant, calls) })
     }
 }
 
@@ -117,6 +140,33 @@ impl Resources {
             .filter(|it| !is_wait(it))
             .try_for_each(|it| self.find(&it.resource).map(drop))
     }
+
+    /// Refuses a function at a service, and any other call at workers.
+    pub(crate) fn check_functions(&self, branches: &[Branch]) -> Result<(), Problem> {
+        branches.iter().try_for_each(|Branch { name, resource, planned }| {
+            let Work::Calls(calls) = &planned.work else { return Ok(()) };
+            let has_workers = self.get(resource).is_some_and(|it| it.workers.is_some());
+            let (what, cure) = match (calls.act.method == RUN, has_workers) {
+                (true, false) => (
+                    "has no workers, so it runs no function",
+                    "Use the resource `workers`, or one with `url = \"worker:\"`.",
+                ),
+                (false, true) => (
+                    "has workers, which only run functions",
+                    "Write `RUN /SAGA/VERSION/STEP`, or use a resource that is a service.",
+                ),
+                _ => return Ok(()),
+            };
+            let detail = format!("the resource `{resource}` {what}");
+            Err(Problem::new(&codes::WRONG_WORK, detail).cure(cure).branch(name))
+        })
+    }
+
+    /// The workers of each resource that has some.
+    pub(crate) fn all_workers(&self) -> impl Iterator<Item = &Arc<Workers>> {
+        self.values().filter_map(|resource| resource.workers.as_ref())
+    }
+
     /// Whether a new transaction has only one branch, and its participant can prove how that ended.
     pub(crate) fn commits_in_one_phase(&self, branches: &[Branch]) -> bool {
         matches!(branches, [only] if self.table[&only.resource].participant.one_phase())

@@ -15,7 +15,7 @@ use super::{
     },
 };
 use crate::{
-    config::Config,
+    config::{Config, WORKERS},
     platform::{
         context::{Permit, Unlimited},
         scope::Scope,
@@ -43,6 +43,9 @@ impl Transactions {
         let mut rules = Rules::new(config, coordinator.cluster());
         // The participants that the caller made are not in the configuration.
         for (name, resource) in coordinator.0.resources().iter() {
+            if name == WORKERS && config.resources.iter().all(|it| it.name != WORKERS) {
+                rules.resources.remove(name);
+            }
             rules.resources.entry(name.clone()).or_insert_with(|| speaks(resource.can));
         }
         Self { coordinator, rules: Arc::new(Growing::new(rules)) }

@@ -25,12 +25,12 @@ pub(super) enum Subject {
     Key,
     /// In the path, before a verb. The field `caller` of a `:begin` is part of the name.
     KeyAndVerb,
-    /// By the ids of branches. Any share finds their holders, so these need no owner.
+    /// By the ids of branches, or by leases. Any share finds their holders, so these need no owner.
     Branches,
 }
 
 /// The routes of a share. Every other one goes to the owner.
-static ROUTES: [(Method, &str, Subject); 9] = [
+static ROUTES: [(Method, &str, Subject); 10] = [
     (Method::POST, "/v1/transactions", Subject::Begin),
     (Method::POST, "/v1/sagas/{name}", Subject::Begin),
     (Method::GET, "/v1/transactions/{gid}", Subject::Gid),
@@ -40,6 +40,7 @@ static ROUTES: [(Method, &str, Subject); 9] = [
     (Method::POST, "/v1/keys/{scope}/{key}", Subject::KeyAndVerb),
     (Method::GET, "/v1/inquiries/{branch}", Subject::Branches),
     (Method::POST, "/v1/messages", Subject::Branches),
+    (Method::POST, "/v1/workers/{resource}", Subject::Branches),
 ];
 
 /// A request as it was sent.

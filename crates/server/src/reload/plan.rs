@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use handfast_node::{Config, config::table::split_named};
 
 const TLS: &str = "tls";
-/// The resource that is the event store.
-const EVENTS: &str = "events";
+/// The resources that exist without settings.
+const BUILT_IN: [&str; 2] = ["events", "workers"];
 
 /// What a reload will do.
 pub(super) struct Plan {
@@ -78,8 +78,8 @@ impl Plan {
         };
         match self.config.resources.iter_mut().find(|one| one.name == name) {
             _ if self.new_resources.contains(name) => Ok(whole),
-            // It would hide the event store from transactions that use it.
-            None if name == EVENTS => Err(whole),
+            // It would hide the node's own from transactions that use that.
+            None if BUILT_IN.contains(&name) => Err(whole),
             None => {
                 self.config.resources.push(wanted.clone());
                 self.new_resources.insert(name.into());

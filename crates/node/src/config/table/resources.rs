@@ -10,7 +10,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.url",
         "`postgres://`, `mysql://`, `mariadb://`, `http://` or `https://` for a shard, \
          `service+http://` or `service+https://` for a service, `kafka://`, `amqp://`, `amqps://` \
-         or `nats://` for a broker",
+         or `nats://` for a broker, `worker:` for workers",
         "The resource's address. Required. Put the password in `secret_file` or `secret_env`.",
     ),
     text(
@@ -82,6 +82,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "10000",
         "Services and brokers: the timeout of one call, even if the branch allows more. If it is \
          not set, a branch at a service can allow more with `retry.call_ms`.",
+    ),
+    number(
+        "resources.<name>.lease_ms",
+        (500, 600_000, "ms"),
+        "10000",
+        "Workers: how long a call stays with a worker that gives no sign of life. After a restart \
+         or a take-over, calls that may be running are held back for as long.",
     ),
     text(
         "resources.<name>.rate",

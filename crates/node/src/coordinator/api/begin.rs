@@ -213,6 +213,7 @@ impl Api {
         if begin.terms.as_ref().is_some_and(|terms| !terms.rules.is_empty()) {
             Box::pin(self.check_waits(&begin)).await?;
         }
+        self.resources.check_functions(&begin.branches)?;
         checks::check_bodies(&begin, |name| self.resources.find(name).ok()?.content_type())?;
         if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
             Box::pin(self.execution.check_messages(&begin)).await?;

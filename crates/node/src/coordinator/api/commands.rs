@@ -58,7 +58,15 @@ impl Api {
         }
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
-        self.send_command(gid, command, (reason, by), ResponseDetail::WithTimeline, wait_ms).await
+        let changes = matches!(command, Command::Edit { .. } | Command::Resolve { .. });
+        let changed = branch.filter(|_| changes).map(str::to_owned);
+        // The machine refuses to change a step during its call. It does resolve an undo then, whose
+        // call no worker may take afterwards.
+        Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
+        let detail = ResponseDetail::WithTimeline;
+        let shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await;
+        Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
+        shown
     }
 
     /// An application's commit. It is frequent, so it has neither a log line nor a timeline.

@@ -164,6 +164,7 @@ impl Scoped<'_> {
         branch.planned.joined_by = joined_by.cloned().map(Box::new);
         if present.branches.iter().all(|there| there.name != branch.name) {
             rules.iter().try_for_each(|rules| api.check_room(rules))?;
+            api.resources.check_functions(std::slice::from_ref(&branch))?;
             execution.check_backlog(&branch, rules.as_ref(), &present.plan.terms.input)?;
             if publishes(&branch.planned.work) {
                 let values = (&*present.plan.terms.input, &*present.put_out());

@@ -3,6 +3,8 @@
 //!
 //! The machine gets exactly one answer for each call, even if its task panics or is stopped.
 
+mod workers;
+
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -71,10 +73,14 @@ pub(crate) fn leave(execution: &Arc<Execution>, resource: &Arc<Resource>, reques
     }
 }
 
-/// Answers a delivery's call as not sent, if it waits in its ordered queue. It keeps its place.
+/// Answers a call as not sent, if it waits for a worker or in its ordered queue. It keeps its place
+/// in that queue.
 pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, branch: Index) {
     let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
     let resource = name.and_then(|name| execution.resources.get(name));
+    if let Some(workers) = resource.and_then(|it| it.workers.as_ref()) {
+        workers.withdraw(&gid.into(), branch, None);
+    }
     if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
         let mut asked = ReplyOnce {
             execution,
@@ -127,12 +133,15 @@ impl QueuedCall {
 
     pub(crate) async fn run(self, execution: &Arc<Execution>, resource: &Arc<Resource>) {
         let has_waited = resource.pace.is_limited() && Box::pin(self.wait_for_turn(resource)).await;
-        let Some((Self { request, since }, _under_way)) = execution.unless_moving(resource, self)
+        let Some((Self { request, since }, under_way)) = execution.unless_moving(resource, self)
         else {
             return;
         };
         let mut asked =
             ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
+        if let Some(workers) = &resource.workers {
+            return Box::pin(asked.run_function((resource, workers), under_way)).await;
+        }
         // A call that began with its last milliseconds would have an unknown result.
         let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
         match asked.call(resource, waited).await {

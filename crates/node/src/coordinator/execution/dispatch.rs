@@ -111,7 +111,10 @@ impl Turn<'_> {
                 let voting = machine.and_then(|(_, live)| live.voting.as_ref());
                 self.execution.isolation.again((run, next), voting);
             }
-            Effect::Recall { run } => self.decided(run, Outcome::Aborted),
+            Effect::Recall { run } => {
+                self.decided(run, Outcome::Aborted);
+                self.execution.resources.all_workers().for_each(|workers| workers.recall(&gid));
+            }
             Effect::Close { run } => self.close(&gid, run),
             Effect::Alarm { run, branch, detail } => {
                 self.execution.runs.table().open_again(run, &gid);

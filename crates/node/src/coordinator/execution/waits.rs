@@ -37,7 +37,15 @@ impl Execution {
                     .or_else(|| {
                         self.isolation.database_locks().waits_for(&view.gid, &branch.resource)
                     }),
-                _ => known.and_then(|known| self.waits_in_lane(&view.gid, known, at)),
+                _ => {
+                    known.and_then(|known| self.waits_in_lane(&view.gid, known, at)).or_else(|| {
+                        self.resources
+                            .get(&branch.resource)?
+                            .workers
+                            .as_ref()?
+                            .waits_for(&view.gid, at)
+                    })
+                }
             };
         }
         if live.voting.is_some() {

@@ -30,7 +30,7 @@ use crate::coordinator::{
     telemetry::{Spans, Telemetry},
 };
 use crate::{
-    config::Config,
+    config::{Config, LEASE_MS, WORKERS},
     events::{EVENTS, Events},
     locks::Locks,
     platform::{
@@ -250,7 +250,7 @@ fn start_of(log: &dyn NodeLog) -> Start {
     Start { number: log.epoch(), log: log.id(), after_loss }
 }
 
-/// Opens the configured resources, and adds the event store and the caller's participants.
+/// Opens the configured resources, and adds the event store, the caller's participants and `workers`.
 fn open_resources(
     store: Option<NewResource>,
     (configured, mut brokers): (Vec<Settings>, Brokers),
@@ -276,8 +276,10 @@ fn open_resources(
         if all.iter().any(|other| other.name == name) {
             return Err(refuse("another resource has this name"));
         }
-        let (calls, service) = (GIVEN_CALLS, Default::default());
-        all.push(NewResource { name, participant, calls, receiver: None, service, server: None });
+        all.push(NewResource::of(name, participant, GIVEN_CALLS));
+    }
+    if all.iter().all(|other| other.name != WORKERS) {
+        all.push(NewResource::of_workers(WORKERS.into(), Duration::from_millis(LEASE_MS)));
     }
     Ok(all)
 }

@@ -33,7 +33,7 @@ use super::{
     requests::{Begin, WantedLocks},
 };
 use crate::{
-    config::{BranchContent, Config, Limits, spelling::nearest},
+    config::{BranchContent, Config, Limits, WORKERS, spelling::nearest},
     events::EVENTS,
     locks,
     platform::retry_gids,
@@ -81,8 +81,11 @@ impl Rules {
             limits: config.limits,
             timeout_ms: config.timeout_ms,
             timeout_ms_max: config.timeout_ms_max,
-            // A configured resource of this name hides the node's own.
-            resources: BTreeMap::from([(EVENTS.into(), BranchContent::Events)]),
+            // A configured resource of such a name hides the node's own.
+            resources: BTreeMap::from([
+                (EVENTS.into(), BranchContent::Events),
+                (WORKERS.into(), BranchContent::Service),
+            ]),
             cluster: cluster.clone(),
             brokers: BTreeMap::new(),
         };

@@ -150,6 +150,11 @@ impl Filling {
         Strictness::among(&self.outputs)
     }
 
+    /// Whether an earlier try of this call may have arrived, and has had no final answer.
+    pub(crate) fn is_repeated(&self) -> bool {
+        self.is_repeated
+    }
+
     pub(crate) fn item(&self) -> Option<ItemIndex> {
         self.item
     }

@@ -20,10 +20,12 @@ use handfast_core::{
 };
 use handfast_wire as wire;
 
+use super::functions::EXCEPTION_BYTES_MAX;
 use super::{
     replies::{SERVICE_REFUSED, refusal_text},
     requests::Rejected,
 };
+use crate::problem::codes;
 pub(crate) use branch::add_calls;
 pub(crate) use later::later;
 pub(crate) use timeline::{add_attempts, add_timeline, dry_record};
@@ -153,7 +155,10 @@ fn service_said(reason: &Reason) -> Option<serde_json::Value> {
 
 /// The reason of an abort as text, not too long.
 fn message(reason: &Reason) -> String {
-    shortened(refusal_text(&reason.refusal.code, &reason.refusal.message), REASON_BYTES_MAX)
+    // Its last answer may be an exception with its stack.
+    let is_given_up = reason.refusal.code == codes::STEP_TIMEOUT.name;
+    let bytes_max = REASON_BYTES_MAX + if is_given_up { EXCEPTION_BYTES_MAX } else { 0 };
+    shortened(refusal_text(&reason.refusal.code, &reason.refusal.message), bytes_max)
 }
 
 /// The beginning of the reason of an abort, for a list.

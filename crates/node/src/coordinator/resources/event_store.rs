@@ -31,8 +31,7 @@ impl NewResource {
     }
 
     fn of_store(participant: Arc<dyn Participant>, receiver: MessageReceiver) -> Self {
-        let (receiver, service) = (Some(receiver), Default::default());
-        Self { name: EVENTS.into(), participant, calls: CALLS, receiver, service, server: None }
+        Self { receiver: Some(receiver), ..Self::of(EVENTS.into(), participant, CALLS) }
     }
 }
 

@@ -29,7 +29,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::Notify;
 
-use super::{NewResource, Resources, pace::Pace};
+use super::{NewResource, Resources, pace::Pace, workers::Workers};
 use crate::coordinator::{
     model::CallKind,
     role::Role,
@@ -60,6 +60,8 @@ pub(crate) struct Resource {
     pub(crate) can: Capabilities,
     /// What takes its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
+    /// Who takes its calls, if it is a resource of workers.
+    pub(crate) workers: Option<Arc<Workers>>,
     server: Option<ServerAddress>,
     calls: AtomicU64,
     times: ResourceMetrics,
@@ -169,7 +171,10 @@ impl Resource {
     /// SQL steps get half of a database's connections, so that branches that prepare never wait for
     /// steps that in turn wait for their locks.
     pub(super) fn new(new: NewResource, index: Option<ResourceIndex>, of: &Resources) -> Self {
-        let NewResource { name, participant, calls, receiver, service, server } = new;
+        let NewResource { name, participant, calls, receiver, service, server, workers } = new;
+        if let Some(workers) = workers.clone() {
+            workers.start(&of.role);
+        }
         let (calls_max, call_within) = calls;
         let can = participant.capabilities();
         let branches = participant.capacity().map_or(usize::MAX, |capacity| capacity.branches);
@@ -190,6 +195,7 @@ impl Resource {
             participant,
             can,
             receiver,
+            workers,
             server,
             times,
             call_within,
@@ -239,6 +245,11 @@ impl Resource {
         if matches!(reply, Reply::Unsent(_) | Reply::Unknown(_)) {
             self.start_probe();
         }
+    }
+
+    /// Counts the result of a function. Workers need no probe.
+    pub(crate) fn count_reply(&self, reply: &Reply) {
+        self.times.replied(reply);
     }
 
     /// A transaction collided here with others.

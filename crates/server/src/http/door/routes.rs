@@ -23,7 +23,7 @@ pub enum Access {
     Role(Role),
     /// The role of the verb, which follows the last colon of the path.
     Verb(&'static [(&'static str, Role)]),
-    /// This role. The route is for shards and nodes, which have their own capacity.
+    /// This role. The route is for shards, nodes and workers, which have their own capacity.
     Peers(Role),
 }
 
@@ -59,6 +59,8 @@ pub(super) struct Route<S> {
     /// Whether the handler keeps a caller within its scope. If not, the door refuses a token that
     /// has one.
     pub is_scoped: bool,
+    /// The only verb that its handler takes, if [`Access`] does not say that.
+    verb: Option<&'static str>,
     pub handler: MethodRouter<S, Infallible>,
 }
 
@@ -148,7 +150,14 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         handler: AnyHandler<S>,
     ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).expect("a method of HTTP's own");
-        self.0.push(Route { method, path, access, is_scoped, handler: on(filter, handler) });
+        let handler = on(filter, handler);
+        self.0.push(Route { method, path, access, is_scoped, verb: None, handler });
+        self
+    }
+
+    /// Lists the last route with this verb.
+    pub(crate) fn with_verb(mut self, verb: &'static str) -> Self {
+        self.0.last_mut().into_iter().for_each(|route| route.verb = Some(verb));
         self
     }
 
@@ -189,9 +198,9 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
 
     /// All requests that the API accepts.
     pub fn listed(&self) -> Vec<Listed> {
-        let listed = self.0.iter().flat_map(|Route { method, path, access, .. }| {
+        let listed = self.0.iter().flat_map(|Route { method, path, access, verb, .. }| {
             // `{*name}` can contain slashes; the documentation has no such thing.
-            let path = path.replace("{*", "{");
+            let path = path.replace("{*", "{") + &verb.map_or(String::new(), |it| format!(":{it}"));
             let one = |path: String, role| Listed { method: method.clone(), path, role };
             match access {
                 Access::Everybody => vec![one(path, None)],

@@ -16,6 +16,7 @@ pub(super) fn adopted(
     gids: &[Arc<str>],
 ) {
     tracing::debug!(blocks = blocks.len(), loaded = gids.len(), "transactions have come");
+    lifecycle.resources.all_workers().for_each(|workers| workers.blocks_came(blocks));
     lifecycle.isolation.named_locks().adopted(gids);
     gids.iter().for_each(|gid| lifecycle.isolation.database_locks().restore(partition, gid, None));
 }
@@ -35,6 +36,7 @@ pub(super) fn dropped(lifecycle: &Lifecycle, blocks: Blocks, runs: &[(RunId, Arc
             sharing.let_go(&|run| left.contains(&run));
         }
     });
+    lifecycle.resources.all_workers().for_each(|workers| workers.blocks_left(blocks));
     lifecycle.runs.set_damaged(blocks, Vec::new());
     lifecycle.isolation.drop_blocks(blocks, runs);
     lifecycle.runs.loss().hold_only(blocks, Vec::new());

@@ -11,11 +11,12 @@ use serde_json::{Value as Json, json};
 use super::{Rules, plan::kind, responses};
 use crate::{
     config::BranchContent,
+    coordinator::model::functions::{Function, RUN, is_function},
     problem::{Problem, codes},
     template::{EVENT_TYPE, PUBLISH, example_path},
 };
 
-const METHODS: [&str; 5] = ["POST", "PUT", "PATCH", "DELETE", "GET"];
+const METHODS: [&str; 6] = ["POST", "PUT", "PATCH", "DELETE", "GET", RUN];
 /// The maximum length of a message's type and subject, and of an order key.
 const WORD_BYTES_MAX: usize = 256;
 
@@ -88,7 +89,40 @@ fn check_fields(branch: &wire::Branch) -> Result<(), Problem> {
         let detail = format!("`{}` is a service and takes no `{field}`", branch.resource);
         return wrong(detail, "Give it `do`, `message`, or `try` with `confirm` and `cancel`.");
     }
-    check_kind(branch)
+    check_kind(branch)?;
+    check_functions(branch)
+}
+
+/// Checks that a branch with a function has nothing that needs a service's response.
+fn check_functions(branch: &wire::Branch) -> Result<(), Problem> {
+    let calls = [&branch.act, &branch.undo, &branch.attempt, &branch.confirm, &branch.cancel];
+    let calls = || calls.iter().copied().flatten();
+    if !calls().any(is_function) {
+        return Ok(());
+    }
+    let unfit = named(&[
+        ("try", branch.attempt.is_some()),
+        ("poll", branch.poll.is_some()),
+        ("responses", branch.responses.is_some() || calls().any(|it| it.responses.is_some())),
+        ("reply_within_ms", branch.reply_within_ms.is_some()),
+        ("absent_is_undone", branch.absent_is_undone),
+    ]);
+    if let Some(field) = unfit.first() {
+        let cure = "Leave it out: a function returns, refuses or raises, and may run for hours.";
+        return wrong(format!("a branch with `{RUN}` takes no `{field}`"), cure);
+    }
+    let names_function = |call: &wire::Call| {
+        call.call
+            .split_once(' ')
+            .is_some_and(|(it, path)| it == RUN && Function::at(path).is_some())
+    };
+    match calls().find(|call| !names_function(call)) {
+        None => Ok(()),
+        Some(odd) => {
+            let cure = "Write each call of the branch as `RUN /SAGA/VERSION/STEP`.";
+            Err(Problem::new(&codes::BAD_CALL, format!("{:?} is no function", odd.call)).cure(cure))
+        }
+    }
 }
 
 /// Checks that a branch with calls has those that its kind needs, and no others.

@@ -8,6 +8,7 @@ use handfast_wire::{self as wire, Fence, ResponseRule, WithoutOutput};
 
 use super::{Rules, retry::checked_ms, rules};
 use crate::{
+    coordinator::model::functions::RUN,
     coordinator::model::marked_calls::keep_mark,
     problem::{Problem, codes},
     template::PUBLISH,
@@ -66,7 +67,7 @@ impl Rules {
             let detail = format!("the edit has rules for {what}, which the branch does not have");
             Problem::new(&codes::NOT_EDITABLE, detail)
         };
-        let is_request = |calls: &Calls| !["", PUBLISH].contains(&&*calls.act.method);
+        let is_request = |calls: &Calls| !["", PUBLISH, RUN].contains(&&*calls.act.method);
         let mut calls = match before {
             Work::Calls(calls) if is_request(calls) => calls.clone(),
             _ => return Err(lacks("the responses of a service")),

@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     config::BranchContent,
+    coordinator::model::functions::RUN,
     coordinator::{
         model::{CallKind, checks::speaks, first_run_id},
         telemetry::otlp::{Kind, Span},
@@ -145,7 +146,9 @@ impl AttemptSpan {
         call.trace = format!("00-{:032x}-{parent:016x}-{:02x}", ids.trace, traced.flags);
         let Some(span) = span else { return };
         span.number("handfast.attempt", call.attempt);
-        if call.call.method != PUBLISH {
+        if call.call.method == RUN {
+            span.text("code.function.name", &call.call.path);
+        } else if call.call.method != PUBLISH {
             span.text("http.request.method", &call.call.method);
             if call.attempt > 1 {
                 span.number("http.request.resend_count", call.attempt - 1);

@@ -1,0 +1,210 @@
+//! Calls of functions in workers. Unlike a call of a service, one may wait or run for hours.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_core::{
+    plan::Verb,
+    vote::{Refusal, Reply},
+};
+use handfast_runtime::stop_point;
+use tokio::sync::oneshot;
+
+use super::ReplyOnce;
+use crate::coordinator::{
+    execution::moving::BlockPin,
+    model::{
+        CallKind, fault,
+        functions::{Function, RUN},
+        unfilled,
+    },
+    resources::{
+        Resource,
+        workers::{
+            Call, Caller, Ended, Ending, Purpose, Receipt, Returned, Workers, protocol::WorkerCall,
+        },
+    },
+    telemetry::AttemptSpan,
+};
+
+/// A call that is ready for the queue, and where its end arrives.
+type Prepared = (Call<Caller>, oneshot::Receiver<Ended>);
+
+impl ReplyOnce<'_> {
+    /// `pin` keeps the run's block here until the call is in the queue, which a move then empties.
+    pub(super) async fn run_function(
+        mut self,
+        (resource, workers): (&Arc<Resource>, &Workers),
+        pin: Option<BlockPin>,
+    ) {
+        // A call that a stop or a move cuts off is no failed try: the next node attaches to it.
+        self.answered = true;
+        let Some(ended) = self.attempt((resource, workers), self.request.verb, pin).await else {
+            return;
+        };
+        let Ended { ending, took, mut receipt } = ended;
+        let reply = match ending {
+            Ending::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
+                self.refused_with_effect((resource, workers), refusal, &mut receipt).await
+            }
+            ending => Some(reply_of(ending)),
+        };
+        // The time in the queue does not count against the retries.
+        self.since = Instant::now().checked_sub(took).unwrap_or(self.since);
+        reply.into_iter().for_each(|reply| self.answer(reply));
+    }
+
+    /// The machine undoes a refused step only if an earlier call may have had an effect. So it is
+    /// told "in progress" first, and its next call gets the refusal. A fallback needs a certain
+    /// refusal, so there the step is undone before the machine learns anything.
+    async fn refused_with_effect(
+        &self,
+        at: (&Arc<Resource>, &Workers),
+        refusal: Refusal,
+        receipt: &mut Option<Receipt>,
+    ) -> Option<Reply> {
+        let (request, refused) = (&self.request, Reply::Refused(refusal));
+        let (branch, filling) = (request.branch, &request.filling);
+        let has_undo = filling.template(Verb::Undo, branch).is_some();
+        if request.verb != Verb::Do || !has_undo || filling.is_repeated() {
+            return Some(refused);
+        }
+        if filling.rules(branch).is_some_and(|rules| rules.continues_on_refusal) {
+            // The worker's report must not wait for the undo.
+            *receipt = None;
+            let undone = self.attempt(at, Verb::Undo, None).await?;
+            *receipt = undone.receipt;
+            if matches!(reply_of(undone.ending), Reply::Done(_)) {
+                return Some(refused);
+            }
+        }
+        at.1.keep(&request.gid, self.branch_id().into(), refused);
+        Some(Reply::InProgress(0))
+    }
+
+    /// `None` if the run has left this node.
+    async fn attempt(
+        &self,
+        (resource, workers): (&Arc<Resource>, &Workers),
+        verb: Verb,
+        pin: Option<BlockPin>,
+    ) -> Option<Ended> {
+        let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
+        let (table, kind) = (self.execution.runs.table(), CallKind::from(verb));
+        let mut span =
+            self.execution.telemetry.spans().attempt((run, branch), kind, resource.for_span());
+        let (call, end) = match self.prepare(verb, &mut span) {
+            Ok(prepared) => prepared,
+            Err(reply) => {
+                let ending = Ending::Returned(Returned { reply, needs_undo: false });
+                return Some(Ended { ending, took: Duration::ZERO, receipt: None });
+            }
+        };
+        table.asked(run, branch, kind);
+        let _calling = resource.calling(kind);
+        stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
+        workers.add(gid, call);
+        drop(pin);
+        // The abort may have come before the call was in the queue.
+        if verb == Verb::Do && table.is_decided(run) {
+            workers.recall(gid);
+        }
+        let ended = end.await.ok()?;
+        stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
+        let described;
+        let reply = match &ended.ending {
+            Ending::Returned(returned) => &returned.reply,
+            other => {
+                described = without_result(other);
+                &described
+            }
+        };
+        span.replied(Some(reply), None);
+        table.answered(run, branch, kind, ended.took, fault(reply).as_deref());
+        resource.count_reply(reply);
+        if let Reply::Done(answer) = reply
+            && verb == Verb::Do
+            && self.request.filling.is_output_checked(branch)
+        {
+            let output = self.request.filling.output(branch, answer.clone());
+            Box::pin(self.execution.check_output((gid, run, branch), &output)).await;
+        }
+        Some(ended)
+    }
+
+    fn prepare(&self, verb: Verb, span: &mut AttemptSpan) -> Result<Prepared, Reply> {
+        let super::CallRequest { ref gid, run, branch: index, within, ref filling, .. } =
+            self.request;
+        let runs = &self.execution.runs;
+        let call = filling.call(verb, index, false).map_err(|it| unfilled(verb, false, it))?;
+        let terms = (within, runs.table().epoch);
+        let mut sent = filling.service_call(gid, runs.branch_id(run, index), verb, call, terms);
+        span.pass_on(&mut sent, None);
+        let (branch, call) = (sent.take_id(), sent.call);
+        let function = Function::at(&call.path).filter(|_| call.method == RUN);
+        let Function { saga, version, step } = function.ok_or_else(|| {
+            Reply::Broken(format!("workers take only calls such as `{RUN} /order/1/charge`"))
+        })?;
+        let traces = [("traceparent".into(), sent.trace), ("tracestate".into(), sent.trace_state)];
+        let headers = call.headers.into_iter().map(|(name, it)| (name.to_ascii_lowercase(), it));
+        let headers = headers.chain(traces).chain(filling.keep_header(verb, || runs.now_ms()));
+        let (of, name) =
+            (((run.epoch, run.number), Arc::from(&*branch)), format!("{saga}@{version}"));
+        let timeout_ms = within.as_millis().try_into().unwrap_or(u64::MAX);
+        let call = WorkerCall {
+            lease: String::new(),
+            gid: gid.to_string(),
+            branch,
+            saga: saga.into(),
+            version,
+            step: step.into(),
+            verb: verb.name().into(),
+            attempt: sent.attempt,
+            timeout_ms,
+            headers: headers.filter(|(_, value)| !value.is_empty()).collect(),
+            body: call.body,
+        };
+        let purpose = match verb {
+            Verb::Do | Verb::Try => Purpose::Step,
+            Verb::Undo | Verb::Cancel => Purpose::Undo,
+            Verb::Deliver | Verb::Confirm | Verb::Ask => Purpose::Delivery,
+        };
+        let (sender, end) = oneshot::channel();
+        let caller = Caller { index, call, since: Instant::now(), sender };
+        let mut call = Call::new(of, (name.into(), purpose), timeout_ms, caller);
+        // A step whose turn has come on this node cannot have been handed out by another.
+        let is_new = self.request.verb == Verb::Do && !filling.is_repeated();
+        call.may_be_running =
+            runs.table().is_taken_over(run) && (!is_new || filling.item().is_some());
+        Ok((call, end))
+    }
+
+    fn branch_id(&self) -> String {
+        let id = self.execution.runs.branch_id(self.request.run, self.request.branch);
+        match self.request.filling.item() {
+            Some(item) => handfast_participants::service::item_id(&id, item),
+            None => id.to_string(),
+        }
+    }
+}
+
+fn reply_of(ending: Ending<Returned>) -> Reply {
+    match ending {
+        Ending::Returned(returned) => returned.reply,
+        other => without_result(&other),
+    }
+}
+
+fn without_result(ending: &Ending<Returned>) -> Reply {
+    match ending {
+        Ending::Lost(worker) => Reply::Unknown(format!(
+            "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
+        )),
+        Ending::Overdue(worker) => Reply::Unknown(format!(
+            "the function has outrun its timeout, and still runs in the worker {worker}"
+        )),
+        Ending::Withdrawn | Ending::Returned(_) => Reply::Unsent("it waited for a worker".into()),
+    }
+}

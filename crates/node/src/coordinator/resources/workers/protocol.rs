@@ -1,0 +1,212 @@
+//! The requests of workers and their responses, as `docs/internals/workers.md` explains them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// A worker's request: it reports results, renews leases, and takes calls.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct WorkerPoll {
+    /// A name that is new for each start of the worker: 1 to 64 letters, digits and `. _ - :`.
+    pub worker: String,
+    /// The sagas whose functions it has, such as `order@1`.
+    #[serde(default)]
+    pub sagas: Vec<String>,
+    /// How many functions it can run at once.
+    #[serde(default)]
+    pub capacity: usize,
+    /// How many calls it wants now.
+    #[serde(default)]
+    pub take: usize,
+    /// How long to wait if there is nothing to tell. The node waits a quarter of a lease at most.
+    #[serde(default)]
+    pub wait_ms: u64,
+    /// The leases of the functions that run.
+    #[serde(default)]
+    pub running: Vec<String>,
+    /// The results of functions that have ended.
+    #[serde(default)]
+    pub results: Vec<WorkerResult>,
+    /// The time since it sent the last request with `running` that got a response.
+    #[serde(default)]
+    pub silent_ms: u64,
+    /// It takes no more calls.
+    #[serde(default)]
+    pub stopping: bool,
+}
+
+/// How a function has ended.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct WorkerResult {
+    /// The lease of its call.
+    pub lease: String,
+    /// What has happened.
+    pub outcome: WorkerOutcome,
+    /// The output or the refusal, as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+    /// Whether a function that refuses may have had an effect.
+    #[serde(default)]
+    pub needs_undo: bool,
+    /// Why it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exception: Option<WorkerException>,
+}
+
+/// What has happened to a call in a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum WorkerOutcome {
+    /// The function has returned.
+    Done,
+    /// It has refused.
+    Refused,
+    /// It has raised anything else, so its effect is unknown.
+    Failed,
+    /// It has not begun, and another worker may take it.
+    NotStarted,
+}
+
+/// What a function has raised.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct WorkerException {
+    /// Its class or type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Its message.
+    pub message: String,
+    /// Its stack, as the language prints it.
+    pub stack: String,
+}
+
+/// The response to a worker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerOrders {
+    /// A lease ends so long after its last renewal.
+    pub lease_ms: u64,
+    /// The functions to run.
+    pub calls: Vec<WorkerCall>,
+    /// The running functions that should stop.
+    pub stop: Vec<WorkerStop>,
+    /// The leases of results that could not be taken now. All other results are settled.
+    pub send_again: Vec<String>,
+}
+
+/// A function to run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerCall {
+    /// Names this attempt in renewals and in its result.
+    pub lease: String,
+    /// The run.
+    pub gid: String,
+    /// The id of the branch or item.
+    pub branch: String,
+    /// The saga's name.
+    pub saga: String,
+    /// Its version.
+    pub version: u32,
+    /// The function's name.
+    pub step: String,
+    /// `do` or `undo`.
+    pub verb: String,
+    /// Which try it is since the node started, from 1.
+    pub attempt: u32,
+    /// How long the function may run.
+    pub timeout_ms: u64,
+    /// The other headers that a service would get, such as `traceparent`.
+    pub headers: BTreeMap<String, String>,
+    /// The function's arguments, as JSON.
+    pub body: String,
+}
+
+/// A running function that should stop.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerStop {
+    /// The lease of its call.
+    pub lease: String,
+    /// Why.
+    pub reason: WorkerStopReason,
+}
+
+/// Why a function should stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum WorkerStopReason {
+    /// Its run is aborted. Its result still counts.
+    Aborted,
+    /// It has run for too long. Its result may still count.
+    Timeout,
+    /// Its lease has ended, and its result would change nothing.
+    Lost,
+}
+
+/// The workers, and the calls that wait for them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerList {
+    /// Those that have sent a request within a lease's time, by resource and name.
+    pub workers: Vec<WorkerLine>,
+    /// The versions of sagas that have workers or calls, by resource and name.
+    pub queues: Vec<WorkerQueue>,
+    /// What is missing, because a node did not answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchecked: Option<String>,
+}
+
+/// One worker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerLine {
+    /// Its resource.
+    pub resource: String,
+    /// Its name.
+    pub name: String,
+    /// The sagas that it has, such as `order@1`.
+    pub sagas: Vec<String>,
+    /// How many functions it can run at once.
+    pub capacity: usize,
+    /// How many calls it has now.
+    pub running: usize,
+    /// It takes no more calls.
+    pub stopping: bool,
+}
+
+/// The calls of one version of a saga.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerQueue {
+    /// Its resource.
+    pub resource: String,
+    /// Such as `order@1`.
+    pub saga: String,
+    /// How many workers take its calls.
+    pub workers: usize,
+    /// How many calls workers have now.
+    pub running: usize,
+    /// How many calls wait.
+    pub waiting: usize,
+    /// For how long the oldest of these has waited, on this node; 0 if there is none.
+    pub oldest_waiting_ms: u64,
+}

@@ -1,0 +1,324 @@
+//! The calls of one run and their attempts: which attempt counts, and when a call may be taken.
+
+use std::sync::Arc;
+
+/// What a call is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Step,
+    Undo,
+    Delivery,
+}
+
+/// Why a function should stop, although its lease goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StopReason {
+    Aborted,
+    Timeout,
+}
+
+/// How a call has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Ending<R> {
+    Returned(R),
+    /// The lease of this worker has ended.
+    Lost(Arc<str>),
+    /// The function of this worker has not returned one lease after its timeout.
+    Overdue(Arc<str>),
+    /// No worker has begun it.
+    Withdrawn,
+}
+
+/// Identifies an attempt. Of two attempts of one call, the later is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Serial {
+    pub(crate) time_of_day_ms: u64,
+    pub(crate) number: u64,
+    pub(crate) term: u64,
+}
+
+/// The present, for one run.
+#[derive(Clone, Copy)]
+pub(super) struct Time {
+    pub(super) now: u64,
+    pub(super) lease_ms: u64,
+    pub(super) term: u64,
+    /// Whether attempts of an earlier term may still attach.
+    pub(super) is_unsure: bool,
+}
+
+/// A call that the machine waits for.
+pub(crate) struct Call<C> {
+    /// The id of the branch or item.
+    pub(crate) branch: Arc<str>,
+    pub(crate) purpose: Purpose,
+    /// `NAME@VERSION`.
+    pub(crate) saga: Arc<str>,
+    pub(crate) timeout_ms: u64,
+    /// Whether an earlier node may have handed out this call, or the do of this undo.
+    pub(crate) may_be_running: bool,
+    pub(crate) caller: C,
+    pub(super) run: (u32, u64),
+    pub(super) number: u64,
+    pub(super) is_queued: bool,
+    pub(super) is_recalled: bool,
+}
+
+impl<C> Call<C> {
+    /// A call of the run with this epoch and number.
+    pub(crate) fn new(
+        (run, branch): ((u32, u64), Arc<str>),
+        (saga, purpose): (Arc<str>, Purpose),
+        timeout_ms: u64,
+        caller: C,
+    ) -> Self {
+        let (may_be_running, is_queued, is_recalled, number) = (false, false, false, 0);
+        Self {
+            branch,
+            purpose,
+            saga,
+            timeout_ms,
+            may_be_running,
+            caller,
+            run,
+            number,
+            is_queued,
+            is_recalled,
+        }
+    }
+
+    /// Whether it lacks only a worker.
+    pub(crate) fn is_queued(&self) -> bool {
+        self.is_queued
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// It has come before its call.
+    Unclaimed,
+    /// Its call ends with it.
+    Current,
+    /// It has outrun its timeout. It still counts if it is done before the next.
+    Overdue,
+    /// It still runs, and its result does not count.
+    Replaced,
+    Ended,
+}
+
+pub(super) struct Attempt<R> {
+    pub(super) branch: Arc<str>,
+    pub(super) serial: Serial,
+    pub(super) worker: Arc<str>,
+    pub(super) standing: Standing,
+    pub(super) ends_at: u64,
+    pub(super) stop: Option<StopReason>,
+    /// Whether its worker was told to stop it.
+    pub(super) is_told: bool,
+    /// Whether an earlier node may have ended its lease, and handed its call out again.
+    pub(super) may_be_replaced: bool,
+    pub(super) result: Option<R>,
+    is_undo: bool,
+    timeout_at: u64,
+}
+
+impl<R> Attempt<R> {
+    pub(super) fn new(
+        branch: Arc<str>,
+        is_undo: bool,
+        serial: Serial,
+        worker: Arc<str>,
+        time: Time,
+    ) -> Self {
+        Self {
+            branch,
+            serial,
+            worker,
+            standing: Standing::Unclaimed,
+            ends_at: time.now + time.lease_ms,
+            stop: None,
+            is_told: false,
+            may_be_replaced: false,
+            result: None,
+            is_undo,
+            timeout_at: u64::MAX,
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.standing != Standing::Ended && self.result.is_none()
+    }
+
+    /// An ended attempt of an earlier term must not attach again, nor one that it has replaced.
+    pub(super) fn is_remembered(&self, time: Time) -> bool {
+        time.is_unsure && self.serial.term != time.term
+    }
+
+    /// `result` comes with whether the function is done.
+    pub(super) fn returned(&mut self, result: Option<(R, bool)>) {
+        match (self.standing, result) {
+            (Standing::Current | Standing::Unclaimed, Some((result, _)))
+            | (Standing::Overdue, Some((result, true))) => self.result = Some(result),
+            _ => self.standing = Standing::Ended,
+        }
+    }
+
+    fn is_of<C>(&self, call: &Call<C>) -> bool {
+        self.is_undo == (call.purpose == Purpose::Undo) && self.branch == call.branch
+    }
+
+    fn claim<C>(&mut self, call: &Call<C>, time: Time) {
+        self.standing = Standing::Current;
+        self.timeout_at = time.now.saturating_add(call.timeout_ms);
+    }
+
+    fn ask_to_stop(&mut self, reason: StopReason, workers: &mut Vec<Arc<str>>) {
+        if self.is_running() && self.stop.is_none() {
+            self.stop = Some(reason);
+            workers.push(Arc::clone(&self.worker));
+        }
+    }
+
+    fn replace(&mut self, reason: StopReason, workers: &mut Vec<Arc<str>>) {
+        self.ask_to_stop(reason, workers);
+        self.standing = if self.is_running() { Standing::Replaced } else { Standing::Ended };
+    }
+
+    /// How the call of a current attempt ends now, if it does.
+    fn ending(&mut self, time: Time) -> Option<Ending<R>> {
+        // Until then, a newer attempt may attach.
+        if self.result.is_some() && self.may_be_replaced && time.is_unsure {
+            return None;
+        }
+        let worker = || Arc::clone(&self.worker);
+        let (ending, standing) = match self.result.take() {
+            Some(result) => (Ending::Returned(result), Standing::Ended),
+            None if time.now > self.ends_at => (Ending::Lost(worker()), Standing::Ended),
+            None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
+                (Ending::Overdue(worker()), Standing::Overdue)
+            }
+            None => return None,
+        };
+        self.standing = standing;
+        Some(ending)
+    }
+}
+
+pub(super) struct Run<C, R> {
+    pub(super) calls: Vec<Call<C>>,
+    pub(super) attempts: Vec<Attempt<R>>,
+}
+
+impl<C, R> Default for Run<C, R> {
+    fn default() -> Self {
+        Self { calls: Vec::new(), attempts: Vec::new() }
+    }
+}
+
+impl<C, R> Run<C, R> {
+    /// Begins an attempt of the call with this number.
+    pub(super) fn begin(
+        &mut self,
+        number: u64,
+        serial: Serial,
+        worker: &Arc<str>,
+        time: Time,
+    ) -> Option<&mut Call<C>> {
+        let call = self.calls.iter_mut().find(|call| call.number == number && call.is_queued)?;
+        let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
+        let mut attempt = Attempt::new(branch, is_undo, serial, Arc::clone(worker), time);
+        attempt.claim(call, time);
+        self.attempts.push(attempt);
+        Some(call)
+    }
+
+    pub(super) fn worker_of(&self, call: &Call<C>) -> Option<&str> {
+        let mut all = self.attempts.iter();
+        all.find(|it| it.standing == Standing::Current && it.is_of(call)).map(|it| &*it.worker)
+    }
+
+    /// Whether a worker may take a call now.
+    pub(super) fn is_ready(&self, call: &Call<C>, time: Time) -> bool {
+        let is_in_the_way = |it: &Attempt<R>| match it.standing {
+            Standing::Current => it.branch == call.branch,
+            // The machine orders the undos of other steps only after attempts that it knows.
+            _ if call.purpose == Purpose::Undo => it.is_running() && !it.is_undo,
+            _ => it.is_running() && it.is_undo && it.branch == call.branch,
+        };
+        !(call.may_be_running && time.is_unsure || self.attempts.iter().any(is_in_the_way))
+    }
+
+    /// Removes the calls that have ended. Adds the workers that have a function to stop.
+    pub(super) fn end_calls(
+        &mut self,
+        time: Time,
+        workers: &mut Vec<Arc<str>>,
+    ) -> Vec<(Call<C>, Ending<R>)> {
+        let (mut ended, mut at) = (Vec::new(), 0);
+        for attempt in self.attempts.iter_mut().filter(|it| time.now > it.timeout_at) {
+            attempt.ask_to_stop(StopReason::Timeout, workers);
+        }
+        while let Some(call) = self.calls.get(at) {
+            match ending_of(call, &mut self.attempts, time, workers) {
+                Some(ending) => ended.push((self.calls.swap_remove(at), ending)),
+                None => at += 1,
+            }
+        }
+        for attempt in self.attempts.iter_mut().filter(|it| it.standing != Standing::Current) {
+            let is_attached = attempt.serial.term != time.term;
+            if time.now > attempt.ends_at {
+                attempt.standing = Standing::Ended;
+            } else if attempt.standing == Standing::Unclaimed && is_attached && !time.is_unsure {
+                // The machine would have made its call by now.
+                attempt.replace(StopReason::Aborted, workers);
+            }
+        }
+        ended
+    }
+}
+
+/// Finds the attempt that counts for a call, and returns how the call ends now, if it does.
+fn ending_of<C, R>(
+    call: &Call<C>,
+    attempts: &mut [Attempt<R>],
+    time: Time,
+    workers: &mut Vec<Arc<str>>,
+) -> Option<Ending<R>> {
+    let newest = attempts.iter().filter(|it| it.is_of(call)).map(|it| it.serial).max();
+    for attempt in attempts.iter_mut().filter(|it| it.branch == call.branch) {
+        let is_attached = attempt.serial.term != time.term;
+        if call.is_recalled || call.purpose == Purpose::Undo && !attempt.is_undo {
+            attempt.ask_to_stop(StopReason::Aborted, workers);
+        }
+        match attempt.standing {
+            _ if !attempt.is_of(call) => {}
+            Standing::Unclaimed | Standing::Current
+                if is_attached && Some(attempt.serial) < newest =>
+            {
+                attempt.replace(StopReason::Timeout, workers);
+            }
+            Standing::Unclaimed => attempt.claim(call, time),
+            _ => {}
+        }
+    }
+    let is_done = |it: &&mut Attempt<R>| it.standing == Standing::Overdue && it.result.is_some();
+    let own = || attempts.iter().filter(|it| it.is_of(call));
+    let has_current = own().any(|it| it.standing == Standing::Current);
+    let ending = match attempts.iter_mut().filter(|it| it.is_of(call)).find(is_done) {
+        Some(overdue) => {
+            overdue.standing = Standing::Ended;
+            Ending::Returned(overdue.result.take()?)
+        }
+        None if has_current => {
+            let current = attempts.iter_mut().filter(|it| it.standing == Standing::Current);
+            current.filter(|it| it.is_of(call)).find_map(|it| it.ending(time))?
+        }
+        None => return call.is_recalled.then_some(Ending::Withdrawn),
+    };
+    for other in attempts.iter_mut().filter(|it| it.standing == Standing::Current) {
+        if other.is_of(call) {
+            other.replace(StopReason::Timeout, workers);
+        }
+    }
+    Some(ending)
+}

@@ -1,0 +1,92 @@
+//! The texts of the protocol: leases, the paths of functions, and the results that workers send.
+
+use handfast_core::{
+    id::{BranchId, RunId, check_name},
+    limits::OUTPUT_BYTES_MAX,
+    vote::{Cause, Proof, Refusal, Reply},
+};
+
+use super::{
+    Returned,
+    protocol::{WorkerException, WorkerOutcome, WorkerResult},
+    table::{Lease, Serial},
+};
+use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX};
+
+/// So that a long message leaves room for the stack.
+const MESSAGE_BYTES_MAX: usize = 900;
+
+impl Lease {
+    /// No gid and no id of a branch has a `/`.
+    pub(crate) fn text(&self) -> String {
+        let Self { gid, branch, is_undo, serial: Serial { time_of_day_ms, number, term } } = self;
+        let verb = if *is_undo { "undo" } else { "do" };
+        format!("{gid}/{branch}/{verb}/{time_of_day_ms:x}/{number:x}/{term:x}")
+    }
+
+    /// The lease, and the run of its branch.
+    pub(crate) fn parse(text: &str) -> Option<(Self, RunId)> {
+        let mut parts = text.split('/');
+        let (gid, branch, verb) = (parts.next()?, parts.next()?, parts.next()?);
+        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+        let serial = Serial { time_of_day_ms: next()?, number: next()?, term: next()? };
+        let (id, item) = branch.split_once('.').unwrap_or((branch, "0"));
+        let is_valid = check_name(gid).is_ok() && item.len() <= 4 && item.parse::<u16>().is_ok();
+        let (gid, branch, is_undo) = (gid.into(), branch.into(), verb == "undo");
+        Some((Self { gid, branch, is_undo, serial }, BranchId::parse(id)?.run)).filter(|_| is_valid)
+    }
+
+    /// The gid, even if the rest is wrong.
+    pub(crate) fn gid_in(text: &str) -> &str {
+        text.split('/').next().unwrap_or_default()
+    }
+}
+
+impl WorkerResult {
+    /// What the machine is to learn; `None` if the function has not begun.
+    pub(super) fn returned(self) -> Option<Returned> {
+        let body = self.body.unwrap_or_else(|| "null".into());
+        let unreadable = || serde_json::from_str::<serde_json::Value>(&body).err();
+        let reply = match self.outcome {
+            WorkerOutcome::NotStarted => return None,
+            WorkerOutcome::Failed => Reply::Unknown(self.exception.unwrap_or_default().text()),
+            WorkerOutcome::Done => match unreadable() {
+                None => Reply::Done(Proof(body)),
+                Some(why) => Reply::Unknown(format!("its output is not JSON: {why}")),
+            },
+            WorkerOutcome::Refused => {
+                let message = match unreadable().is_none() && body.len() <= OUTPUT_BYTES_MAX {
+                    true => body,
+                    // As a string, each byte may take six.
+                    false => serde_json::Value::from(cut(&body, OUTPUT_BYTES_MAX / 8)).to_string(),
+                };
+                let (code, cause) = (SERVICE_REFUSED.into(), Cause::Business);
+                Reply::Refused(Refusal { code, message, cause })
+            }
+        };
+        Some(Returned { reply, needs_undo: self.needs_undo })
+    }
+}
+
+impl WorkerException {
+    /// Type and message on the first line, which is all that lists show, and then the stack.
+    fn text(&self) -> String {
+        let kind = if self.kind.is_empty() { "an error" } else { &self.kind };
+        let head = match self.message.trim() {
+            "" => kind.into(),
+            message => format!("{kind}: {message}"),
+        };
+        let whole = [&cut(&head, MESSAGE_BYTES_MAX), "\n", &self.stack].concat();
+        // PostgreSQL stores no NUL, and terminals obey other control characters.
+        let is_plain = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
+        let whole = whole.replace("\r\n", "\n").replace(|c| !is_plain(c), " ");
+        cut(whole.trim_end(), EXCEPTION_BYTES_MAX)
+    }
+}
+
+fn cut(text: &str, bytes_max: usize) -> String {
+    match text.len() <= bytes_max {
+        true => text.into(),
+        false => format!("{}…", &text[..text.floor_char_boundary(bytes_max - '…'.len_utf8())]),
+    }
+}
