@@ -257,6 +257,25 @@ public final class Handfast {
   }
 
   /**
+   * Aborts a run that is not decided: workers interrupt its functions, and its steps are undone. It
+   * returns once the run has aborted, for whichever reason, and is safe to repeat.
+   *
+   * @throws ProblemException with the code {@code wrong_state} if the run has committed, or has
+   *     reached its point of no return
+   */
+  public void cancel(String gid, String reason) {
+    Response response =
+        calls.post(NodeCalls.pathOf(gid) + ":abort", Map.of("reason", reason), Duration.ZERO);
+    if (Outcome.of(gid, response).isAborted()) {
+      return;
+    }
+    NodeCalls.decode(response, "POST");
+    if (!calls.await(gid, Duration.ZERO).isAborted()) {
+      throw new UnknownOutcomeException(gid, "the node has not confirmed the abort");
+    }
+  }
+
+  /**
    * Cancels a delayed delivery. It is safe to repeat.
    *
    * @throws ProblemException with the code {@code too_late} if the delivery may have left

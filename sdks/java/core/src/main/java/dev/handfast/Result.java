@@ -1,10 +1,14 @@
 package dev.handfast;
 
+import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.barrier.Outputs;
+import dev.handfast.saga.Output;
 import java.lang.reflect.Type;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.stream.Stream;
 import org.jspecify.annotations.NullMarked;
@@ -53,12 +57,55 @@ public final class Result {
   /** The output as a generic type. */
   @NullUnmarked
   public <T> T output(String branch, Type type) {
+    return codec.read(outputJson(branch), type);
+  }
+
+  /**
+   * The output of a branch of a saga in code, as a later function would get it. It is null if there
+   * is none.
+   *
+   * @throws IllegalStateException if it was too long to be kept
+   */
+  @NullUnmarked
+  public <T> T output(Output<T> branch) {
+    return read(Json.parse(outputJson(branch.name())), branch);
+  }
+
+  /**
+   * As {@link #output(Output)}, for a branch with {@code forEach}. It is empty if that was skipped.
+   */
+  @NullUnmarked
+  public <T> List<T> outputs(Output<T> branch) {
+    Object tree = Objects.requireNonNullElse(Json.parse(outputJson(branch.name())), List.of());
+    checkIsWhole(tree, branch);
+    if (!(tree instanceof List<?> items)) {
+      throw new IllegalArgumentException("`" + branch.name() + "` has no forEach: use output()");
+    }
+    return items.stream().map(item -> read(item, branch)).toList();
+  }
+
+  @NullUnmarked
+  private <T> T read(Object tree, Output<T> branch) {
+    if (tree == null || branch.type() == Void.class || Outputs.isNothing(tree)) {
+      return null;
+    }
+    checkIsWhole(tree, branch);
+    return codec.lossless().read(Json.write(tree), branch.type());
+  }
+
+  private static void checkIsWhole(Object tree, Output<?> branch) {
+    if (Outputs.isOmitted(tree)) {
+      throw new IllegalStateException("`" + branch.name() + "`: " + Outputs.WHY_OMITTED);
+    }
+  }
+
+  private String outputJson(String branch) {
     JsonObject found = Outcome.branchOf(view, branch);
     if (found == null) {
       throw new IllegalArgumentException(
           "the result of transaction " + gid + " has no branch `" + branch + "`");
     }
-    return codec.read(Outcome.outputOf(found), type);
+    return Outcome.outputOf(found);
   }
 
   /**

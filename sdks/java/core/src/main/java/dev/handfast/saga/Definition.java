@@ -2,7 +2,11 @@ package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
+import dev.handfast.service.Database;
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -11,6 +15,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 
 /** The checked definition of a saga in code, with the branches that all SDKs build. */
 final class Definition {
@@ -44,7 +49,7 @@ final class Definition {
           firstFunctions.add(function);
         }
         readOutputs.addAll(function.needs);
-        if (function.hasUndo()) {
+        if (function.undoTakesOutput()) {
           readOutputs.add(function);
         }
         functions.put(function.name, function);
@@ -52,6 +57,17 @@ final class Definition {
       branches.put(branch, fields);
     }
     checkTypes();
+  }
+
+  /** Returns the definitions by labels such as {@code order@1}, in the order of their versions. */
+  static Map<String, Definition> serveAll(Collection<? extends Saga<?>> sagas, JsonCodec codec) {
+    Map<String, Definition> definitions = new LinkedHashMap<>();
+    for (Saga<?> saga : sagas.stream().sorted(Comparator.comparing(Saga::version)).toList()) {
+      if (definitions.put(saga.toString(), saga.serve(codec)) != null) {
+        throw new IllegalArgumentException("saga " + saga + " is declared twice");
+      }
+    }
+    return definitions;
   }
 
   private void checkTypes() {
@@ -95,8 +111,11 @@ final class Definition {
     return readOutputs.contains(branch);
   }
 
-  static String route(String prefix, String saga, long version, String step) {
-    return "POST " + prefix + "/" + saga + "/" + version + "/" + step;
+  /** The databases in which a worker keeps the barrier of these functions. */
+  Stream<Database> barrierDatabases() {
+    return functions.values().stream()
+        .filter(function -> !(function instanceof ExternalStep) && function.database != null)
+        .map(function -> function.database);
   }
 
   private void addCalls(SagaFunction<?, ?> function, Map<String, Object> fields) {
@@ -109,19 +128,65 @@ final class Definition {
     if (function.hasUndo() && Boolean.TRUE.equals(fields.get("no_return"))) {
       throw mistake("the undo of `" + function.name + "` would never run: remove it");
     }
-    String route = route(saga.prefix, saga.name(), saga.version(), function.name);
-    Map<String, Object> call = Map.of("call", route, "body", bodyOf(function, fields));
-    fields.put("do", call);
+    String call = saga.callOf(saga.name(), saga.version(), function.name);
+    Map<String, Object> body = bodyOf(function, fields);
+    fields.put("resource", saga.resource);
+    fields.put("do", Map.of("call", call, "body", body));
     if (function.hasUndo()) {
-      fields.put("undo", call);
+      fields.put("undo", Map.of("call", call, "body", undoBodyOf(function, body)));
     }
-    if (!(function instanceof Delivery)) {
+    if (saga.runsInWorkers()) {
+      addTimeouts(function, fields);
+    } else if (!(function instanceof Delivery)) {
       Map<Object, Object> retry = new LinkedHashMap<>();
       retry.put("attempts", STEP_ATTEMPTS);
       retry.put("within_ms", STEP_WITHIN_MS);
       retry.putAll((Map<?, ?>) fields.getOrDefault("retry", Map.of()));
       fields.put("retry", retry);
     }
+  }
+
+  private void addTimeouts(SagaFunction<?, ?> function, Map<String, Object> fields) {
+    if (function.undoTimeout != null && !function.hasUndo()) {
+      throw mistake("`" + function.name + "` has an undoTimeout, but no undo");
+    }
+    if (!addTimeout(fields, "retry", function.timeout)
+        || !addTimeout(fields, "undo_retry", function.undoTimeout)) {
+      throw mistake("`" + function.name + "` has a timeout, and `call` in its retry: remove that");
+    }
+    if (function.hasUndo()) {
+      addTimeout(fields, "undo_retry", function.timeout);
+    }
+  }
+
+  /** Returns false, and changes nothing, if the schedule has a timeout already. */
+  private static boolean addTimeout(Map<String, Object> fields, String schedule, Duration timeout) {
+    if (timeout == null) {
+      return true;
+    }
+    var retry =
+        new LinkedHashMap<Object, Object>((Map<?, ?>) fields.getOrDefault(schedule, Map.of()));
+    fields.put(schedule, retry);
+    return retry.putIfAbsent("call_ms", timeout.toMillis()) == null;
+  }
+
+  /** In a worker, an external step has no barrier that would keep its output. */
+  private Map<String, Object> undoBodyOf(SagaFunction<?, ?> step, Map<String, Object> doBody) {
+    Map<String, Object> body = new LinkedHashMap<>(doBody);
+    if (saga.runsInWorkers()
+        && step instanceof ExternalStep
+        && step.undoTakesOutput()
+        && step.type != Void.class) {
+      body.put("output", templateOf(step.name, true));
+    }
+    return body;
+  }
+
+  private String templateOf(String output, boolean mayBeMissing) {
+    boolean hasDot = output.contains(".");
+    // Stored definitions of the route have no `?` after a name with a dot, and must stay the same.
+    String mark = mayBeMissing && (!hasDot || saga.runsInWorkers()) ? "?" : "";
+    return "{{" + (hasDot ? "outputs[\"" + output + "\"]" : output) + mark + "}}";
   }
 
   private Map<String, Object> bodyOf(SagaFunction<?, ?> function, Map<String, Object> fields) {
@@ -132,9 +197,7 @@ final class Definition {
       if (!branches.containsKey(need) || "deliver".equals(branches.get(need).get("kind"))) {
         throw mistake("`" + function.name + "` needs an output that no earlier branch has");
       }
-      String name = nameOf(need);
-      String plain = isAfterAbort ? name + "?" : name;
-      outputs.put(name, "{{" + (name.contains(".") ? "outputs[\"" + name + "\"]" : plain) + "}}");
+      outputs.put(nameOf(need), templateOf(nameOf(need), isAfterAbort));
       body.put("outputs", outputs);
     }
     if (fields.containsKey("for_each")) {
@@ -157,6 +220,10 @@ final class Definition {
 
   JsonCodec codec() {
     return codec;
+  }
+
+  boolean hasFunctions() {
+    return !functions.isEmpty();
   }
 
   /** Returns null if no function has this name. */

@@ -6,6 +6,7 @@ import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
 import java.sql.Connection;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
@@ -22,9 +23,25 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
     void run(Connection connection, SagaCall<I> call) throws Exception;
   }
 
-  Delivery(Saga<I> saga, String name, Branch plain, Database database, Action<I> action) {
-    super(saga, name, plain, Void.class, database);
+  private Delivery(Saga<I> saga, Branch plain, Database database, Action<I> action) {
+    super(saga, plain.name(), plain, Void.class, database);
     this.action = Objects.requireNonNull(action, "action");
+  }
+
+  static <I> Delivery<I> inDatabase(
+      Saga<I> saga, Branch plain, Database database, Action<I> action) {
+    return new Delivery<>(saga, plain, Objects.requireNonNull(database, "database"), action);
+  }
+
+  static <I> Delivery<I> withoutDatabase(Saga<I> saga, Branch plain, Effect<I> action) {
+    Objects.requireNonNull(action, "action");
+    return new Delivery<>(saga, plain, null, (connection, call) -> action.run(call));
+  }
+
+  /** Sets after how long a worker interrupts the function. The default is 10 minutes. */
+  public Delivery<I> timeout(Duration time) {
+    timeout = checkTimeout(time);
+    return this;
   }
 
   /** Names the earlier branches whose outputs it reads. */
@@ -47,12 +64,24 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
   @Override
   Settled answer(ServiceCall call, Barrier barrier, Supplier<SagaCall<I>> arguments)
       throws Exception {
+    if (database == null) {
+      return answerDirectly(barrier, () -> run(null, arguments.get()));
+    }
     return barrier.settle(
         call,
         null,
         (connection, begunAnswer) -> {
-          action.run(connection, arguments.get());
-          return SagaFunction::doneWithoutOutput;
+          Settled done = run(connection, arguments.get());
+          return () -> done;
+        });
+  }
+
+  private Settled run(Connection connection, SagaCall<I> call) throws Exception {
+    return call.cancellation.call(
+        connection,
+        () -> {
+          action.run(connection, call);
+          return doneWithoutOutput();
         });
   }
 }

@@ -6,6 +6,7 @@ import dev.handfast.internal.barrier.ExternalAttempt;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
@@ -20,6 +21,7 @@ import java.util.function.UnaryOperator;
 public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   private final Action<I, O> action;
   private Undo<I, O> undo;
+  private boolean undoTakesOutput;
 
   @FunctionalInterface
   public interface Action<I, O> {
@@ -40,6 +42,29 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   public ExternalStep<I, O> undo(Undo<I, O> undo) {
     saga.checkNotServed();
     this.undo = Objects.requireNonNull(undo, "undo");
+    undoTakesOutput = true;
+    return this;
+  }
+
+  /** Sets an undo that needs no output. It looks for the effect by the key, and may find none. */
+  public ExternalStep<I, O> undo(Effect<I> undo) {
+    Objects.requireNonNull(undo, "undo");
+    undo((call, output) -> undo.run(call));
+    undoTakesOutput = false;
+    return this;
+  }
+
+  /**
+   * Sets after how long a worker interrupts the function or its undo. The default is 10 minutes.
+   */
+  public ExternalStep<I, O> timeout(Duration time) {
+    timeout = checkTimeout(time);
+    return this;
+  }
+
+  /** Gives the undo another {@link #timeout}. */
+  public ExternalStep<I, O> undoTimeout(Duration time) {
+    undoTimeout = checkTimeout(time);
     return this;
   }
 
@@ -61,19 +86,45 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   }
 
   @Override
+  boolean undoTakesOutput() {
+    return undoTakesOutput;
+  }
+
+  @Override
   Settled answer(ServiceCall call, Barrier barrier, Supplier<SagaCall<I>> arguments)
       throws Exception {
+    if (saga.runsInWorkers()) {
+      // The node keeps the attempts apart, and runs the undo after a refusal.
+      return answerDirectly(
+          barrier,
+          () -> {
+            SagaCall<I> decoded = arguments.get();
+            return call.kind().equals("do")
+                ? runDo(decoded)
+                : runUndo(decoded, decoded.ownOutput());
+          });
+    }
     Supplier<Callable<Settled>> decodedAction =
         () -> {
           SagaCall<I> decoded = arguments.get();
-          return () -> done(action.run(decoded), decoded.definition);
+          return () -> runDo(decoded);
         };
-    ExternalAttempt.Undo encodedUndo =
-        output -> {
-          undo.run(arguments.get(), Optional.ofNullable(outputIn(output, barrier.codec())));
-          return doneWithoutOutput();
-        };
+    ExternalAttempt.Undo encodedUndo = output -> runUndo(arguments.get(), output);
     return new ExternalAttempt(barrier, call, decodedAction, hasUndo() ? encodedUndo : null)
         .settle();
+  }
+
+  private Settled runDo(SagaCall<I> call) throws Exception {
+    return done(call.cancellation.call(null, () -> action.run(call)), call.definition);
+  }
+
+  private Settled runUndo(SagaCall<I> call, byte[] json) throws Exception {
+    O output = undoTakesOutput ? outputIn(json, call.definition.codec()) : null;
+    return call.cancellation.call(
+        null,
+        () -> {
+          undo.run(call, Optional.ofNullable(output));
+          return doneWithoutOutput();
+        });
   }
 }

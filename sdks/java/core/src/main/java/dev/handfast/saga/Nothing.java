@@ -1,6 +1,7 @@
 package dev.handfast.saga;
 
 import dev.handfast.internal.Json;
+import dev.handfast.internal.barrier.Outputs;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -9,9 +10,6 @@ import java.util.stream.Stream;
 
 /** The output of a step of the type {@code Void}. It depends on the saga's conditions. */
 final class Nothing {
-  /** Is not null for a condition, and is null for a function. */
-  private static final Map<String, Object> MARK = Map.of("handfast.nothing", true);
-
   private static final Pattern NULL = Pattern.compile("\\bnull\\b");
   private static final Pattern ABOUT_STEP =
       Pattern.compile("\\b(?:refused|refusal|response)\\([^)]*\\)");
@@ -19,10 +17,6 @@ final class Nothing {
       Pattern.compile("\\boutputs(?:\\.(\\w+)|\\[\\s*[\"']([^\"']+)[\"']\\s*\\])");
 
   private Nothing() {}
-
-  static boolean isMark(Object tree) {
-    return MARK.equals(tree);
-  }
 
   /** Returns JSON: null, unless a condition would then take the step for one that has not run. */
   static String outputFor(Map<String, Object> step, Collection<Map<String, Object>> branches) {
@@ -47,7 +41,7 @@ final class Nothing {
     // Any other step has run, unless the run has aborted, so the question is about its value.
     boolean mayBeLeftOut =
         isOptional || askers.stream().allMatch(branch -> "aborted".equals(branch.get("when")));
-    return !askers.isEmpty() && mayBeLeftOut ? Json.write(MARK) : "null";
+    return !askers.isEmpty() && mayBeLeftOut ? Json.write(Outputs.NOTHING) : "null";
   }
 
   /** All strings, with each output under its plain name. */

@@ -7,13 +7,21 @@ import java.util.Map;
 
 /**
  * Stands for the output of a saga's branch. A later function that lists it among its needs reads it
- * with {@link SagaCall#output}.
+ * with {@link SagaCall#output}, and the caller with {@link Run#output}.
  */
 public abstract sealed class Output<O> permits Output.OfBranch, SagaFunction {
   final Class<O> type;
 
   Output(Class<O> type) {
     this.type = type;
+  }
+
+  /** The name of the branch. */
+  public abstract String name();
+
+  /** The type of the output, or with {@code forEach} that of each item's output. */
+  public final Class<O> type() {
+    return type;
   }
 
   /** Returns the branch as the definition has it, but without the calls of a function. */
@@ -26,6 +34,11 @@ public abstract sealed class Output<O> permits Output.OfBranch, SagaFunction {
     OfBranch(Branch branch, Class<O> type) {
       super(type);
       this.branch = branch;
+    }
+
+    @Override
+    public String name() {
+      return branch.name();
     }
 
     @Override

@@ -23,7 +23,7 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     List<Definition> fresh = new ArrayList<>(definitions.values());
     List<UnservedRuns> newer = new ArrayList<>();
     List<UnservedRuns> missing = new ArrayList<>();
-    for (JsonObject line : storedSagas()) {
+    for (JsonObject line : list("/v1/sagas")) {
       String name = line.text("name");
       for (Object number : line.list("versions")) {
         int version = ((Number) number).intValue();
@@ -38,25 +38,53 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
         List<String> steps = gids.isEmpty() ? List.of() : functionsHere(name, version);
         if (!steps.isEmpty()) {
           var runs = new UnservedRuns(name, version, steps, gids);
-          (isNewer(name, version) ? newer : missing).add(runs);
+          (mayBeServedElsewhere(name, version) ? newer : missing).add(runs);
         }
       }
     }
     if (!missing.isEmpty()) {
       throw new MissingHandlersException(missing);
     }
+    checkResources(fresh);
     newer.forEach(runs -> LOG.log(Level.WARNING, "another instance must serve a saga: " + runs));
     fresh.forEach(this::store);
     return List.copyOf(newer);
   }
 
-  private List<JsonObject> storedSagas() {
-    Response response =
-        Internals.get().transport(client).send(NodeRequest.of("GET", "/v1/sagas", null));
+  /**
+   * The node would store a saga whose resource it lacks. Stored sagas are not checked, because a
+   * token that only runs them may see no resources.
+   */
+  private void checkResources(List<Definition> fresh) {
+    List<Saga<?>> sagas =
+        fresh.stream().filter(Definition::hasFunctions).<Saga<?>>map(Definition::saga).toList();
+    if (sagas.isEmpty()) {
+      return;
+    }
+    List<String> known = list("/v1/resources").stream().map(it -> it.text("name")).toList();
+    for (Saga<?> saga : sagas) {
+      if (!known.contains(saga.resource)) {
+        throw new IllegalStateException(
+            "saga %s has the resource `%s`, which the node lacks or the token may not use:"
+                    .formatted(saga, saga.resource)
+                + " configure it at the node, or use one of "
+                + known);
+      }
+    }
+  }
+
+  private List<JsonObject> list(String path) {
+    Response response = Internals.get().transport(client).send(NodeRequest.of("GET", path, null));
     // This response is a list, and only objects can be decoded.
-    String body = "{\"sagas\":" + response.body() + "}";
+    String body = "{\"items\":" + response.body() + "}";
     var wrapped = new Response(response.status(), body, response.problem(), response.why(), false);
-    return Internals.get().decode(wrapped, "GET").objects("sagas");
+    return Internals.get().decode(wrapped, "GET").objects("items");
+  }
+
+  /** The node gives a worker only the versions that it has, so workers may lack any. */
+  private boolean mayBeServedElsewhere(String name, int version) {
+    return definitions.values().stream().allMatch(own -> own.saga().runsInWorkers())
+        || isNewer(name, version);
   }
 
   private boolean isNewer(String name, int version) {
@@ -94,8 +122,10 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
       Object route = branch.get("do") instanceof Map<?, ?> call ? call.get("call") : null;
       if (definitions.values().stream()
           .map(Definition::saga)
+          // Applications that have nothing in common share a resource of workers.
+          .filter(saga -> !saga.runsInWorkers() || saga.name().equals(name))
           .filter(saga -> saga.resource.equals(branch.get("resource")))
-          .anyMatch(saga -> Definition.route(saga.prefix, name, version, step).equals(route))) {
+          .anyMatch(saga -> saga.callOf(name, version, step).equals(route))) {
         steps.add(step);
       }
     }

@@ -26,7 +26,8 @@ import java.util.stream.Stream;
 
 /**
  * One version of a saga whose steps are functions. Declare it in one thread, and serve it with a
- * {@link SagaHandler}; from then on it cannot change, and any thread may start runs.
+ * {@link Worker}, or with a {@link SagaHandler} if it has a resource; from then on it cannot
+ * change, and any thread may start runs.
  *
  * <p>A function throws {@link dev.handfast.service.Refused} to abort the run. After any other
  * exception it is called again.
@@ -37,34 +38,50 @@ public final class Saga<I> {
   /** The path below which functions are served by default. */
   public static final String DEFAULT_PREFIX = "/handfast/sagas";
 
+  private static final String DEFAULT_WORKERS = "workers";
   private static final Pattern NAME = Pattern.compile("(?!\\.\\.?$)[\\w.-]{1,64}");
   private static final Pattern PREFIX = Pattern.compile("(/\\.*[\\w~-][\\w.~-]*)+");
 
-  final String resource;
   final Class<I> inputType;
   final List<Output<?>> branches = new ArrayList<>();
   final Map<String, Object> settings = new LinkedHashMap<>();
   String prefix = DEFAULT_PREFIX;
+  String resource;
 
   private final String name;
   private final int version;
+  private final boolean runsInWorkers;
   private volatile boolean isServed;
 
+  /** The resource is null for workers. */
   private Saga(String name, int version, String resource, Class<I> inputType) {
     this.name = checkName(name);
     this.version = version;
-    this.resource = Objects.requireNonNull(resource, "resource");
+    this.runsInWorkers = resource == null;
+    this.resource = runsInWorkers ? DEFAULT_WORKERS : resource;
     this.inputType = inputType;
   }
 
   /**
-   * Begins a declaration.
+   * Begins the declaration of a saga whose functions run in a {@link Worker}.
    *
    * @param version counts from 1. Raise it when you change the branches, their needs or their types
-   * @param resource the name under which the node knows this service
    * @param input a record, from which the input's schema is derived; or {@code Map} for any object
    */
+  public static <I> Saga<I> of(String name, int version, Class<I> input) {
+    return declare(name, version, null, input);
+  }
+
+  /**
+   * As {@link #of(String, int, Class)}, but the node calls the functions at a {@link SagaHandler}.
+   *
+   * @param resource the name under which the node knows this service
+   */
   public static <I> Saga<I> of(String name, int version, String resource, Class<I> input) {
+    return declare(name, version, Objects.requireNonNull(resource, "resource"), input);
+  }
+
+  private static <I> Saga<I> declare(String name, int version, String resource, Class<I> input) {
     if (version < 1) {
       throw new IllegalArgumentException("the version of a saga counts from 1");
     }
@@ -106,9 +123,33 @@ public final class Saga<I> {
     return version;
   }
 
+  /** Whether it was declared without a resource. */
+  public boolean runsInWorkers() {
+    return runsInWorkers;
+  }
+
+  /** Names another resource of workers than {@code workers}, such as that of a team. */
+  public Saga<I> workers(String resource) {
+    checkNotServed();
+    requireWorkers("`workers`", "remove one of the two");
+    this.resource = checkName(resource);
+    return this;
+  }
+
+  void requireWorkers(String feature, String cure) {
+    if (!runsInWorkers) {
+      throw new IllegalArgumentException(
+          "saga %s has the resource `%s`, and %s is only for a saga without one: %s"
+              .formatted(this, resource, feature, cure));
+    }
+  }
+
   /** Replaces {@link #DEFAULT_PREFIX}. */
   public Saga<I> prefix(String path) {
     checkNotServed();
+    if (runsInWorkers) {
+      throw new IllegalArgumentException("saga " + this + " runs in workers, so it has no prefix");
+    }
     if (!PREFIX.matcher(path).matches()) {
       throw new IllegalArgumentException("the prefix must be a path such as " + DEFAULT_PREFIX);
     }
@@ -165,6 +206,7 @@ public final class Saga<I> {
   /** Appends a step that changes the database and nothing else, and has an output. */
   public <O> TransactionStep<I, O> transaction(
       String name, Class<O> output, Database database, TransactionStep.Action<I, O> action) {
+    Objects.requireNonNull(database, "database");
     return append(new TransactionStep<>(this, checkName(name), output, database, action));
   }
 
@@ -183,25 +225,57 @@ public final class Saga<I> {
   }
 
   /**
-   * Appends a step with any other effect. The database only keeps its row of the barrier.
+   * Appends a step with any other effect. The database only keeps its row of the barrier, and a
+   * worker does not use it.
    *
    * @param output {@code Void.class} if the action returns null
    */
   public <O> ExternalStep<I, O> external(
       String name, Class<O> output, Database database, ExternalStep.Action<I, O> action) {
+    Objects.requireNonNull(database, "database");
     return append(new ExternalStep<>(this, checkName(name), output, database, action));
+  }
+
+  /** Appends a step with any effect, such as a charge, that has an output. It needs workers. */
+  public <O> ExternalStep<I, O> external(
+      String name, Class<O> output, ExternalStep.Action<I, O> action) {
+    return append(new ExternalStep<>(this, checkName(name), output, null, action));
+  }
+
+  /** Appends a step with any effect, and no output. It needs workers. */
+  public ExternalStep<I, Void> external(String name, Effect<I> action) {
+    Objects.requireNonNull(action, "action");
+    return external(
+        name,
+        Void.class,
+        call -> {
+          action.run(call);
+          return null;
+        });
   }
 
   /** Appends a function that runs after the commit. */
   public Delivery<I> afterCommit(String name, Database database, Delivery.Action<I> action) {
-    Branch branch = Branch.delivery(checkName(name), resource);
-    return append(new Delivery<>(this, name, branch, database, action));
+    return append(Delivery.inDatabase(this, delivery(name), database, action));
+  }
+
+  /** Appends a function that runs at least once after the commit. It needs workers. */
+  public Delivery<I> afterCommit(String name, Effect<I> action) {
+    return append(Delivery.withoutDatabase(this, delivery(name), action));
   }
 
   /** Appends a function that runs after an abort and its undos. */
   public Delivery<I> afterAbort(String name, Database database, Delivery.Action<I> action) {
-    Branch branch = Branch.delivery(checkName(name), resource).when("aborted");
-    return append(new Delivery<>(this, name, branch, database, action));
+    return append(Delivery.inDatabase(this, delivery(name).when("aborted"), database, action));
+  }
+
+  /** Appends a function that runs at least once after an abort and its undos. It needs workers. */
+  public Delivery<I> afterAbort(String name, Effect<I> action) {
+    return append(Delivery.withoutDatabase(this, delivery(name).when("aborted"), action));
+  }
+
+  private Branch delivery(String name) {
+    return Branch.delivery(checkName(name), resource);
   }
 
   /** Appends a branch that is no function, such as a wait, or a call to another service. */
@@ -230,7 +304,12 @@ public final class Saga<I> {
 
   /** Tells the node that only the SDK's marked responses are results of the functions. */
   Map<String, String> markedRoute() {
-    return Map.of("Handfast-Marked-Route", prefix);
+    return runsInWorkers ? Map.of() : Map.of("Handfast-Marked-Route", prefix);
+  }
+
+  /** The call of a function of any saga that is served as this one is. */
+  String callOf(String saga, long version, String step) {
+    return (runsInWorkers ? "RUN " : "POST " + prefix) + "/" + saga + "/" + version + "/" + step;
   }
 
   Definition serve(JsonCodec codec) {
@@ -260,6 +339,11 @@ public final class Saga<I> {
   /** As {@link #run}, but returns the gid as soon as the node has the run. */
   public String start(Handfast client, String gid, I input) {
     return begin(client, gid, input, client::startSaga);
+  }
+
+  /** As {@link #start}, but returns the run, to wait for without a limit, signal or cancel. */
+  public Run submit(Handfast client, String gid, I input) {
+    return Run.of(client, start(client, gid, input));
   }
 
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {

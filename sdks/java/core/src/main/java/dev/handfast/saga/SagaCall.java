@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.lang.invoke.MethodType;
@@ -18,6 +19,7 @@ import java.util.function.Supplier;
 /** What each function of a saga gets. A value that does not fit its type refuses the step. */
 public final class SagaCall<I> {
   final Definition definition;
+  final Cancellation cancellation;
   private final SagaFunction<I, ?> function;
   private final ServiceCall call;
   private final JsonCodec codec;
@@ -32,7 +34,12 @@ public final class SagaCall<I> {
    */
   public record Reason(String code, String message, String branch, String body) {}
 
-  SagaCall(Definition definition, SagaFunction<I, ?> function, ServiceCall call) {
+  SagaCall(
+      Definition definition,
+      SagaFunction<I, ?> function,
+      ServiceCall call,
+      Cancellation cancellation) {
+    this.cancellation = cancellation;
     this.definition = definition;
     this.function = function;
     this.call = call;
@@ -68,6 +75,25 @@ public final class SagaCall<I> {
    */
   public String key() {
     return call.gid() + "/" + call.branch();
+  }
+
+  /** The number of this attempt, from 1. It can repeat after a restart of the node. */
+  public int attempt() {
+    String number = call.header("Handfast-Attempt");
+    return number.isEmpty() ? 1 : Integer.parseInt(number);
+  }
+
+  /**
+   * Why the worker has interrupted the function's thread, if it has. A function that returns all
+   * the same is done, except that a transaction step is rolled back.
+   */
+  public Optional<StopReason> stopReason() {
+    return cancellation.reason();
+  }
+
+  /** The JSON of the step's output that the node has sent to its undo, or null. */
+  byte[] ownOutput() {
+    return body.get("output") == null ? null : Json.write(body.get("output")).getBytes(UTF_8);
   }
 
   /** The output of a branch among the function's needs. If there is none, the step is refused. */
@@ -140,7 +166,7 @@ public final class SagaCall<I> {
           "`" + name + "`: use outputs() for a branch with forEach, and output() for any other");
     }
     Object tree = body.get("outputs") instanceof Map<?, ?> outputs ? outputs.get(name) : null;
-    return Nothing.isMark(tree) ? Optional.empty() : Optional.ofNullable(tree);
+    return Outputs.isNothing(tree) ? Optional.empty() : Optional.ofNullable(tree);
   }
 
   private <O> O readOutput(Object tree, Output<O> branch) {
@@ -148,6 +174,9 @@ public final class SagaCall<I> {
       return null;
     }
     String name = definition.nameOf(branch);
+    if (Outputs.isOmitted(tree)) {
+      throw badInput(name, Outputs.WHY_OMITTED);
+    }
     CodecValues values = new CodecValues(codec);
     Function<Object, O> read = json -> values.read(Json.write(json), branch.type);
     // A refused undo or delivery is stuck, so only a step refuses the default in an output.

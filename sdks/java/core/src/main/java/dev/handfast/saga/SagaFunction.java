@@ -13,16 +13,20 @@ import dev.handfast.internal.barrier.Settled.Verdict;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
 import dev.handfast.service.ServiceCall;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.Callable;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
 /** What steps and deliveries of a saga have in common. */
 abstract sealed class SagaFunction<I, O> extends Output<O>
     permits TransactionStep, ExternalStep, Delivery {
+  private static final Duration TIMEOUT_MAX = Duration.ofDays(1);
+
   final Saga<I> saga;
   final String name;
   final List<Output<?>> needs = new ArrayList<>();
@@ -30,7 +34,13 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   /** The branch without the application's options. */
   final Branch plain;
 
-  private final Database database;
+  /** Null for a function in a worker that needs none. */
+  final Database database;
+
+  // Null leaves the default to the node.
+  Duration timeout;
+  Duration undoTimeout;
+
   private Branch branch;
 
   SagaFunction(Saga<I> saga, String name, Branch plain, Class<O> type, Database database) {
@@ -39,17 +49,52 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     this.name = name;
     this.plain = plain;
     this.branch = plain;
-    this.database = Objects.requireNonNull(database, "database");
+    this.database = database;
+    if (database == null) {
+      saga.requireWorkers("a function without a database", "give `" + name + "` a Database");
+    }
+  }
+
+  @Override
+  public final String name() {
+    return name;
   }
 
   abstract boolean hasUndo();
+
+  boolean undoTakesOutput() {
+    return hasUndo();
+  }
 
   /** Answers a do or undo. The arguments are read behind the barrier, which records a refusal. */
   abstract Settled answer(ServiceCall call, Barrier barrier, Supplier<SagaCall<I>> arguments)
       throws Exception;
 
-  final Barrier barrier(JsonCodec codec) {
-    return new Barrier(database.dataSource(), codec);
+  /** Runs a call, on the route or in a worker, and throws if the function fails. */
+  final Handler.Response respond(Definition definition, ServiceCall call, Cancellation cancellation)
+      throws Exception {
+    var barrier = new Barrier(database == null ? null : database.dataSource(), definition.codec());
+    return answer(call, barrier, () -> new SagaCall<>(definition, this, call, cancellation))
+        .toResponse();
+  }
+
+  /** Answers a call in a worker that has no barrier. */
+  static Settled answerDirectly(Barrier barrier, Callable<Settled> function) throws Exception {
+    try {
+      return function.call();
+    } catch (RuntimeException e) {
+      return barrier.refusalIn(e);
+    }
+  }
+
+  final Duration checkTimeout(Duration time) {
+    saga.checkNotServed();
+    saga.requireWorkers(
+        "a timeout", "the route cannot stop `" + name + "`, and Retry.call limits the node's wait");
+    if (time.compareTo(TIMEOUT_MAX) > 0 || time.toMillis() < 1) {
+      throw new IllegalArgumentException("the timeout of `" + name + "` must be 1 ms to 1 day");
+    }
+    return time;
   }
 
   final void addNeeds(Output<?>[] outputs) {
@@ -99,6 +144,10 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     String json = new String(begunAnswer, UTF_8);
     return SagaCall.refusingMisfit(
         name,
-        () -> Nothing.isMark(Json.parse(json)) ? null : new CodecValues(codec).read(json, type));
+        () -> {
+          Object tree = Json.parse(json);
+          boolean isMark = Outputs.isNothing(tree) || Outputs.isOmitted(tree);
+          return isMark ? null : new CodecValues(codec).read(json, type);
+        });
   }
 }

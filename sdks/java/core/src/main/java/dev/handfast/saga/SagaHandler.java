@@ -6,29 +6,31 @@ import dev.handfast.service.Handler;
 import dev.handfast.service.Service;
 import dev.handfast.service.ServiceCall;
 import java.util.Collection;
-import java.util.Comparator;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Serves the functions of all sagas of a process, at all paths below its {@link #prefixes()}. */
+/**
+ * Serves the functions of the sagas with a resource, at all paths below its {@link #prefixes()}.
+ */
 public final class SagaHandler implements Handler {
   private static final Pattern PATH = Pattern.compile("/([^/]+)/(\\d+)/([^/]+)$");
   private static final Map<String, String> NOT_STARTED = Responses.markForRetry("not-started");
 
   /** By labels such as {@code order@1}, in the order of their versions. */
-  private final Map<String, Definition> definitions = new LinkedHashMap<>();
+  private final Map<String, Definition> definitions;
 
   private final Handler checked;
 
   private SagaHandler(Service service, Collection<? extends Saga<?>> sagas) {
-    for (Saga<?> saga : sagas.stream().sorted(Comparator.comparing(Saga::version)).toList()) {
-      if (definitions.put(saga.toString(), saga.serve(service.codec())) != null) {
-        throw new IllegalArgumentException("saga " + saga + " is declared twice");
+    for (Saga<?> saga : sagas) {
+      if (saga.runsInWorkers()) {
+        throw new IllegalArgumentException(
+            "saga " + saga + " has no resource: give it to a Worker");
       }
     }
+    definitions = Definition.serveAll(sagas, service.codec());
     checked = service.withoutBarrier(this::respond);
   }
 
@@ -51,6 +53,7 @@ public final class SagaHandler implements Handler {
    *
    * @return the open runs of later versions, which other instances must serve. They are also logged
    * @throws MissingHandlersException if open runs need an earlier version, or another saga
+   * @throws IllegalStateException if the node lacks the resource of a new saga
    * @throws dev.handfast.ProblemException with {@code saga_version_taken} if a version is stored
    *     with another definition
    */
@@ -77,14 +80,6 @@ public final class SagaHandler implements Handler {
       return Responses.problem(
           425, NOT_STARTED, "missing_handler", title.formatted(call.kind(), path.group(3), label));
     }
-    return answer(definition, function, call);
-  }
-
-  private static <I> Response answer(
-      Definition definition, SagaFunction<I, ?> function, ServiceCall call) throws Exception {
-    var barrier = function.barrier(definition.codec());
-    return function
-        .answer(call, barrier, () -> new SagaCall<>(definition, function, call))
-        .toResponse();
+    return function.respond(definition, call, new Cancellation());
   }
 }

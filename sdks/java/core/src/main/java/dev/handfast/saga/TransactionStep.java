@@ -6,6 +6,7 @@ import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
 import java.sql.Connection;
+import java.time.Duration;
 import java.util.Objects;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
@@ -40,6 +41,20 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
     return this;
   }
 
+  /**
+   * Sets after how long a worker interrupts the function or its undo. The default is 10 minutes.
+   */
+  public TransactionStep<I, O> timeout(Duration time) {
+    timeout = checkTimeout(time);
+    return this;
+  }
+
+  /** Gives the undo another {@link #timeout}. */
+  public TransactionStep<I, O> undoTimeout(Duration time) {
+    undoTimeout = checkTimeout(time);
+    return this;
+  }
+
   /** Names the earlier branches whose outputs it reads. */
   public TransactionStep<I, O> needs(Output<?>... outputs) {
     addNeeds(outputs);
@@ -64,12 +79,19 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
         call,
         null,
         (connection, begunAnswer) -> {
-          if (call.kind().equals("undo")) {
-            undo.run(connection, arguments.get(), outputIn(begunAnswer, barrier.codec()));
-            return SagaFunction::doneWithoutOutput;
-          }
           SagaCall<I> decoded = arguments.get();
-          O output = action.run(connection, decoded);
+          Cancellation cancellation = decoded.cancellation;
+          if (call.kind().equals("undo")) {
+            O output = outputIn(begunAnswer, barrier.codec());
+            return cancellation.callUnlessStopped(
+                connection,
+                () -> {
+                  undo.run(connection, decoded, output);
+                  return SagaFunction::doneWithoutOutput;
+                });
+          }
+          O output =
+              cancellation.callUnlessStopped(connection, () -> action.run(connection, decoded));
           return () -> done(output, decoded.definition);
         });
   }

@@ -38,6 +38,7 @@ public final class Service {
   private final JsonCodec codec;
   private final Duration tolerance;
   private final int bodyBytesMax;
+  private final String rootPath;
 
   /** What a service does for a call, in a local transaction that it must not end. */
   @FunctionalInterface
@@ -62,15 +63,21 @@ public final class Service {
     Response respond(ServiceCall call) throws Exception;
   }
 
-  private Service(List<SecretKeySpec> keys, JsonCodec codec, Duration tolerance, int bodyBytesMax) {
+  private Service(
+      List<SecretKeySpec> keys,
+      JsonCodec codec,
+      Duration tolerance,
+      int bodyBytesMax,
+      String rootPath) {
     this.keys = keys;
     this.codec = Objects.requireNonNull(codec, "codec");
     this.tolerance = Objects.requireNonNull(tolerance, "tolerance");
     this.bodyBytesMax = bodyBytesMax;
+    this.rootPath = rootPath;
   }
 
   private static Service withKeys(List<SecretKeySpec> keys) {
-    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20);
+    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20, "");
   }
 
   /** Takes the resource's signing secret; and others, while a new one replaces an old one. */
@@ -86,12 +93,12 @@ public final class Service {
 
   /** Sets the codec for bodies and outputs. The default is {@link JsonCodec#detect()}. */
   public Service withJson(JsonCodec codec) {
-    return new Service(keys, codec, tolerance, bodyBytesMax);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
   }
 
   /** Sets how far the time of signing may be from now. The default is 5 minutes. */
   public Service withTolerance(Duration tolerance) {
-    return new Service(keys, codec, tolerance, bodyBytesMax);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
   }
 
   /** Limits the body of a call. The default is 2 MiB. */
@@ -99,7 +106,18 @@ public final class Service {
     if (bodyBytesMax < 0) {
       throw new IllegalArgumentException("the limit of a body cannot be negative");
     }
-    return new Service(keys, codec, tolerance, bodyBytesMax);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
+  }
+
+  /**
+   * Names the start of the path, such as {@code /shop}, that a proxy removes from the node's calls.
+   * The node signs the whole path.
+   */
+  public Service withRootPath(String path) {
+    if (!path.matches("(/[^/?#]+)*/?")) {
+      throw new IllegalArgumentException("the root path must be a path such as /shop");
+    }
+    return new Service(keys, codec, tolerance, bodyBytesMax, path.replaceFirst("/$", ""));
   }
 
   public JsonCodec codec() {
@@ -170,12 +188,23 @@ public final class Service {
       } catch (IOException e) {
         return Responses.rejected(408, "body_cut_off", "The body could not be read.");
       }
-      String wrong = keys.isEmpty() ? null : Signature.check(request, body, keys, tolerance);
+      String wrong = keys.isEmpty() ? null : checkSignature(request, body);
       if (wrong != null) {
         return Responses.rejected(401, "bad_signature", wrong);
       }
       return respond(request, body, responder);
     };
+  }
+
+  /** Returns what is wrong, or null. A framework may have put the root path back already. */
+  private String checkSignature(Handler.Request request, byte[] body) {
+    String wrong = Signature.check(request, body, keys, tolerance);
+    if (wrong == null || rootPath.isEmpty()) {
+      return wrong;
+    }
+    String target = rootPath + request.target();
+    var whole = new Handler.Request(request.method(), target, request.headers(), request.body());
+    return Signature.check(whole, body, keys, tolerance);
   }
 
   private Response respond(Handler.Request request, byte[] body, Responder responder) {

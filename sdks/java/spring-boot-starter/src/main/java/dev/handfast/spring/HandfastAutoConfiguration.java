@@ -7,6 +7,7 @@ import dev.handfast.jackson.Jackson3Codec;
 import dev.handfast.lock.Locks;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
+import dev.handfast.saga.Worker;
 import dev.handfast.service.Service;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -168,22 +169,59 @@ public final class HandfastAutoConfiguration {
   static Service handfastService(HandfastProperties properties, JsonCodec codec) {
     String old = properties.oldSigningSecret();
     String[] others = old == null ? new String[0] : new String[] {old};
-    return Service.signed(properties.signingSecret(), others).withJson(codec);
+    return Service.signed(properties.signingSecret(), others)
+        .withJson(codec)
+        .withRootPath(properties.rootPath());
   }
 
+  /** There is no such bean if all sagas run in workers. */
   @Bean
   @ConditionalOnBean(Saga.class)
   @ConditionalOnMissingBean
-  static SagaHandler handfastSagas(Service service, List<Saga<?>> sagas) {
-    return SagaHandler.of(service, sagas);
+  static SagaHandler handfastSagas(ObjectProvider<Service> service, List<Saga<?>> sagas) {
+    List<Saga<?>> onRoute = sagas.stream().filter(saga -> !saga.runsInWorkers()).toList();
+    return onRoute.isEmpty() ? null : SagaHandler.of(service.getObject(), onRoute);
+  }
+
+  /** There is no such bean if no saga runs in workers. */
+  @Bean
+  @ConditionalOnBean(Saga.class)
+  @ConditionalOnMissingBean
+  @ConditionalOnProperty(name = "handfast.worker.enabled", matchIfMissing = true)
+  static Worker handfastWorker(
+      ObjectProvider<Handfast> client, List<Saga<?>> sagas, HandfastProperties properties) {
+    List<Saga<?>> inWorkers = sagas.stream().filter(Saga::runsInWorkers).toList();
+    if (inWorkers.isEmpty()) {
+      return null;
+    } else if (client.getIfAvailable() == null) {
+      throw new IllegalStateException(
+          "The worker for " + inWorkers + " needs `handfast.url`, such as http://127.0.0.1:7400");
+    }
+    Worker worker =
+        Worker.of(client.getObject(), inWorkers).concurrency(properties.worker().concurrency());
+    return properties.worker().grace() == null ? worker : worker.grace(properties.worker().grace());
+  }
+
+  @Bean
+  @ConditionalOnBean(Worker.class)
+  @ConditionalOnProperty(name = "handfast.worker.enabled", matchIfMissing = true)
+  static WorkerLifecycle handfastWorkerLifecycle(ApplicationContext context) {
+    return new WorkerLifecycle(context);
+  }
+
+  @Bean
+  static UnconfiguredDataSourceRemover handfastUnconfiguredDataSourceRemover(
+      Environment environment) {
+    return new UnconfiguredDataSourceRemover(environment);
   }
 
   /** It runs once the web server is up, so that the node can call each saga that it stores. */
   @Bean
   @ConditionalOnBean(SagaHandler.class)
   @Order(Ordered.HIGHEST_PRECEDENCE)
-  static ApplicationRunner handfastSagaRegistration(SagaHandler sagas, Handfast client) {
-    return arguments -> sagas.register(client);
+  static ApplicationRunner handfastSagaRegistration(
+      ObjectProvider<SagaHandler> handler, ObjectProvider<Handfast> client) {
+    return arguments -> handler.ifAvailable(sagas -> sagas.register(client.getObject()));
   }
 
   /** Finds the application's mapper of one version of Jackson, so that its settings apply. */

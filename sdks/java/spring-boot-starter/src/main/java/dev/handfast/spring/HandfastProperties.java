@@ -1,6 +1,7 @@
 package dev.handfast.spring;
 
 import java.net.URI;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
@@ -26,6 +27,8 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param installTables the DataSource beans in which the tables for handlers are made at the start
  * @param localFirst the DataSource beans for MariaDB and MySQL that begin without the node, and so
  *     refuse a participant that comes after them
+ * @param rootPath the start of the path that a proxy removes from the node's calls to this service
+ * @param worker the worker for the sagas without a resource
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -40,13 +43,44 @@ public record HandfastProperties(
     @Nullable String signingSecret,
     @Nullable String oldSigningSecret,
     @DefaultValue List<String> installTables,
-    @DefaultValue List<String> localFirst) {
+    @DefaultValue List<String> localFirst,
+    @DefaultValue("") String rootPath,
+    @DefaultValue Worker worker) {
 
   /** Takes all properties. */
   @ConstructorBinding
   public HandfastProperties {}
 
-  /** Leaves {@code localFirst} empty. */
+  /** Leaves {@code rootPath} and {@code worker} at their defaults. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables,
+      List<String> localFirst) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        localFirst,
+        "",
+        new Worker(true, dev.handfast.saga.Worker.DEFAULT_CONCURRENCY, null));
+  }
+
+  /** Also leaves {@code localFirst} empty. */
   public HandfastProperties(
       boolean enabled,
       @Nullable String url,
@@ -101,6 +135,18 @@ public record HandfastProperties(
       }
     }
   }
+
+  /**
+   * The worker for the sagas without a resource.
+   *
+   * @param enabled whether this process runs their functions; without that it can only start runs
+   * @param concurrency how many functions run at once
+   * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
+   */
+  public record Worker(
+      @DefaultValue("true") boolean enabled,
+      @DefaultValue("64") int concurrency,
+      @Nullable Duration grace) {}
 
   /** Leaves the secrets out. */
   @Override

@@ -7,6 +7,8 @@ import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
+import dev.handfast.saga.Saga;
+import dev.handfast.saga.Worker;
 import java.io.File;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -23,6 +25,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.OptionalLong;
 import java.util.Set;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
@@ -56,12 +59,16 @@ public final class HandfastNode
   private final String binary;
   private final Deque<String> log = new ArrayDeque<>();
 
+  private final List<Worker> workers = new ArrayList<>();
+
   private volatile String url = ANY_PORT;
   private volatile Handfast client;
   private Path directory;
   private NodeProcess process;
   // The class or test with which the node ends. A nested class gets the same callbacks.
   private String scope;
+  // The number of workers that were started before the current test.
+  private int earlierWorkers;
 
   private HandfastNode(Builder builder) {
     resources = new LinkedHashMap<>(builder.resources);
@@ -110,6 +117,22 @@ public final class HandfastNode
     return client;
   }
 
+  /**
+   * Starts a worker for the sagas. It ends with the test that has started it, or else with the
+   * node, and interrupts the functions that still run then.
+   */
+  public synchronized Worker worker(Saga<?>... sagas) {
+    Worker worker = Worker.of(client(), sagas).grace(Duration.ZERO).start();
+    workers.add(worker);
+    return worker;
+  }
+
+  private synchronized void closeWorkers(int kept) {
+    while (workers.size() > kept) {
+      workers.remove(workers.size() - 1).close();
+    }
+  }
+
   /** Ends the node as a crash would. Its data stays. */
   public synchronized void kill() {
     if (process != null) {
@@ -126,10 +149,16 @@ public final class HandfastNode
 
   /** Skips time for all transactions, and returns once the timers that are due have fired. */
   public void advance(Duration time) {
+    advanceBy(time.toMillis());
+  }
+
+  /** Returns the node's time. */
+  private long advanceBy(long milliseconds) {
     NodeRequest request =
-        NodeRequest.of("POST", "/v1/clock:advance", Map.of("by_ms", time.toMillis()));
+        NodeRequest.of("POST", "/v1/clock:advance", Map.of("by_ms", milliseconds));
     // One attempt, because a second would skip twice.
-    Internals.get().decode(send(request.nodeTime(WITHIN).timeout(Transport.ONE_ROUND)), "POST");
+    Response response = send(request.nodeTime(WITHIN).timeout(Transport.ONE_ROUND));
+    return Internals.get().decode(response, "POST").number("now_ms");
   }
 
   /**
@@ -139,16 +168,48 @@ public final class HandfastNode
    * @return the state, such as {@code committed} or {@code running}
    */
   public String settle(String gid) {
+    return settle(gid, false);
+  }
+
+  /**
+   * As {@link #settle}, but skips the pauses between retries, and waits that have a time limit. The
+   * clock stands for all transactions, and skips nothing while a function of this one runs.
+   */
+  public String fastForward(String gid) {
+    return settle(gid, true);
+  }
+
+  private String settle(String gid, boolean skipsTime) {
     String path = "/v1/transactions/" + Transport.escape(gid);
     Backoff backoff = new Backoff(Duration.ofMillis(2), WITHIN);
     while (true) {
       JsonObject view = Internals.get().send(client(), "GET", path, null);
-      if (hasSettled(view)) {
+      OptionalLong due = skipsTime ? nextTimer(view) : OptionalLong.empty();
+      if (due.isPresent() && !backoff.left().isNegative()) {
+        advanceBy(Math.max(1, due.getAsLong() - advanceBy(0)));
+        backoff = new Backoff(Duration.ofMillis(2), backoff.left());
+      } else if (hasSettled(view)) {
         return view.text("state");
       } else if (!backoff.pause()) {
         throw new IllegalStateException(gid + " has not settled, but is " + view.text("state"));
       }
     }
+  }
+
+  /** When the transaction goes on by itself. It is empty while a call runs. */
+  private static OptionalLong nextTimer(JsonObject view) {
+    List<Long> times = new ArrayList<>();
+    for (JsonObject branch : view.objects("branches")) {
+      if (branch.object("waiting") != null) {
+        times.add(branch.object("waiting").number("until_ms"));
+      } else if (branch.get("next_attempt_at_ms") != null) {
+        times.add(branch.number("next_attempt_at_ms"));
+      } else if (branch.text("state").equals("working")) {
+        return OptionalLong.empty();
+      }
+    }
+    // A stuck call is retried for ever.
+    return times.stream().filter(time -> time > 0 && !view.flag("stuck")).mapToLong(t -> t).min();
   }
 
   private static boolean hasSettled(JsonObject view) {
@@ -172,7 +233,11 @@ public final class HandfastNode
   /** Ends the node and deletes its data. Wait for outcomes first: it finishes nothing more. */
   @Override
   public synchronized void close() {
-    kill();
+    try {
+      closeWorkers(0);
+    } finally {
+      kill();
+    }
     if (directory != null) {
       try (Stream<Path> files = Files.walk(directory)) {
         files.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
@@ -193,6 +258,7 @@ public final class HandfastNode
   @Override
   public synchronized void beforeEach(ExtensionContext context) {
     scope = Objects.requireNonNullElse(scope, context.getUniqueId());
+    earlierWorkers = workers.size();
     start();
   }
 
@@ -201,6 +267,7 @@ public final class HandfastNode
     if (context.getExecutionException().isPresent()) {
       System.err.println("The node's log:\n" + log());
     }
+    closeWorkers(earlierWorkers);
     afterAll(context);
   }
 

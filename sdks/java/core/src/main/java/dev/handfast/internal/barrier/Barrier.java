@@ -23,6 +23,8 @@ import javax.sql.DataSource;
  * Makes a local transaction safe against calls that arrive twice, too late or in the wrong order.
  * It writes a row for the branch in the same transaction as the work, so the row exists if and only
  * if the work was done.
+ *
+ * @param source null for a function in a worker that has no database, and so only makes answers
  */
 public record Barrier(DataSource source, JsonCodec codec) {
   private static final int ANSWER_BYTES_MAX = 64 << 10;
@@ -37,6 +39,18 @@ public record Barrier(DataSource source, JsonCodec codec) {
      * @return makes the result, once an ORM has flushed and so has filled in generated values
      */
     Callable<Settled> run(Connection connection, byte[] begunAnswer) throws Exception;
+  }
+
+  /** Whether the table can be read. It throws only if there is no connection. */
+  public static boolean isInstalled(DataSource source) throws SQLException {
+    try (LocalTransaction local = LocalTransaction.begin(source)) {
+      try {
+        local.sql().execute("SELECT 1 FROM handfast_barrier WHERE 1 = 0");
+        return true;
+      } catch (SQLException e) {
+        return false;
+      }
+    }
   }
 
   /** Runs the work if the call is the first of its kind and is not too late, and commits. */
@@ -111,7 +125,7 @@ public record Barrier(DataSource source, JsonCodec codec) {
   }
 
   /** Returns the refusal, which a framework may have wrapped, or throws the exception again. */
-  Settled refusalIn(RuntimeException thrown) {
+  public Settled refusalIn(RuntimeException thrown) {
     Throwable cause = thrown;
     for (int depth = 0; cause != null && depth < CAUSES_MAX; depth++, cause = cause.getCause()) {
       if (cause instanceof Refused refused) {

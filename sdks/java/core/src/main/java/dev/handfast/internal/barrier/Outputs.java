@@ -3,15 +3,34 @@ package dev.handfast.internal.barrier;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Refused;
 import java.lang.reflect.Method;
+import java.util.Map;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 
 /** Keeps a value that stands for unfinished or failed work from being taken for an output. */
 public final class Outputs {
+  /** An output that is not null for a condition, and is null for a function. */
+  public static final Map<String, Object> NOTHING = Map.of("handfast.nothing", true);
+
+  /** The JSON that a worker sends in the place of an output that is too long. */
+  public static final String OMITTED = "{\"handfast.omitted\":true}";
+
+  public static final String WHY_OMITTED =
+      "the output was too long to be kept: store it elsewhere, and return its key";
+
   private static final String RESPONSE_ENTITY = "org.springframework.http.ResponseEntity";
 
   private Outputs() {}
+
+  public static boolean isNothing(Object tree) {
+    return NOTHING.equals(tree);
+  }
+
+  /** The node also puts this mark into an output of which it has kept only a part. */
+  public static boolean isOmitted(Object tree) {
+    return tree instanceof Map<?, ?> fields && fields.containsKey("handfast.omitted");
+  }
 
   /** A codec would write these as JSON, and the call would be done before or without its work. */
   public static boolean showsNoSuccess(Object value) {

@@ -300,6 +300,15 @@ class HandlerTest {
             .map(one -> call(one.withoutBarrier(echo), "hf1_bank_1_2s_0", "do", "{\"room\":7}"))
             .map(Handler.Response::status)
             .toList());
+    headers.putAll(Map.of("Handfast-Branch", "hf1_bank_1_2s_0", "Handfast-Call", "do"));
+    byte[] body = "{\"room\":7}".getBytes(UTF_8);
+    for (Service service : List.of(rotating, rotating.withRootPath("/shop"))) {
+      var stripped =
+          new Handler.Request(
+              "POST", "/bookings?room=7", headers::get, new ByteArrayInputStream(body));
+      Handler accepting = service.withoutBarrier(call -> new Handler.Response(200, Map.of(), body));
+      assertEquals(service == rotating ? 401 : 200, accepting.handle(stripped).status());
+    }
     assertThrows(IllegalArgumentException.class, () -> Service.signed(""));
     assertThrows(IllegalArgumentException.class, () -> Service.signed(null));
   }

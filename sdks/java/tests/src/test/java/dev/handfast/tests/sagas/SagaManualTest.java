@@ -27,10 +27,9 @@ import dev.handfast.service.Handler;
 import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Refused;
 import dev.handfast.service.Service;
+import dev.handfast.tests.Pages;
 import dev.handfast.tests.TestDatabase;
 import java.math.BigDecimal;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -38,7 +37,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -91,14 +89,7 @@ class SagaManualTest {
 
   @Test
   void theManualShowsOnlyCodeThatRunsHere() throws Exception {
-    Path source = Path.of("src/test/java", getClass().getName().replace('.', '/') + ".java");
-    String code = Files.readString(source).replaceAll("\\s", "");
-    String page = Files.readString(Path.of("../../../docs/reference/java-sagas.md"));
-    var examples = Pattern.compile("(?s)```java\n(.*?)```").matcher(page).results().toList();
-    assertTrue(examples.size() > 1);
-    for (var example : examples) {
-      assertTrue(code.contains(example.group(1).replaceAll("\\s", "")), example.group(1));
-    }
+    Pages.assertShowsOnly("docs/reference/java-sagas.md", getClass(), WorkerResultsTest.class);
   }
 
   @Test

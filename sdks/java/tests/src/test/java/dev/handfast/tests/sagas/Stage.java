@@ -70,7 +70,7 @@ final class Stage {
     }
   }
 
-  private static String serviceAt(String path) {
+  static String serviceAt(String path) {
     return "service+http://127.0.0.1:" + SERVER.getAddress().getPort() + path;
   }
 

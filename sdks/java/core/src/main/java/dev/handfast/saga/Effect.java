@@ -1,0 +1,7 @@
+package dev.handfast.saga;
+
+/** A function of a saga that gets only its call, and has no output. */
+@FunctionalInterface
+public interface Effect<I> {
+  void run(SagaCall<I> call) throws Exception;
+}

@@ -1,0 +1,255 @@
+package dev.handfast.saga;
+
+import dev.handfast.Handfast;
+import dev.handfast.ProblemException;
+import dev.handfast.UnknownOutcomeException;
+import dev.handfast.UnreachableException;
+import dev.handfast.internal.Interrupts;
+import dev.handfast.internal.Transport;
+import dev.handfast.internal.barrier.Barrier;
+import dev.handfast.service.Database;
+import java.lang.System.Logger.Level;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
+import javax.sql.DataSource;
+
+/**
+ * Runs the functions of sagas that have no resource. It asks the node for calls, so it needs no web
+ * server, and it outlives a node that is away.
+ *
+ * <pre>{@code
+ * Worker.of(hf, order).concurrency(16).run(); // until SIGTERM
+ * }</pre>
+ */
+public final class Worker implements AutoCloseable {
+  /** How many functions run at once by default. */
+  public static final int DEFAULT_CONCURRENCY = 64;
+
+  private static final System.Logger LOG = System.getLogger("dev.handfast");
+  private static final int CONCURRENCY_MAX = WorkerRequests.LEASES_MAX;
+  private static final Duration CONNECT_PAUSE = Duration.ofMillis(500);
+
+  private final Handfast client;
+  private final Map<String, Definition> definitions;
+  private int concurrency = DEFAULT_CONCURRENCY;
+  private Duration grace;
+  // Null before a start, and after `close`.
+  private WorkerLifetime lifetime;
+
+  private Worker(Handfast client, Collection<? extends Saga<?>> sagas) {
+    if (sagas.isEmpty()) {
+      throw new IllegalArgumentException("a worker needs at least one saga");
+    }
+    for (Saga<?> saga : sagas) {
+      if (!saga.runsInWorkers()) {
+        throw new IllegalArgumentException(
+            "saga %s has the resource `%s`: serve it with a SagaHandler, or declare a new version"
+                    .formatted(saga, saga.resource)
+                + " without a resource");
+      }
+    }
+    this.client = Objects.requireNonNull(client, "client");
+    this.definitions = Definition.serveAll(sagas, client.codec());
+  }
+
+  /** Checks the declarations, which cannot change afterwards. It does not contact the node. */
+  public static Worker of(Handfast client, Collection<? extends Saga<?>> sagas) {
+    return new Worker(client, sagas);
+  }
+
+  public static Worker of(Handfast client, Saga<?>... sagas) {
+    return of(client, List.of(sagas));
+  }
+
+  /** Sets how many functions run at once, for each resource of workers: 1 to 4,096. */
+  public synchronized Worker concurrency(int functions) {
+    checkNotStarted();
+    if (functions < 1 || functions > CONCURRENCY_MAX) {
+      throw new IllegalArgumentException("the concurrency must be 1 to " + CONCURRENCY_MAX);
+    }
+    concurrency = functions;
+    return this;
+  }
+
+  /** Sets how long a stop waits before it interrupts the functions. The default is no limit. */
+  public synchronized Worker grace(Duration time) {
+    checkNotStarted();
+    if (time.isNegative()) {
+      throw new IllegalArgumentException("the grace cannot be negative");
+    }
+    grace = time;
+    return this;
+  }
+
+  private void checkNotStarted() {
+    if (lifetime != null) {
+      throw new IllegalStateException("the worker has started: close it first");
+    }
+  }
+
+  /**
+   * Creates the barrier's table where a function needs it, stores the missing definitions, which
+   * needs the role {@code operate}, and takes calls in the background until {@link #close}.
+   *
+   * @throws dev.handfast.HandfastException if the node is out of reach, or refuses the worker or a
+   *     saga
+   */
+  public Worker start() {
+    begin(newLifetime(), () -> connect(null));
+    return this;
+  }
+
+  private synchronized WorkerLifetime newLifetime() {
+    checkNotStarted();
+    lifetime = new WorkerLifetime(grace);
+    return lifetime;
+  }
+
+  private void begin(WorkerLifetime fresh, Supplier<List<ResourceWorker>> connection) {
+    try {
+      installBarriers();
+      fresh.start(connection.get());
+    } catch (RuntimeException | Error e) {
+      fresh.ended.completeExceptionally(e);
+      forget(fresh);
+      throw e;
+    }
+  }
+
+  /** The timeout is that of the first request; null is the client's. */
+  private List<ResourceWorker> connect(Duration timeout) {
+    List<ResourceWorker> workers = new ArrayList<>();
+    definitions.keySet().stream()
+        .collect(Collectors.groupingBy(label -> definitions.get(label).saga().resource))
+        .forEach(
+            (resource, labels) -> {
+              var requests = new WorkerRequests(client, resource, labels, concurrency);
+              requests.introduce(timeout);
+              workers.add(new ResourceWorker(requests, definitions, concurrency));
+            });
+    new Registration(client, definitions).run();
+    return workers;
+  }
+
+  /** Returns no workers if a stop comes first. */
+  private List<ResourceWorker> connectWhenReachable(WorkerLifetime fresh) {
+    for (boolean isFirst = true; !fresh.isStopping() && !Interrupts.isSet(); isFirst = false) {
+      try {
+        return connect(Transport.ONE_ROUND);
+      } catch (UnreachableException | UnknownOutcomeException | ProblemException e) {
+        if (e instanceof ProblemException it && it.status() < 500 && it.status() != 429) {
+          throw e;
+        } else if (isFirst) {
+          LOG.log(Level.WARNING, "the worker waits for the node: " + e.getMessage());
+        }
+        LockSupport.parkNanos(CONNECT_PAUSE.toNanos());
+      }
+    }
+    return List.of();
+  }
+
+  private void installBarriers() {
+    List<DataSource> sources =
+        definitions.values().stream()
+            .flatMap(Definition::barrierDatabases)
+            .map(Database::dataSource)
+            .distinct()
+            .toList();
+    for (DataSource source : sources) {
+      try {
+        // Installing again would need the right to create tables, and wait for running steps.
+        if (!Barrier.isInstalled(source)) {
+          Database.of(source).install();
+        }
+      } catch (SQLException e) {
+        throw new IllegalStateException(
+            "a function's database is out of reach, or lacks the table `handfast_barrier`: check"
+                + " its DataSource, or call Database.install() as a user who may create tables",
+            e);
+      }
+    }
+  }
+
+  /**
+   * Starts as soon as the node is there, works until SIGTERM or SIGINT, and then ends as {@link
+   * #close} does. A second signal, or an interrupt of this thread, interrupts the functions.
+   */
+  public void run() {
+    WorkerLifetime started = newLifetime();
+    Runnable onSignal =
+        () -> {
+          if (!started.stop()) {
+            started.cancel();
+          }
+        };
+    var signals = new StopSignals(onSignal, this::close);
+    try (signals) {
+      begin(started, () -> connectWhenReachable(started));
+      awaitEnd(started);
+    }
+  }
+
+  /** Takes no more calls, and returns at once. */
+  public synchronized void stop() {
+    if (lifetime != null) {
+      lifetime.stop();
+    }
+  }
+
+  /** Completes when the worker has ended; with the exception, if the node has refused it. */
+  public synchronized CompletableFuture<Void> ended() {
+    return lifetime == null ? CompletableFuture.completedFuture(null) : lifetime.ended.copy();
+  }
+
+  /**
+   * Takes no more calls, waits for the running functions, and reports their results. After the
+   * grace, or an interrupt of this thread, it interrupts them and waits 5 s more. It can then start
+   * again.
+   *
+   * @throws dev.handfast.ProblemException if the worker had ended because the node refused it
+   */
+  @Override
+  public void close() {
+    WorkerLifetime started;
+    synchronized (this) {
+      started = lifetime;
+    }
+    if (started != null) {
+      started.stop();
+      awaitEnd(started);
+    }
+  }
+
+  private void awaitEnd(WorkerLifetime started) {
+    try {
+      try {
+        started.ended.get();
+      } catch (InterruptedException e) {
+        Thread.currentThread().interrupt();
+        started.cancel();
+        started.ended.join();
+      }
+    } catch (ExecutionException | CompletionException e) {
+      throw e.getCause() instanceof RuntimeException failure
+          ? failure
+          : new IllegalStateException("the worker has failed", e.getCause());
+    } finally {
+      forget(started);
+    }
+  }
+
+  private synchronized void forget(WorkerLifetime ended) {
+    lifetime = lifetime == ended ? null : lifetime;
+  }
+}

@@ -1,0 +1,130 @@
+package dev.handfast.saga;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.barrier.Responses;
+import dev.handfast.service.Handler;
+import dev.handfast.service.Service;
+import dev.handfast.service.ServiceCall;
+import java.io.ByteArrayInputStream;
+import java.lang.System.Logger.Level;
+import java.util.Map;
+import java.util.TreeMap;
+
+/** A call that a worker has taken. It becomes the request that the route would get. */
+final class WorkerCall {
+  private static final System.Logger LOG = System.getLogger("dev.handfast");
+  // The worker has asked the node for the call, so it needs no signature.
+  private static final Service SERVICE = Service.unsigned().withBodyBytesMax(Integer.MAX_VALUE);
+
+  final Cancellation cancellation = new Cancellation();
+
+  private final JsonObject fields;
+  private final Definition definition;
+  private final SagaFunction<?, ?> function;
+  private volatile boolean isLost;
+  private Throwable failure;
+
+  /** The definitions are by labels such as {@code order@1}. */
+  WorkerCall(JsonObject fields, Map<String, Definition> definitions) {
+    this.fields = fields;
+    this.definition = definitions.get(label());
+    this.function = definition == null ? null : definition.function(fields.text("step"));
+  }
+
+  String lease() {
+    return fields.text("lease");
+  }
+
+  long timeoutMs() {
+    return fields.number("timeout_ms");
+  }
+
+  boolean isLost() {
+    return isLost;
+  }
+
+  /** Stops the function for a reason of the node. */
+  void stop(String reason) {
+    isLost |= reason.equals("lost");
+    cancellation.stop(
+        switch (reason) {
+          case "lost" -> StopReason.LOST;
+          case "timeout" -> StopReason.TIMEOUT;
+          default -> StopReason.ABORTED;
+        });
+  }
+
+  /** Runs the function on this thread. A failure is a result, too. */
+  WorkerResult run() {
+    cancellation.watchCurrentThread();
+    Handler.Response response = SERVICE.withoutBarrier(this::respond).handle(toRequest());
+    cancellation.unwatch();
+    if (response.status() == 200) {
+      WorkerResult done = WorkerResult.done(lease(), response.body());
+      if (done.isOmitted()) {
+        LOG.log(Level.WARNING, this + " is done, but its output is too long to be kept");
+      }
+      return done;
+    } else if (response.status() == 409) {
+      // An earlier attempt may have had other types, and so its effect.
+      boolean mayHaveRun = cancellation.hasBegun() || fields.number("attempt") > 1;
+      boolean needsUndo = function instanceof ExternalStep && !isUndo() && mayHaveRun;
+      return WorkerResult.refused(lease(), response.body(), needsUndo);
+    }
+    Throwable thrown =
+        failure != null ? failure : new IllegalStateException(new String(response.body(), UTF_8));
+    StopReason reason = cancellation.reason().orElse(null);
+    if (reason == null) {
+      LOG.log(Level.ERROR, this + " has failed", thrown);
+    } else {
+      LOG.log(Level.WARNING, this + " was stopped, because " + reason.explanation, thrown);
+    }
+    return WorkerResult.failed(lease(), thrown, reason);
+  }
+
+  private Handler.Request toRequest() {
+    Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+    if (fields.get("headers") instanceof Map<?, ?> given) {
+      given.forEach((name, value) -> headers.put((String) name, String.valueOf(value)));
+    }
+    headers.put("Handfast-Transaction", fields.text("gid"));
+    headers.put("Handfast-Branch", fields.text("branch"));
+    headers.put("Handfast-Call", fields.text("verb"));
+    headers.put("Handfast-Attempt", Long.toString(fields.number("attempt")));
+    var body = new ByteArrayInputStream(fields.text("body").getBytes(UTF_8));
+    return new Handler.Request("RUN", "/" + fields.text("step"), headers::get, body);
+  }
+
+  private Handler.Response respond(ServiceCall call) {
+    try {
+      if (function == null || (isUndo() && !function.hasUndo())) {
+        throw new IllegalStateException("this worker lacks the function");
+      }
+      return function.respond(definition, call, cancellation);
+    } catch (Throwable e) {
+      failure = e;
+      return Responses.failed(500, "handler_failed", "The function has failed.");
+    }
+  }
+
+  private boolean isUndo() {
+    return fields.text("verb").equals("undo");
+  }
+
+  private String label() {
+    return fields.text("saga") + "@" + fields.number("version");
+  }
+
+  @Override
+  public String toString() {
+    return "attempt %d at the %s of `%s` in %s for %s"
+        .formatted(
+            fields.number("attempt"),
+            fields.text("verb"),
+            fields.text("step"),
+            label(),
+            fields.text("gid"));
+  }
+}

@@ -1,0 +1,72 @@
+package dev.handfast.saga;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.handfast.internal.Json;
+import dev.handfast.internal.barrier.Outputs;
+import java.lang.System.Logger.Level;
+import java.util.HashMap;
+import java.util.Map;
+
+/**
+ * The result of a call, as a worker reports it.
+ *
+ * @param fields its JSON object
+ */
+record WorkerResult(Map<String, Object> fields) {
+  private static final System.Logger LOG = System.getLogger("dev.handfast");
+  private static final int BODY_BYTES_MAX = 256 << 10;
+
+  static WorkerResult done(String lease, byte[] output) {
+    return new WorkerResult(Map.of("lease", lease, "outcome", "done", "body", textOf(output)));
+  }
+
+  static WorkerResult refused(String lease, byte[] body, boolean needsUndo) {
+    return new WorkerResult(
+        Map.of(
+            "lease", lease, "outcome", "refused", "body", textOf(body), "needs_undo", needsUndo));
+  }
+
+  /** The reason is null unless the function was stopped. */
+  static WorkerResult failed(String lease, Throwable thrown, StopReason reason) {
+    Object exception = ExceptionReport.of(thrown, reason);
+    return new WorkerResult(Map.of("lease", lease, "outcome", "failed", "exception", exception));
+  }
+
+  static WorkerResult notStarted(String lease) {
+    return new WorkerResult(Map.of("lease", lease, "outcome", "not_started"));
+  }
+
+  private static String textOf(byte[] body) {
+    if (body.length > BODY_BYTES_MAX) {
+      return Outputs.OMITTED;
+    }
+    return body.length == 0 ? "null" : new String(body, UTF_8);
+  }
+
+  String lease() {
+    return (String) fields.get("lease");
+  }
+
+  boolean isOmitted() {
+    return Outputs.OMITTED.equals(fields.get("body"));
+  }
+
+  int bytes() {
+    return Json.write(fields).getBytes(UTF_8).length;
+  }
+
+  /** Returns what to report after the node has rejected this result, or null to give up. */
+  WorkerResult afterRejection(int status, String why) {
+    LOG.log(Level.ERROR, "the node has rejected the result of the lease " + lease() + ": " + why);
+    if (!fields.containsKey("body")) {
+      return null;
+    } else if (status == 413 && !isOmitted()) {
+      Map<String, Object> shorter = new HashMap<>(fields);
+      shorter.put("body", Outputs.OMITTED);
+      return new WorkerResult(shorter);
+    }
+    var rejection = new IllegalStateException("the node has rejected the result: " + why);
+    return failed(lease(), rejection, null);
+  }
+}

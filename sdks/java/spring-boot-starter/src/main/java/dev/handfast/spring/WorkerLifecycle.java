@@ -1,0 +1,54 @@
+package dev.handfast.spring;
+
+import dev.handfast.saga.Worker;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.springframework.boot.availability.AvailabilityChangeEvent;
+import org.springframework.boot.availability.LivenessState;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.SmartLifecycle;
+
+/** Starts and stops the Worker beans with the application context. */
+final class WorkerLifecycle implements SmartLifecycle {
+  private final ApplicationContext context;
+  private final List<Worker> started = new CopyOnWriteArrayList<>();
+
+  WorkerLifecycle(ApplicationContext context) {
+    this.context = context;
+  }
+
+  /** Starts before the web server and stops after it, because requests may wait for their sagas. */
+  @Override
+  public int getPhase() {
+    return DEFAULT_PHASE - 4096;
+  }
+
+  @Override
+  public void start() {
+    for (Worker worker : context.getBeansOfType(Worker.class).values()) {
+      started.add(worker.start());
+      worker.ended().exceptionally(this::reportBroken);
+    }
+  }
+
+  private Void reportBroken(Throwable failure) {
+    AvailabilityChangeEvent.publish(context, failure, LivenessState.BROKEN);
+    return null;
+  }
+
+  /** It blocks, so only the worker's grace limits it, and not Spring's timeout for a phase. */
+  @Override
+  public void stop() {
+    started.forEach(Worker::stop);
+    // The functions of every worker need their beans, also if `close` throws for one.
+    started.forEach(worker -> worker.ended().exceptionally(failure -> null).join());
+    while (!started.isEmpty()) {
+      started.remove(0).close();
+    }
+  }
+
+  @Override
+  public boolean isRunning() {
+    return !started.isEmpty();
+  }
+}
