@@ -13,6 +13,7 @@ declare const app: express.Express;
 declare const step: Steps<pg.Pool, Request, Handler>;
 declare const order: AnySaga;
 declare const orderV1: AnySaga;
+declare const input: object;
 declare const port: number;
 declare const SECRET: string;
 declare function reserve(db: pg.PoolClient, sku: string): Promise<{ price: number }>;
@@ -48,6 +49,24 @@ export function formsExample(): AnySaga {
     })
     .afterAbort("sorry", { do: ({ gid, reason }) => tell(gid, reason.code) });
   return cart;
+}
+
+export async function callerExample(): Promise<void> {
+  const run = await hf.startSaga(order, { gid: "order-2", input });
+  await run.signal("approved", { by: "ann" });
+
+  // In any process:
+  const again = hf.getRun(order, "order-2");
+  await again.cancel("the customer has called");
+  await again.result({ timeoutMs: 60_000 }); // Throws `AbortedError`.
+}
+
+export async function workerTestExample(): Promise<void> {
+  await using node = await startNode();
+  await node.worker(order);
+  failStep(order, "charge", { times: 5 });
+  await node.client.startSaga(order, { gid: "o1", input });
+  assert.equal((await node.settle("o1")).state, "committed"); // It skips the five pauses.
 }
 
 export async function deploymentExample(): Promise<void> {

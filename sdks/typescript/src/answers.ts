@@ -8,7 +8,7 @@ import { FencedOff } from "./fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
 import { parseJson, stringifyJson } from "./json.js";
 import { logFailure } from "./log.js";
-import { BadSignature, type Secrets, verifySignature } from "./signature.js";
+import { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
 
 /** Which calls are accepted. */
 export interface CallSettings {
@@ -16,6 +16,8 @@ export interface CallSettings {
   readonly secret: Secrets | false;
   /** How far the time of signing may be from now. Default 5 minutes. */
   readonly toleranceMs?: number;
+  /** The start of the path that a proxy or framework removes, such as `/api`. It is signed too. */
+  readonly rootPath?: string;
   /** The longest body of a call. Default 2 MiB. */
   readonly bodyBytesMax?: number;
   /** Gets each error that fails a call with 500. By default, its stack is printed. */
@@ -52,14 +54,15 @@ export type CallCheck<R extends object> = (
  * whose status for it could pass for a refusal or a success.
  */
 export function accepting<R extends object>(
-  { secret, toleranceMs = 300_000, bodyBytesMax = 2 << 20, onError = logFailure }: CallSettings,
+  settings: CallSettings,
   check: CallCheck<R>,
 ): Answer<R> {
+  const { bodyBytesMax = 2 << 20, onError = logFailure } = settings;
   return async (incoming) => {
     let [call, work]: [ServiceCall?, (() => Promise<Response>)?] = [];
     try {
       const body = await incoming.read(bodyBytesMax);
-      if (secret !== false) verifySignature(secret, { ...incoming, body }, { toleranceMs });
+      checkSignature(settings, { ...incoming, body });
       call = readCall(incoming.headers);
       work = check(call, body, incoming);
       return await work();
@@ -70,6 +73,19 @@ export function accepting<R extends object>(
       return marked("failed", failure(error));
     }
   };
+}
+
+/** The node may reach one process both through the proxy and directly. */
+function checkSignature(settings: CallSettings, request: SignedRequest): void {
+  const { secret, rootPath, toleranceMs } = settings;
+  if (secret === false) return;
+  try {
+    verifySignature(secret, request, { toleranceMs });
+  } catch (error) {
+    if (!rootPath) throw error;
+    const path = rootPath.replace(/^\/?/, "/").replace(/\/$/, "") + request.path;
+    verifySignature(secret, { ...request, path }, { toleranceMs });
+  }
 }
 
 function marked(mark: Mark, response: Response): Response {
@@ -92,7 +108,9 @@ function failure(error: unknown): Response {
 
 function rejection(error: unknown): Response | undefined {
   if (error instanceof BadSignature) {
-    const cure = "Give both sides the same signing secret and the right time.";
+    const cure =
+      "Give both sides the same signing secret and the right time. " +
+      "If a proxy removes the start of the path, give that as `rootPath`.";
     const title = "The call is not signed.";
     return problem({ status: 401, code: "bad_signature", title, detail: error.message, cure });
   } else if (error instanceof BadCall) {

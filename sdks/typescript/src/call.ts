@@ -75,7 +75,11 @@ export function readCall(headers: Headers): ServiceCall {
     throw new BadCall("`handfast-attempt` must be a number from 1 to 4294967295");
   }
   const call = { gid, branch, kind, attempt, key: readKey(headers) };
-  const keep = headers.get("handfast-keep-ms");
+  return withKeepMs(call, headers.get("handfast-keep-ms"));
+}
+
+/** The call with the value of its header `Handfast-Keep-Ms`. */
+export function withKeepMs(call: ServiceCall, keep: string | null): ServiceCall {
   if (keep === null) return call;
   if (!/^\d+$/.test(keep)) throw new BadCall("`handfast-keep-ms` must be a number of milliseconds");
   return { ...call, keepMs: Math.min(Number(keep), KEEP_MS_MAX) };

@@ -9,11 +9,19 @@ import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
 import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
-import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
+import {
+  type Committed,
+  type Finished,
+  type Outcome,
+  orThrow,
+  pathOf,
+  poll,
+  pollBegun,
+} from "./outcome.js";
 import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
+import { RunHandle, type RunResult, StartedRun, sendSignal, withTypes } from "./sagas/handle.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { type SagaRun, startInCode } from "./sagas/start.js";
-import { writeOutput } from "./sagas/values.js";
 import type { Joinable, Joined } from "./session/joinable.js";
 import {
   type DefinitionOptions,
@@ -31,11 +39,22 @@ import { type ClientOptions, Transport, escape } from "./transport.js";
 import { type RetryOptions, runTries } from "./tries.js";
 import { type Started, started } from "./waiting.js";
 import type * as wire from "./wire.js";
+import { Worker, type WorkerOptions } from "./workers/worker.js";
 
 /** The settings of a saga's run. */
 export interface SagaOptions extends RunOptions {
-  /** How long the saga may take before its outcome counts as unknown. Default 30000. */
+  /**
+   * How long the saga may take before its outcome counts as unknown. Default 30000, and no limit
+   * for a saga in workers.
+   */
   waitMs?: number;
+}
+
+function transportOfEnvironment(options: ClientOptions): Transport {
+  const { HANDFAST_SERVER, HANDFAST_TOKEN, HANDFAST_TOKEN_FILE } = process.env;
+  const hasToken = (options.token ?? options.tokenFile) !== undefined;
+  const token = !hasToken && { token: HANDFAST_TOKEN, tokenFile: HANDFAST_TOKEN_FILE || undefined };
+  return new Transport(HANDFAST_SERVER || "http://127.0.0.1:7400", { ...options, ...token });
 }
 
 /**
@@ -54,10 +73,13 @@ export class Handfast {
 
   /**
    * @param urls The addresses of a node and its standbys, as a list or with commas between them.
+   * Default: `HANDFAST_SERVER`, else `http://127.0.0.1:7400`. Only then does the token default to
+   * `HANDFAST_TOKEN_FILE` or `HANDFAST_TOKEN`.
    * @throws TypeError if an address or option cannot be used.
    */
-  constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    this.transport = new Transport(urls, options);
+  constructor(urls?: string | readonly string[], options: ClientOptions = {}) {
+    this.transport =
+      urls === undefined ? transportOfEnvironment(options) : new Transport(urls, options);
     this.events = new Events(this.transport);
     this.flows = new Flows(this.transport);
   }
@@ -179,7 +201,11 @@ export class Handfast {
   }
 
   /** Runs a saga in code, with the version that it has here. */
-  saga<S>(saga: AnySaga<S>, run: SagaRun<S>, options?: SagaOptions): Promise<Committed>;
+  saga<S, Outputs = unknown>(
+    saga: AnySaga<S, Outputs>,
+    run: SagaRun<S>,
+    options?: SagaOptions,
+  ): Promise<RunResult<Outputs>>;
   /** Runs a stored saga. The same gid with the same input is the same transaction. */
   saga(name: string, run?: wire.RunSaga, options?: SagaOptions): Promise<Committed>;
   async saga(
@@ -187,7 +213,13 @@ export class Handfast {
     run: wire.RunSaga = {},
     options: SagaOptions = {},
   ): Promise<Committed> {
-    return orThrow(await this.#runSaga(saga, run, { ...options, ownMs: options.waitMs ?? 30_000 }));
+    let seen = await this.#runSaga(saga, run, { ...options, ownMs: options.waitMs ?? 30_000 });
+    if (typeof saga === "string" || !saga.declaration.isInWorkers) return orThrow(seen);
+    const hasLimit = options.waitMs !== undefined || run.wait === "none";
+    if (seen.outcome === "unknown" && seen.gid !== undefined && !hasLimit) {
+      seen = await pollBegun(this.transport, seen.gid, { timeoutMs: Infinity });
+    }
+    return withTypes(orThrow(seen), saga.declaration);
   }
 
   /** As {@link run}, but returns as soon as the node has the run. {@link wait} gives its outcome. */
@@ -196,15 +228,37 @@ export class Handfast {
   }
 
   /** As {@link start}, for a saga in code, with the version that it has here. */
-  startSaga<S>(saga: AnySaga<S>, run: SagaRun<S>, options?: RunOptions): Promise<Started>;
+  startSaga<S, Outputs = unknown>(
+    saga: AnySaga<S, Outputs>,
+    run: SagaRun<S>,
+    options?: RunOptions,
+  ): Promise<StartedRun<Outputs>>;
   /** As {@link start}, for a stored saga. */
-  startSaga(name: string, run?: wire.RunSaga, options?: RunOptions): Promise<Started>;
+  startSaga(name: string, run?: wire.RunSaga, options?: RunOptions): Promise<StartedRun>;
   async startSaga(
     saga: string | AnySaga,
     run: wire.RunSaga = {},
     options: RunOptions = {},
-  ): Promise<Started> {
-    return started(await this.#runSaga(saga, { ...run, wait: "none" }, { ...options, ownMs: 0 }));
+  ): Promise<StartedRun> {
+    const seen = await this.#runSaga(saga, { ...run, wait: "none" }, { ...options, ownMs: 0 });
+    return new StartedRun(this.transport, saga, started(seen).transaction);
+  }
+
+  /** A run of a saga by its gid, in any process. Nothing is sent until it is used. */
+  getRun<Outputs = unknown>(
+    saga: AnySaga<unknown, Outputs> | string,
+    gid: string,
+  ): RunHandle<Outputs> {
+    return new RunHandle(this.transport, saga, gid);
+  }
+
+  /**
+   * A worker for the functions of these sagas. Call its `run` or `start`.
+   *
+   * @throws TypeError if it cannot run one of them.
+   */
+  worker(sagas: AnySaga | readonly AnySaga[], options: WorkerOptions = {}): Worker {
+    return new Worker(this.transport, [sagas].flat(), options);
   }
 
   /**
@@ -214,8 +268,7 @@ export class Handfast {
    * @throws TooLateError if the run no longer waits for it.
    */
   async signal(gid: string, name: string, data?: unknown): Promise<wire.Receipt> {
-    const body = { name, data: data === undefined ? undefined : writeOutput(data, "data", true) };
-    return this.transport.request("POST", `${pathOf(gid)}:signal`, { body });
+    return sendSignal(this.transport, gid, name, data);
   }
 
   /** Reports the result of a step that has answered 202. Repeats and errors are as for a signal. */

@@ -107,6 +107,22 @@ export class UnknownError extends Error {
   }
 }
 
+const CANCEL_MESSAGES = {
+  timeout: "the function has passed its timeout",
+  aborted: "the run has aborted",
+  lost: "the function has lost its lease",
+  shutdown: "the worker is shutting down",
+};
+
+/** Why a function in a worker should stop. It is the `reason` of the function's `signal`. */
+export class CancelledError extends Error {
+  override name = "CancelledError";
+
+  constructor(readonly reason: keyof typeof CANCEL_MESSAGES) {
+    super(CANCEL_MESSAGES[reason] ?? reason);
+  }
+}
+
 /** The message of anything that was thrown. */
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);

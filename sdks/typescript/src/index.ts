@@ -5,6 +5,7 @@ export { Handfast, type SagaOptions } from "./client.js";
 export type { Snapshot, SnapshotOptions } from "./cut.js";
 export {
   AbortedError,
+  CancelledError,
   HandfastError,
   ProblemError,
   TooLateError,
@@ -22,6 +23,7 @@ export * as migrations from "./migrations.js";
 export type { Outbox, OutboxOptions } from "./outbox.js";
 export type { Committed, Finished, Outcome } from "./outcome.js";
 export type { RunOptions } from "./request.js";
+export type { RunHandle, RunResult, StartedRun, WaitOptions } from "./sagas/handle.js";
 export * from "./service.js";
 export type { Joinable, Joined } from "./session/joinable.js";
 export { outsideTransaction } from "./session/scope.js";
@@ -32,3 +34,4 @@ export type { CallOptions, ClientOptions, Trace, Transport } from "./transport.j
 export type { RetryOptions } from "./tries.js";
 export type { Started } from "./waiting.js";
 export type * as wire from "./wire.js";
+export type { Worker, WorkerOptions } from "./workers/worker.js";

@@ -12,6 +12,7 @@ import { Handfast } from "./client.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
+import type { Worker, WorkerOptions } from "./workers/worker.js";
 
 const LOG_LINES_MAX = 200;
 
@@ -39,6 +40,7 @@ export class TestNode implements AsyncDisposable {
   url = "http://127.0.0.1:0";
   /** The last 200 lines of the node's log. */
   readonly log: string[] = [];
+  readonly #workers: Worker[] = [];
   #client: Handfast | undefined;
   #child: ChildProcess | undefined;
   #ended: Promise<unknown> = Promise.resolve();
@@ -60,6 +62,13 @@ export class TestNode implements AsyncDisposable {
   /** The process id, while the node runs. */
   get pid(): number | undefined {
     return this.#child?.pid;
+  }
+
+  /** Starts a worker in this process. {@link stop} cancels its functions, and ends it. */
+  async worker(sagas: AnySaga | readonly AnySaga[], options?: WorkerOptions): Promise<Worker> {
+    const worker = this.client.worker(sagas, options);
+    this.#workers.push(worker);
+    return worker.start();
   }
 
   /** Skips time, and returns the node's time once the timers that are due have been taken. */
@@ -109,6 +118,7 @@ export class TestNode implements AsyncDisposable {
 
   /** Ends the node and deletes its data. Await the outcomes first: it finishes nothing more. */
   async stop(): Promise<void> {
+    await Promise.allSettled(this.#workers.splice(0).map((one) => one.stop({ graceMs: 0 })));
     await this.kill();
     process.off("exit", this.#abandon);
     await rm(this.directory, { recursive: true, force: true });

@@ -243,6 +243,17 @@ export class Transport {
     return given.traceparent === undefined ? this.#options.trace?.() : given;
   }
 
+  /** The header with the current token, if there is one. */
+  authorization(): Record<string, string> {
+    const token = this.#token();
+    return token ? { authorization: `Bearer ${token}` } : {};
+  }
+
+  /** Whether the option `fetch` replaces the global one. */
+  get hasOwnFetch(): boolean {
+    return this.#options.fetch !== undefined;
+  }
+
   #fetch(url: string, init: RequestInit): Promise<Response> {
     return (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" });
   }

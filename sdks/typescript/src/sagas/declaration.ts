@@ -1,27 +1,48 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
+import type { Pool } from "../database.js";
+import { msOf } from "../durations.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
 import { type Branch, DefinitionStrings } from "../strings.js";
-import { template } from "../template.js";
+import { type Template, template } from "../template.js";
 import type * as wire from "../wire.js";
 import { outputForNothing } from "./nothing.js";
 import { type Schema, describe, isStandard, jsonSchemaOf } from "./schema.js";
 import { nameOf } from "./trees.js";
-import type { SagaSettings, Served } from "./types.js";
+import type {
+  DefinitionSettings,
+  SagaSettings,
+  Served,
+  Timeout,
+  UndoTimeout,
+  WorkerSagaSettings,
+} from "./types.js";
 import { fieldLostInUnion } from "./unions.js";
 
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
+const TIMEOUT_MS_MAX = 86_400_000;
+/** The start of a function that has no parameter, or only takes fields out of it. */
+const PARAMETER_FIELDS = /^[^(){}=]*\(\s*(\{[^{}]*(?:\{[^{}]*\}[^{}]*)*\})?[\s,]*\)/;
 
 /** A function branch as its user has written it. */
 export type Declared = Pick<Served, "do" | "undo"> &
-  Omit<Branch, "name" | "do" | "undo"> & { needs?: readonly string[] };
+  Omit<Branch, "name" | "do" | "undo"> &
+  Timeout &
+  UndoTimeout & { needs?: readonly string[] };
 
-/** The path below which a version's functions are served. */
-export function pathOfVersion(prefix: string, name: string, version: number): string {
-  return `${prefix}/${name}/${version}/`;
+/** The fields of a branch that say how often and how long its functions are tried. */
+type Retries = Pick<Branch, "retry" | "undo_retry">;
+
+/** Adds a saga to those that a route or a worker serves, which are kept by their labels. */
+export function addVersion(served: Map<string, Declaration>, saga: Declaration): void {
+  if ((served.get(saga.label) ?? saga) !== saga) {
+    throw new TypeError(`saga ${saga.label} is declared twice: give one another version`);
+  }
+  saga.isSealed = true;
+  served.set(saga.label, saga);
 }
 
 /** The branches and functions of one version of a saga. */
@@ -31,19 +52,33 @@ export class Declaration {
   readonly outputs = new Map<string, { schema: Schema; isList: boolean }>();
   /** Set once it is served: a later branch would be missing from the stored definition. */
   isSealed = false;
+  readonly settings: DefinitionSettings;
+  /** Where the functions run: a service, or a resource of workers. */
+  readonly resource: string;
+  /** The database of a saga in workers. */
+  readonly pool: Pool | undefined;
   readonly #branches: wire.Branch[] = [];
   readonly #outputsForNothing = new Map<string, object | null>();
 
+  /** @param prefix The path of the route. A saga in workers has none. */
   constructor(
     readonly name: string,
-    readonly settings: SagaSettings,
-    readonly prefix: string,
+    { resource, workers, pool, ...settings }: WorkerSagaSettings & Partial<SagaSettings>,
+    readonly prefix?: string,
   ) {
+    [this.settings, this.resource, this.pool] = [settings, resource ?? workers ?? "workers", pool];
     this.#checkName(name);
     if (!Number.isSafeInteger(settings.version) || settings.version < 1) {
       throw this.#mistake("`version` must be a whole number from 1");
     }
-    if (!settings.resource) throw this.#mistake("`resource` must name this service at the node");
+    if (this.isInWorkers) {
+      const cure = "name a resource of workers in `workers`, or use `steps(…).saga` for a route";
+      if (resource !== undefined) throw this.#mistake(`\`resource\` names a service: ${cure}`);
+      if (!this.resource) throw this.#mistake("`workers` must name a resource of workers");
+    } else if (!resource || workers !== undefined) {
+      const cure = 'for workers, use `saga` from "handfast"';
+      throw this.#mistake(`\`resource\` must name this service at the node; ${cure}`);
+    }
     this.#checkUnions(settings.input, "input");
   }
 
@@ -52,14 +87,24 @@ export class Declaration {
     return `${this.name}@${this.settings.version}`;
   }
 
+  get isInWorkers(): boolean {
+    return this.prefix === undefined;
+  }
+
   /** Tells the node that only a response with `Handfast-Answer` is the result of a function. */
   get headers(): Record<string, string> {
-    return { "handfast-marked-route": this.prefix };
+    return this.prefix === undefined ? {} : { "handfast-marked-route": this.prefix };
+  }
+
+  /** The call of any saga's function, if that ran in the same way as this saga's functions. */
+  callOf(name: string, version: number, step: string): string {
+    const path = `/${name}/${version}/${step}`;
+    return this.prefix === undefined ? `RUN ${path}` : `POST ${this.prefix}${path}`;
   }
 
   definition(): wire.SagaDefinition {
     const input = jsonSchemaOf(this.settings.input);
-    const head = { name: this.name, ...this.settings, resource: undefined, input, branches: [] };
+    const head = { name: this.name, ...this.settings, input, branches: [] };
     const whole = { ...new DefinitionStrings(true).saga(head), branches: this.#branches };
     return parseJson(stringifyJson(whole)) as wire.SagaDefinition;
   }
@@ -67,7 +112,10 @@ export class Declaration {
   addBranch({ output, ...branch }: Branch & { output?: Schema }, literalStrings = true): void {
     const { name } = branch;
     this.#checkName(name);
-    if (this.isSealed) throw this.#mistake(`\`${name}\` is declared after the saga was mounted`);
+    if (this.isSealed)
+      throw this.#mistake(
+        `\`${name}\` is declared after the saga was ${this.isInWorkers ? "given to a worker" : "mounted"}`,
+      );
     if (this.#find(name)) throw this.#mistake(`two branches are named \`${name}\``);
     // JSON would drop it silently, and with it perhaps a misspelt undo.
     const [stray] = Object.entries(branch).find(([, value]) => typeof value === "function") ?? [];
@@ -80,7 +128,7 @@ export class Declaration {
   }
 
   addFunction(name: string, kind: Served["kind"], declared: Declared): void {
-    const { do: work, undo, needs = [], ...fields } = declared;
+    const { do: work, undo, needs = [], ...fields } = this.#withTimeouts(name, declared);
     if (typeof work !== "function" || !["function", "undefined"].includes(typeof undo)) {
       throw this.#mistake(`\`do\` and \`undo\` of \`${name}\` must be functions`);
     }
@@ -88,13 +136,17 @@ export class Declaration {
       throw this.#mistake(`the undo of \`${name}\` would never run: remove it`);
     }
     for (const needed of needs) this.#checkNeeded(name, needed);
-    const { resource, version } = this.settings;
-    const path = pathOfVersion(this.prefix, this.name, version) + name;
-    const call = { call: `POST ${path}`, body: bodyOf(needs, fields) };
+    const { resource, isInWorkers } = this;
+    const body = bodyOf(needs, fields, isInWorkers);
+    const call = { call: this.callOf(this.name, this.settings.version, name), body };
+    // Without a barrier, only the node has the output.
+    const sendsOutput = isInWorkers && kind === "external" && undo && mayTakeOutput(undo);
+    const undoCall = sendsOutput
+      ? { ...call, body: { ...body, output: outputOf(name, true) } }
+      : call;
+    const retry = isInWorkers ? fields.retry : this.#retry(fields.retry);
     const own: Partial<Branch> =
-      kind === "delivery"
-        ? { kind: "deliver" }
-        : { kind: "step", retry: this.#retry(fields.retry), undo: undo && call };
+      kind === "delivery" ? { kind: "deliver" } : { kind: "step", retry, undo: undo && undoCall };
     const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
     this.functions.set(name, { kind, needs, do: work, undo, checksInput, faults: {} });
@@ -141,6 +193,39 @@ export class Declaration {
     throw this.#mistake(`\`${nameOf(name, lost)}\` would be lost, because ${why}: ${cure}`);
   }
 
+  /** Moves the timeouts to where the definition has them: `call_ms` of the retries. */
+  #withTimeouts(name: string, declared: Declared): Declared {
+    const { timeout, timeout_ms, undo_timeout, undo_timeout_ms, ...rest } = declared;
+    const limit = (field: string, text: unknown, ms: unknown, into: keyof Retries): Retries => {
+      if (text === undefined && ms === undefined) return {};
+      const mistake = (why: string) => this.#mistake(`\`${field}\` of \`${name}\` ${why}`);
+      if (!this.isInWorkers) {
+        const cure = `run the saga in workers, or limit the node's wait with \`${into}.call\``;
+        throw mistake(`cannot stop a function on a route: ${cure}`);
+      }
+      if (into === "undo_retry" && !rest.undo) throw mistake("has no undo: remove it");
+      const forms = [text, ms, rest[into]?.call, rest[into]?.call_ms];
+      if (forms.filter((form) => form !== undefined).length > 1) {
+        throw mistake(`is given twice, also as \`${field}_ms\` or \`${into}.call\`: keep one`);
+      }
+      const call_ms = msOf({ timeout: text as string, timeout_ms: ms as number }, "timeout") ?? 0;
+      if (!Number.isInteger(call_ms) || call_ms < 1 || call_ms > TIMEOUT_MS_MAX) {
+        throw mistake(`must be from 1 ms to a day, such as "10m", or a number in \`${field}_ms\``);
+      }
+      return { [into]: { ...rest[into], call_ms } };
+    };
+    const own = limit("timeout", timeout, timeout_ms, "retry");
+    const call_ms = own.retry?.call_ms;
+    const { call, call_ms: undoMs } = { ...this.settings.defaults?.undo_retry, ...rest.undo_retry };
+    const isShared = call_ms !== undefined && rest.undo && (call ?? undoMs) === undefined;
+    return {
+      ...rest,
+      ...own,
+      ...(isShared && { undo_retry: { ...rest.undo_retry, call_ms } }),
+      ...limit("undo_timeout", undo_timeout, undo_timeout_ms, "undo_retry"),
+    };
+  }
+
   /** The step's own fields win over the saga's defaults, and those over the SDK's. */
   #retry(own: wire.Retry | undefined): wire.Retry {
     const given = { ...this.settings.defaults?.retry, ...own };
@@ -170,11 +255,30 @@ export class Declaration {
   }
 }
 
-function bodyOf(needs: readonly string[], fields: Pick<Branch, "for_each" | "when">): object {
+/** True unless the source shows that the undo cannot read `output`. */
+function mayTakeOutput(undo: NonNullable<Served["undo"]>): boolean {
+  const source = String(undo);
+  const [start, fields] = PARAMETER_FIELDS.exec(source) ?? [];
+  if (start === undefined) return true;
+  if (fields === undefined) return /\barguments\b|\[native code\]/.test(source);
+  return /\boutput\b|\.\.\./.test(fields);
+}
+
+function outputOf(name: string, mayBeMissing: boolean): Template {
+  const value = name.includes(".") ? `outputs["${name}"]` : name;
+  return template(`{{${value}${mayBeMissing ? "?" : ""}}}`);
+}
+
+function bodyOf(
+  needs: readonly string[],
+  fields: Pick<Branch, "for_each" | "when">,
+  isInWorkers: boolean,
+): object {
   const isAfterAbort = fields.when === "aborted";
   const value = (name: string) => template(`{{${name}}}`);
+  // The stored definitions of routes have no `?` after a name with a dot.
   const output = (name: string) =>
-    value(name.includes(".") ? `outputs["${name}"]` : isAfterAbort ? `${name}?` : name);
+    outputOf(name, isAfterAbort && (isInWorkers || !name.includes(".")));
   return {
     input: value("input"),
     ...(needs.length > 0 && { outputs: Object.fromEntries(needs.map((n) => [n, output(n)])) }),

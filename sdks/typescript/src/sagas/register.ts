@@ -1,10 +1,10 @@
 /** Start-up: checks a process's sagas against the node, and stores those that are missing. */
 
-import { HandfastError } from "../errors.js";
+import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
 import { escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
-import { type Declaration, pathOfVersion } from "./declaration.js";
+import type { Declaration } from "./declaration.js";
 
 const GIDS_MAX = 5;
 
@@ -38,6 +38,7 @@ export class MissingHandlersError extends HandfastError {
 /** See `Steps.register`. */
 export async function register(transport: Transport, sagas: Declaration[]): Promise<Registered> {
   if (sagas.length === 0) throw new TypeError("no saga is mounted: call `mount` first");
+  await checkResources(transport, sagas);
   const stored = await transport.request<wire.SagaLine[]>("GET", "/v1/sagas");
   const isStored = ({ name, settings }: Declaration) =>
     stored.some((line) => line.name === name && line.versions.includes(settings.version));
@@ -47,11 +48,16 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   }
 
   const [missing, newer]: [UnservedRuns[], UnservedRuns[]] = [[], []];
+  const isWorker = sagas.every((saga) => saga.isInWorkers);
   for (const { name, versions } of stored) {
     const own = sagas.filter((saga) => saga.name === name).map((saga) => saga.settings.version);
+    // Programs that know nothing of each other can share a resource of workers.
+    if (isWorker && own.length === 0) continue;
     for (const version of versions.filter((one) => !own.includes(one))) {
       const runs = await unserved(transport, name, version, sagas);
-      if (runs) (own.length > 0 && version > Math.max(...own) ? newer : missing).push(runs);
+      // The node gives a worker only the versions that it has, and others may have the rest.
+      const isForOthers = isWorker || (own.length > 0 && version > Math.max(...own));
+      if (runs) (isForOthers ? newer : missing).push(runs);
     }
   }
   if (missing.length > 0) throw new MissingHandlersError(missing);
@@ -63,6 +69,21 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
     await store(transport, saga);
   }
   return { newer };
+}
+
+/** The node stores a definition whatever resources it names, and would then refuse each run. */
+async function checkResources(transport: Transport, sagas: Declaration[]): Promise<void> {
+  const listed = await transport.request<wire.Resource[]>("GET", "/v1/resources");
+  for (const { label, resource, functions } of sagas) {
+    if (functions.size === 0 || listed.some(({ name }) => name === resource)) continue;
+    const detail = `saga ${label} has its functions at \`${resource}\`, which the node`;
+    // The list lacks what is outside the token's scope too.
+    const { answer } = await transport.call("POST", `/v1/resources/${escape(resource)}:check`);
+    if (answer?.problem?.code === "no_such_resource") {
+      throw new ProblemError({ ...answer.problem, detail: `${detail} lacks` });
+    }
+    warn("HANDFAST_SAGA", `${detail} lacks, or hides from this token: check the name`);
+  }
 }
 
 function describe({ saga, version, steps, gids }: UnservedRuns): string {
@@ -95,10 +116,10 @@ async function unserved(
   if (gids.length === 0) return undefined;
   const isFunction = ({ resource, name: step, do: call }: wire.Branch) =>
     sagas.some(
-      ({ settings, prefix }) =>
-        resource === settings.resource &&
+      (saga) =>
+        resource === saga.resource &&
         typeof call === "object" &&
-        call.call === `POST ${pathOfVersion(prefix, name, version)}${step}`,
+        call.call === saga.callOf(name, version, step),
     );
   const { branches } = await read(transport, name, version);
   const steps = branches.filter(isFunction).map((branch) => branch.name);

@@ -1,30 +1,36 @@
 /** The builder of a saga in code. Its type grows with the output of each branch. */
 
+import type { ConnectionOf, Pool } from "../database.js";
 import type { Branch, DefinitionOptions } from "../strings.js";
 import type * as wire from "../wire.js";
-import type { Declaration, Declared } from "./declaration.js";
-import type { Accepted, Parsed, StandardSchema } from "./schema.js";
+import { Declaration, type Declared } from "./declaration.js";
+import type { Accepted, Parsed, Schema, StandardSchema } from "./schema.js";
 import type {
   FunctionDelivery,
   FunctionStep,
   ListItem,
   OutputOf,
+  SagaAttempt,
   SagaCall,
   Shape,
   Visible,
   WaitFields,
+  WorkerSagaSettings,
 } from "./types.js";
 
 type Call<S, Outputs, Needs extends keyof Outputs, Each> = SagaCall<
   Parsed<S>,
   Pick<Outputs, Needs>
 > &
+  SagaAttempt &
   ListItem<{ input: Accepted<S> } & Outputs, Each>;
 
-type WithDb<Db> = {
-  /** A connection in the barrier's transaction, which the function must not end. */
-  readonly db: Db;
-};
+type WithDb<Db> = [Db] extends [never]
+  ? unknown
+  : {
+      /** A connection in the barrier's transaction, which the function must not end. */
+      readonly db: Db;
+    };
 
 type OrNull<Outputs> = { [Name in keyof Outputs]: Outputs[Name] | null };
 
@@ -34,19 +40,31 @@ type Typed<Output> = {
 };
 
 /** Any saga in code. */
-export interface AnySaga<S = unknown> {
+export interface AnySaga<S = unknown, Outputs = unknown> {
   /** For the SDK's own use. */
   readonly declaration: Declaration;
   /** Only carries the type of the input. */
   readonly schema?: S;
+  /** Only carries the types of the outputs. */
+  readonly outputTypes?: Outputs;
+}
+
+/** Begins the declaration of a saga whose steps are functions that run in workers. */
+export function saga<const S extends Schema, P extends Pool = never>(
+  name: string,
+  settings: WorkerSagaSettings<S, P>,
+): Saga<ConnectionOf<P>, S, unknown> {
+  return new Saga(new Declaration(name, settings));
 }
 
 /**
- * One version of a saga whose steps are functions. `steps(…).saga(…)` makes one. Each method adds a
- * branch after the earlier ones, and throws `TypeError` for a mistake in it.
+ * One version of a saga whose steps are functions. `saga(…)` makes one for workers, and
+ * `steps(…).saga(…)` for a route. Each method adds a branch after the earlier ones, and throws
+ * `TypeError` for a mistake in it.
  */
-export class Saga<Db, S, Outputs> implements AnySaga<S> {
+export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
   declare readonly schema?: S;
+  declare readonly outputTypes?: Outputs;
 
   constructor(readonly declaration: Declaration) {}
 

@@ -1,17 +1,33 @@
 /** The declarations of a saga in code, and the types that flow from one branch to the next. */
 
+import type { Pool } from "../database.js";
 import type { Branch, Templated } from "../strings.js";
 import type * as wire from "../wire.js";
 import type { AsJson, Schema } from "./schema.js";
 
 /** The fields of a saga's definition, but for its name and branches. */
-export interface SagaSettings<S extends Schema = Schema> extends Templated<
+export interface DefinitionSettings<S extends Schema = Schema> extends Templated<
   Omit<wire.SagaDefinition, "name" | "branches" | "input">
 > {
-  /** The name by which the node knows this service. */
-  resource: string;
   /** The type of the input: a JSON Schema, or a schema of a library such as zod. */
   input?: S;
+}
+
+/** The settings of a saga whose functions the node calls on a route. */
+export interface SagaSettings<S extends Schema = Schema> extends DefinitionSettings<S> {
+  /** The name by which the node knows this service. */
+  resource: string;
+}
+
+/** The settings of a saga whose functions run in workers. */
+export interface WorkerSagaSettings<
+  S extends Schema = Schema,
+  P extends Pool = Pool,
+> extends DefinitionSettings<S> {
+  /** The node's resource of workers. Default `workers`. */
+  workers?: string;
+  /** The database that transaction steps and deliveries get as `db`. Only a worker connects. */
+  pool?: P;
 }
 
 /** What every function of a saga gets. */
@@ -22,6 +38,14 @@ export interface SagaCall<Input = unknown, Outputs = Record<string, unknown>> {
   readonly gid: string;
   /** The same in all attempts and in the undo. Give it to a provider as an idempotency key. */
   readonly key: string;
+}
+
+/** What a function gets about the attempt that is running. */
+export interface SagaAttempt {
+  /** From 1. For display only: attempts may overtake each other. */
+  readonly attempt: number;
+  /** Aborts with a `CancelledError` if the function should stop. On a route it never does. */
+  readonly signal: AbortSignal;
 }
 
 /** The value at a path such as `input.lines`; `unknown` for any other expression. */
@@ -65,11 +89,28 @@ export interface Shape<Each, If, Continue> {
 
 type Common = "after" | "at_once" | "retry";
 
+/** The time limit of a function. Only a worker can stop a function, so a route refuses it. */
+export interface Timeout {
+  /** The time limit of one attempt of `do`, such as `2h`: 10 minutes by default, a day at most. */
+  timeout?: string;
+  /** `timeout` in milliseconds. */
+  timeout_ms?: number;
+}
+
+/** The same for the undo. */
+export interface UndoTimeout {
+  /** As `timeout`, for `undo`. Default: `timeout`. */
+  undo_timeout?: string;
+  /** `undo_timeout` in milliseconds. */
+  undo_timeout_ms?: number;
+}
+
 /** A step that is a function. `Call` is what it gets, and `Lost` its output if none is known. */
-export interface FunctionStep<Call, Needs, Returned, Lost> extends Pick<
-  Branch,
-  Common | "undo_retry" | "require" | "no_return" | "compensation"
-> {
+export interface FunctionStep<Call, Needs, Returned, Lost>
+  extends
+    Timeout,
+    UndoTimeout,
+    Pick<Branch, Common | "undo_retry" | "require" | "no_return" | "compensation"> {
   /** The earlier branches whose outputs the functions get. */
   needs?: readonly Needs[];
   /** Returns the output, or throws `Refusal`. After any other error, it is called again. */
@@ -78,10 +119,8 @@ export interface FunctionStep<Call, Needs, Returned, Lost> extends Pick<
 }
 
 /** A delivery that is a function. */
-export interface FunctionDelivery<Call, Needs, Each> extends Pick<
-  Branch,
-  Common | "if" | "delay" | "delay_ms" | "until" | "order_key"
-> {
+export interface FunctionDelivery<Call, Needs, Each>
+  extends Timeout, Pick<Branch, Common | "if" | "delay" | "delay_ms" | "until" | "order_key"> {
   /** The earlier branches whose outputs the function gets. */
   needs?: readonly Needs[];
   /** An expression that gives a list. The function runs once for each item. */

@@ -15,6 +15,20 @@ export interface WrittenInput {
   readonly made: Path[];
 }
 
+/** Marks an output that was too long, and of which the node has nothing or only a part. */
+export const OMITTED = "handfast.omitted";
+
+/** Whether an output, or that of one item in a list of outputs, is not whole. */
+export function isOmitted(output: unknown): boolean {
+  const isMarked = (one: unknown) => (Object(one) as Record<string, unknown>)[OMITTED] === true;
+  return Array.isArray(output) ? output.some(isMarked) : isMarked(output);
+}
+
+/** Why such an output cannot be read, with the cure. */
+export function omittedMessage(name: string): string {
+  return `the output of \`${name}\` was too long to keep: return at most 64 KiB, such as an id`;
+}
+
 /** Replaces each part that is no plain object or list. */
 function mapParts(
   value: unknown,
@@ -128,6 +142,17 @@ export async function writeInput(
 /** The input for a repeated start of the run that has the input `stored`. */
 export function repeatedInput({ json, made }: WrittenInput, stored: unknown): unknown {
   return made.reduce((whole, path) => withPart(whole, path, partAt(stored, path)), json);
+}
+
+/** Reads the output of a branch with a schema, which with `for_each` is that of each item. */
+export function readOutput(
+  { schema, isList }: { schema: Schema; isList: boolean },
+  output: unknown,
+  name: string,
+  read: typeof parse,
+): Promise<unknown> {
+  const one = (item: unknown) => read(schema, item, name);
+  return isList && Array.isArray(output) ? Promise.all(output.map(one)) : one(output);
 }
 
 /**

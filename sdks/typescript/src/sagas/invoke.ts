@@ -1,0 +1,168 @@
+/** Calls one function of a saga, for the route and for workers alike. */
+
+import { LATER, Refusal, checkReturned, decode, verdict } from "../answers.js";
+import * as barrier from "../barrier.js";
+import type { ServiceCall } from "../call.js";
+import { type Connection, confine, type Pool, transaction } from "../database.js";
+import { UsageError } from "../errors.js";
+import { Block, type Ending } from "../session/block.js";
+import { targetOf } from "../session/joinable.js";
+import type { Declaration } from "./declaration.js";
+import { unmarked } from "./nothing.js";
+import { watchOtherPools } from "./other-pools.js";
+import { SchemaMismatch, parse } from "./schema.js";
+import type { Fault, Served } from "./types.js";
+import { isOmitted, omittedMessage, readFixed, readOutput, writeOutput } from "./values.js";
+
+const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
+
+/** The body of a call. */
+export interface CallBody {
+  input?: unknown;
+  outputs?: Record<string, unknown>;
+  item?: unknown;
+  index?: number;
+  reason?: unknown;
+  /** The step's own output, for the undo of an external step in a worker. */
+  output?: unknown;
+}
+
+/** Which of a step's functions is called. */
+export type FunctionKind = "do" | "undo";
+
+/** A call, with the step that it is for. */
+export interface StepCall {
+  saga: Declaration;
+  name: string;
+  served: Served;
+  call: ServiceCall;
+  body: CallBody;
+  signal: AbortSignal;
+}
+
+/** Runs a function without a database. `hasRun` is false if its body was refused before it began. */
+export async function invokeOutside(
+  step: StepCall,
+  kind: FunctionKind,
+  output: unknown,
+): Promise<barrier.Verdict & { hasRun: boolean }> {
+  let hasRun = false;
+  const onBegin = () => (hasRun = true);
+  const result = await invoke(step, kind, output, (work) => work({}), onBegin);
+  return { ...result, hasRun };
+}
+
+/** The pool lends `db` to all that the function calls, so no write to it escapes the barrier. */
+export async function invokeBehindBarrier(
+  source: Pool,
+  step: StepCall,
+  kind: FunctionKind,
+): Promise<barrier.Settled> {
+  const [{ pool }, block] = [await targetOf(source), new Block()];
+  let ending: Ending = "aborted";
+  let refusal: Error | undefined;
+  // A delivery can have other effects, so its work counts if it returns.
+  const rollsBackAt = step.served.kind === "transaction" ? step.signal : undefined;
+  const joined = (db: Connection, work: (more: object) => unknown) =>
+    confine(db, async (confined, shared) => {
+      shared.onForbidden = shared.onLateWork = (error) => (refusal ??= error);
+      block.capture(pool, () => Promise.resolve(shared));
+      watchOtherPools(block, pool);
+      // The queries of Prisma and Drizzle start only when they are awaited.
+      const running = () => block.run(async () => await work({ db: confined }));
+      const value = await untilAborted(running, rollsBackAt);
+      await block.runBeforeCommit();
+      return value;
+    });
+  try {
+    const settled = await transaction(source, async (db) => {
+      const settled = await barrier.run(db, step.call, (output) =>
+        invoke(step, kind, output && decode(output), (work) => joined(db, work)),
+      );
+      if (settled.result !== "done") return settled;
+      // The function has caught the error, or has not awaited the statement.
+      if (refusal) throw refusal;
+      if (!settled.repeated) rollsBackAt?.throwIfAborted();
+      ending = "unknown";
+      return settled;
+    });
+    if (settled.result === "done") ending = "committed";
+    return settled;
+  } finally {
+    await block.end(ending);
+  }
+}
+
+/** A function that ignores its signal must not keep its locks. Its later statements are refused. */
+function untilAborted<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (!signal) return work();
+  return new Promise((resolve, reject) => {
+    signal.addEventListener("abort", () => reject(signal.reason as Error));
+    work().then(resolve, reject);
+  });
+}
+
+/** Runs a function inside `around`, which adds to its argument. `onBegin` precedes both. */
+async function invoke(
+  { saga, name, served, call, body, signal }: StepCall,
+  kind: FunctionKind,
+  output: unknown,
+  around: (work: (more: object) => unknown) => unknown,
+  onBegin?: () => void,
+): Promise<barrier.Verdict> {
+  const result = await verdict(async () => {
+    const { gid, attempt } = call;
+    const values = await valuesOf(saga, served, body, kind);
+    if (isOmitted(output)) throw new UsageError(omittedMessage(name));
+    const own = kind === "undo" && { output: unmarked(output) };
+    const given = { ...values, gid, key: `${gid}/${call.branch}`, attempt, signal, ...own };
+    signal.throwIfAborted();
+    onBegin?.();
+    const work = served[kind];
+    const value = await withFault(served.faults[kind], () =>
+      around((more) => work?.({ ...given, ...more } as never)),
+    );
+    checkReturned(value, kind);
+    if (value === LATER) return value;
+    const hasOutput = kind === "do" && served.kind !== "delivery";
+    if (!hasOutput) return null;
+    if (value === undefined) return saga.outputForUndefined(name);
+    return writeOutput(value, name, saga.isRead(name));
+  });
+  if (result.result === "accepted") throw new UsageError(NO_LATER);
+  return result;
+}
+
+/** The body with its declared types. No retry would make it fit, so a mismatch is a refusal. */
+async function valuesOf(
+  saga: Declaration,
+  served: Served,
+  body: CallBody,
+  kind: FunctionKind,
+): Promise<CallBody> {
+  const { needs, checksInput } = served;
+  // A refused undo or delivery is stuck, so only a step refuses the default in an output.
+  const read = kind === "do" && served.kind !== "delivery" ? readFixed : parse;
+  const readInput = kind === "do" && checksInput ? readFixed : parse;
+  const output = async (name: string): Promise<[string, unknown]> => {
+    const [value, typed] = [unmarked(body.outputs?.[name] ?? null), saga.outputs.get(name)];
+    if (isOmitted(value)) throw new SchemaMismatch(omittedMessage(name));
+    if (value === null || !typed) return [name, value];
+    return [name, await readOutput(typed, value, name, read)];
+  };
+  try {
+    const input = await readInput(saga.settings.input, body.input, "input");
+    return { ...body, input, outputs: Object.fromEntries(await Promise.all(needs.map(output))) };
+  } catch (error) {
+    if (!(error instanceof SchemaMismatch)) throw error;
+    throw new Refusal({ code: "bad_input", detail: error.message });
+  }
+}
+
+async function withFault(fault: Fault | undefined, work: () => unknown): Promise<unknown> {
+  if (!fault || fault.times <= 0) return work();
+  fault.times -= 1;
+  if (fault.refuse !== undefined) throw new Refusal(fault.refuse);
+  await work();
+  throw new Error("the test makes this function fail");
+}

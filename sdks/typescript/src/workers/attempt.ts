@@ -1,0 +1,75 @@
+/** Runs one call in a worker, and turns its end into a result for the node. */
+
+import { type CallSettings, respond } from "../answers.js";
+import type { Settled } from "../barrier.js";
+import { type ServiceCall, withKeepMs } from "../call.js";
+import { UsageError } from "../errors.js";
+import { parseJson } from "../json.js";
+import { logFailure } from "../log.js";
+import type { Declaration } from "../sagas/declaration.js";
+import {
+  type CallBody,
+  type StepCall,
+  invokeBehindBarrier,
+  invokeOutside,
+} from "../sagas/invoke.js";
+import { OMITTED } from "../sagas/values.js";
+import { exceptionOf } from "./exception.js";
+import type { CallResult, LeasedCall } from "./protocol.js";
+
+const BODY_BYTES_MAX = 256 << 10;
+
+/** Stands for an output or a refusal that the node would not take. */
+export const OMITTED_BODY = JSON.stringify({ [OMITTED]: true });
+
+/** Never throws: any error is the result `failed`, and goes to `onError`. */
+export async function runAttempt(
+  sagas: ReadonlyMap<string, Declaration>,
+  leased: LeasedCall,
+  signal: AbortSignal,
+  onError: CallSettings["onError"] = logFailure,
+): Promise<CallResult> {
+  const { lease, gid, branch, step: name, verb: kind, attempt, headers } = leased;
+  const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}` };
+  try {
+    const label = `${leased.saga}@${leased.version}`;
+    const saga = sagas.get(label);
+    const served = saga?.functions.get(name);
+    if (!saga || !served?.[kind]) {
+      throw new UsageError(`this worker's ${label} lacks the ${kind} of \`${name}\``);
+    }
+    const call = withKeepMs(named, headers?.["handfast-keep-ms"] ?? null);
+    const body = parseJson(leased.body) as CallBody;
+    return await runFunction({ saga, name, served, call, body, signal }, leased);
+  } catch (error) {
+    // The id of a branch does not show its name.
+    const call = { ...named, branch: name };
+    (async () => await onError(error, call))()
+      .catch(() => logFailure(error, call))
+      .catch(() => undefined);
+    return { lease, outcome: "failed", exception: exceptionOf(error, signal) };
+  }
+}
+
+async function runFunction(step: StepCall, { lease, verb }: LeasedCall): Promise<CallResult> {
+  const { saga, served, body, call } = step;
+  if (saga.pool && served.kind !== "external") {
+    return resultOf(lease, await invokeBehindBarrier(saga.pool, step, verb));
+  }
+  const { result, answer, hasRun } = await invokeOutside(step, verb, body.output ?? null);
+  const mayHaveEffect = served.kind === "external" && verb === "do";
+  // An earlier attempt may have had other types, and so its effect.
+  const needsUndo = result === "refused" && mayHaveEffect && (hasRun || call.attempt > 1);
+  return { lease, outcome: result, body: bodyOf(answer), ...(needsUndo && { needs_undo: true }) };
+}
+
+async function resultOf(lease: string, settled: Settled): Promise<CallResult> {
+  if ("answer" in settled) return { lease, outcome: settled.result, body: bodyOf(settled.answer) };
+  if (settled.result === "empty") return { lease, outcome: "done", body: "null" };
+  if (settled.result !== "late") throw new UsageError(`the barrier says \`${settled.result}\``);
+  return { lease, outcome: "refused", body: await respond(settled).text() };
+}
+
+function bodyOf(answer: Uint8Array): string {
+  return answer.length > BODY_BYTES_MAX ? OMITTED_BODY : Buffer.from(answer).toString() || "null";
+}

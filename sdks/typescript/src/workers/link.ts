@@ -1,0 +1,133 @@
+/** A worker's requests: its name at the node, its time without renewals, and the node's outages. */
+
+import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
+
+import { ProblemError } from "../errors.js";
+import { warn } from "../log.js";
+import { type Call, type Transport, escape } from "../transport.js";
+import type { PollRequest, PollResponse, StopNotice } from "./protocol.js";
+import { RenewalThread } from "./renewal-thread.js";
+
+/** The longest pause after a failed request. */
+export const PAUSE_MS_MAX = 500;
+/** A request that is given up loses the calls in its response, so a slow node gets this long. */
+const RESPONSE_MS_LEAST = 10_000;
+/** Besides these, a node's refusal would be the same for ever. */
+const PASSING_STATUSES = [401, 408, 413, 425, 429];
+
+/** A clock that all threads share. */
+const nowMs = (): bigint => process.hrtime.bigint() / 1_000_000n;
+
+/** The node's response, if the call has one. */
+export function responseIn({ answer }: Call): PollResponse | undefined {
+  const response = answer?.json as PollResponse | null | undefined;
+  return answer?.status === 200 && response?.lease_ms ? response : undefined;
+}
+
+/** The way from one worker to its resource. */
+export class WorkerLink {
+  /** It is new for each start. */
+  readonly name: string;
+  /** The length of a lease, as the node has last given it. */
+  leaseMs = 10_000;
+  isStopping = false;
+  readonly #path: string;
+  /** When the last renewal that got a response was sent; 0 before the first. */
+  readonly #renewedAt = new BigInt64Array(new SharedArrayBuffer(8));
+  #thread: RenewalThread | undefined;
+  #isDown = false;
+
+  constructor(
+    private readonly transport: Transport,
+    resource: string,
+    private readonly offer: { sagas: string[]; capacity: number },
+  ) {
+    const host = hostname()
+      .replaceAll(/[^\w.-]/g, "-")
+      .slice(0, 40);
+    this.name = `${host}-${process.pid}-${randomBytes(6).toString("hex")}`;
+    this.#path = `/v1/workers/${escape(resource)}:poll`;
+  }
+
+  /** Tries each address once. It throws only if `signal` aborts. */
+  async send(request: PollRequest, signal: AbortSignal): Promise<Call> {
+    const [sentAt, renewedAt] = [nowMs(), Atomics.load(this.#renewedAt, 0)];
+    const silent_ms = renewedAt > 0 ? Math.max(0, Number(sentAt - renewedAt)) : 0;
+    const body = { ...this.#identity(), ...request, silent_ms };
+    const ownMs = request.wait_ms + RESPONSE_MS_LEAST;
+    const call = await this.transport.call("POST", this.#path, {
+      body,
+      ownMs,
+      timeoutMs: 0,
+      signal,
+    });
+    const response = responseIn(call);
+    if (!response) return call;
+    this.leaseMs = response.lease_ms;
+    // The thread may have renewed later.
+    if (request.running) Atomics.compareExchange(this.#renewedAt, 0, renewedAt, sentAt);
+    return call;
+  }
+
+  /**
+   * The response, or `undefined` if the request should be repeated.
+   *
+   * @throws ProblemError if the node will never accept this worker.
+   */
+  async poll(request: PollRequest, signal: AbortSignal): Promise<PollResponse | undefined> {
+    const call = await this.send(request, signal);
+    const [response, problem] = [responseIn(call), call.answer?.problem];
+    if (problem && this.#isFinal(problem.status) && !problem.retryable) {
+      const cure = "Upgrade the node: this one has no workers.";
+      throw new ProblemError(problem.code === "no_such_route" ? { ...problem, cure } : problem);
+    }
+    if (!response) this.noteOutage(call.why);
+    else if (this.#isDown) {
+      this.#isDown = false;
+      warn("HANDFAST_WORKER", `the worker ${this.name} reaches the node again`);
+    }
+    return response;
+  }
+
+  /** Warns once for each outage. */
+  noteOutage(why: string): void {
+    if (this.#isDown) return;
+    this.#isDown = true;
+    warn("HANDFAST_WORKER", `the worker ${this.name} cannot reach the node, and waits: ${why}`);
+  }
+
+  /** Starts the thread that renews leases while the event loop is blocked. */
+  startThread(onStop: (notices: StopNotice[]) => void): void {
+    // A thread cannot use the client's own `fetch`, and must not go around it.
+    if (!this.transport.hasOwnFetch) this.#thread = new RenewalThread(this.#renewedAt, onStop);
+  }
+
+  /** Gives that thread the leases of the moment. */
+  updateThread(running: string[]): void {
+    const { addresses } = this.transport;
+    const urlAt = (_: unknown, at: number) =>
+      addresses.base((addresses.current + at) % addresses.count) + this.#path;
+    this.#thread?.update({
+      urls: Array.from({ length: addresses.count }, urlAt),
+      headers: { "content-type": "application/json", ...this.transport.authorization() },
+      body: { ...this.#identity(), take: 0, wait_ms: 0 },
+      running,
+      leaseMs: this.leaseMs,
+    });
+  }
+
+  async endThread(): Promise<void> {
+    await this.#thread?.end();
+  }
+
+  #identity(): object {
+    return { worker: this.name, ...this.offer, stopping: this.isStopping };
+  }
+
+  /** A token that has worked may be about to be replaced. One that never has is wrong. */
+  #isFinal(status: number): boolean {
+    if (status === 401) return Atomics.load(this.#renewedAt, 0) === 0n;
+    return status >= 400 && status < 500 && !PASSING_STATUSES.includes(status);
+  }
+}

@@ -1,0 +1,89 @@
+/**
+ * Renews a worker's leases while its event loop is blocked, by a computation or at a breakpoint.
+ * Otherwise the thread only listens.
+ */
+
+import { Worker as Thread } from "node:worker_threads";
+
+import { messageOf } from "../errors.js";
+import { warn } from "../log.js";
+import type { StopNotice } from "./protocol.js";
+
+/** The request that the thread repeats until it gets the next one. */
+export interface Renewal {
+  urls: string[];
+  headers: Record<string, string>;
+  body: object;
+  running: string[];
+  leaseMs: number;
+}
+
+/** As text, because a bundler would lose a file, and a test's coverage would rewrite a function. */
+const SOURCE = `
+const { parentPort, workerData: renewedAt } = require("node:worker_threads");
+const now = () => process.hrtime.bigint() / 1_000_000n;
+let latest, timer;
+
+parentPort.on("message", (renewal) => {
+  latest = renewal;
+  clearTimeout(timer);
+  // The worker's own request waits for a quarter of a lease at most.
+  timer = setTimeout(renew, renewal.leaseMs / 3, renewal);
+});
+
+async function renew(renewal) {
+  const { urls, headers, running, leaseMs } = renewal;
+  if (running.length === 0) return;
+  const sentAt = now();
+  const silent_ms = Number(sentAt - Atomics.load(renewedAt, 0));
+  const body = JSON.stringify({ ...renewal.body, running, silent_ms });
+  const signal = AbortSignal.timeout(Math.max(leaseMs / 4, 1000));
+  let pauseMs = leaseMs / 4;
+  try {
+    const request = { method: "POST", headers, body, signal, redirect: "manual" };
+    const { lease_ms, stop = [] } = await (await fetch(urls[0], request)).json();
+    if (!lease_ms) throw new Error("refused");
+    Atomics.store(renewedAt, 0, sentAt);
+    if (stop.length > 0) parentPort.postMessage(stop);
+    const lost = stop.filter(({ reason }) => reason === "lost").map(({ lease }) => lease);
+    renewal.running = running.filter((lease) => !lost.includes(lease));
+  } catch {
+    urls.push(urls.shift());
+    pauseMs = Math.min(pauseMs, 500 / urls.length);
+  }
+  if (renewal === latest) timer = setTimeout(renew, pauseMs, renewal);
+}
+`;
+
+/** The thread of one worker. */
+export class RenewalThread {
+  #thread: Thread | undefined;
+  #hasLeases = false;
+
+  /** @param renewedAt Shared with the thread: when the last successful renewal was sent. */
+  constructor(renewedAt: BigInt64Array, onStop: (notices: StopNotice[]) => void) {
+    const onError = (error: unknown) => {
+      const what = "leases will not be renewed while a function blocks the event loop";
+      warn("HANDFAST_WORKER", `${what}, because their thread has failed: ${messageOf(error)}`);
+    };
+    // Without the application's loaders and instrumentation.
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    try {
+      this.#thread = new Thread(SOURCE, { eval: true, execArgv: [], env, workerData: renewedAt });
+      this.#thread.on("message", onStop).on("error", onError).unref();
+    } catch (error) {
+      onError(error);
+    }
+  }
+
+  /** Shows that the event loop runs, and tells what to renew if it stops. */
+  update(renewal: Renewal): void {
+    const hadLeases = this.#hasLeases;
+    this.#hasLeases = renewal.running.length > 0;
+    if (hadLeases || this.#hasLeases) this.#thread?.postMessage(renewal);
+  }
+
+  async end(): Promise<void> {
+    await this.#thread?.terminate();
+  }
+}

@@ -1,0 +1,246 @@
+/** A worker: it asks the node for calls until it is stopped, and then lets its functions finish. */
+
+import { once } from "node:events";
+import { setImmediate } from "node:timers/promises";
+
+import type { CallSettings } from "../answers.js";
+import { Backoff, TIMER_MS_MAX } from "../backoff.js";
+import { messageOf } from "../errors.js";
+import { warn } from "../log.js";
+import type { AnySaga } from "../sagas/saga.js";
+import { withoutScope } from "../session/scope.js";
+import type { Transport } from "../transport.js";
+import { runAttempt } from "./attempt.js";
+import { PAUSE_MS_MAX, WorkerLink } from "./link.js";
+import { type CallResult, LEASES_MAX, type LeasedCall } from "./protocol.js";
+import { Reporter } from "./reporter.js";
+import { RunningFunctions } from "./running.js";
+import { type WorkerSagas, checkSagas, installBarriers, registerWorker } from "./startup.js";
+
+/** How long cancelled functions have to end, and their results to reach the node. */
+const AFTER_CANCEL_MS = 5000;
+const SIGNALS = ["SIGTERM", "SIGINT"] as const;
+
+/** The settings of a worker. */
+export interface WorkerOptions {
+  /** How many functions run at once, up to 4096. Default 64. */
+  readonly concurrency?: number;
+  /** How long functions may go on after a stop, before they are cancelled. Default: no limit. */
+  readonly graceMs?: number;
+  /** Gets each error of a function, with the step's name as `branch`. By default it is printed. */
+  readonly onError?: CallSettings["onError"];
+}
+
+function checkGrace(graceMs: number): number {
+  if (graceMs >= 0) return graceMs;
+  throw new TypeError("`graceMs` must be zero or more");
+}
+
+/** Runs the functions of sagas. `Handfast.worker` makes one, and it runs once. */
+export class Worker implements AsyncDisposable {
+  readonly #transport: Transport;
+  readonly #sagas: WorkerSagas;
+  readonly #concurrency: number;
+  readonly #graceMs: number;
+  readonly #link: WorkerLink;
+  readonly #functions: RunningFunctions;
+  readonly #reporter: Reporter;
+  /** Ends all requests and pauses. */
+  readonly #end = new AbortController();
+  readonly #timers: NodeJS.Timeout[] = [];
+  #started: Promise<void> | undefined;
+  #ended: Promise<void> = Promise.resolve();
+  /** While a request may bring calls, it must not be abandoned. */
+  #isTaking = false;
+  #isAnnouncingStop = false;
+
+  constructor(transport: Transport, sagas: readonly AnySaga[], options: WorkerOptions) {
+    const { concurrency = 64, graceMs = Infinity, onError } = options;
+    if ("declaration" in options) throw new TypeError("give a worker several sagas as one list");
+    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > LEASES_MAX) {
+      throw new TypeError("`concurrency` must be a whole number from 1 to 4096");
+    }
+    [this.#transport, this.#concurrency, this.#graceMs] = [
+      transport,
+      concurrency,
+      checkGrace(graceMs),
+    ];
+    const { resource, byLabel } = (this.#sagas = checkSagas(sagas));
+    const offer = { sagas: [...byLabel.keys()], capacity: concurrency };
+    this.#link = new WorkerLink(transport, resource, offer);
+    this.#reporter = new Reporter(this.#link, this.#end.signal, () => this.#endIfDrained());
+    this.#functions = new RunningFunctions(
+      (call, signal) => runAttempt(byLabel, call, signal, onError),
+      (call, result) => this.#report(call, result),
+    );
+  }
+
+  /** The name by which the node shows this worker. */
+  get name(): string {
+    return this.#link.name;
+  }
+
+  /**
+   * Settles when a started worker has ended. It rejects if the node refuses the worker for good,
+   * which ends the process unless that is handled, as any rejection does.
+   */
+  get ended(): Promise<void> {
+    return this.#ended;
+  }
+
+  /**
+   * Installs the barrier where it is needed, waits for the node, registers the sagas, and returns.
+   * The worker then takes calls until {@link stop}.
+   *
+   * @throws ProblemError if the node refuses the token, the resource or a definition.
+   */
+  async start(): Promise<this> {
+    if (this.#started) throw new TypeError("a worker runs only once: make another");
+    // A worker that is started inside a block must not work in its transaction.
+    withoutScope(() => {
+      this.#started = this.#prepare();
+      // The caller of `start` gets that error.
+      this.#ended = this.#started.then(
+        () => this.#work(),
+        () => this.#close(),
+      );
+    });
+    await this.#started;
+    return this;
+  }
+
+  /** Works until SIGTERM or SIGINT, and then stops. A second signal cancels the functions. */
+  async run(): Promise<void> {
+    const unlisten = () => SIGNALS.forEach((name) => process.off(name, onSignal));
+    const onSignal = () => {
+      const isSecond = this.#link.isStopping;
+      // A third signal has its usual effect.
+      if (isSecond) unlisten();
+      this.#beginStop(isSecond ? 0 : this.#graceMs);
+    };
+    for (const name of SIGNALS) process.on(name, onSignal);
+    try {
+      await this.start();
+      await this.#ended;
+    } finally {
+      unlisten();
+    }
+  }
+
+  /**
+   * Takes no more calls, and returns when the running functions have ended and the node has their
+   * results. After `graceMs` it cancels them, and waits for 5 s more at most.
+   */
+  async stop({ graceMs = this.#graceMs }: Pick<WorkerOptions, "graceMs"> = {}): Promise<void> {
+    this.#beginStop(checkGrace(graceMs));
+    await this.#ended;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  async #prepare(): Promise<void> {
+    await installBarriers(this.#sagas);
+    await registerWorker(this.#transport, this.#link, this.#sagas, this.#end.signal).catch(
+      (error: unknown) => {
+        if (!this.#end.signal.aborted) throw error;
+      },
+    );
+  }
+
+  async #work(): Promise<void> {
+    const { signal } = this.#end;
+    try {
+      if (!signal.aborted) this.#link.startThread((notices) => this.#functions.stop(notices));
+      for (const backoff = new Backoff(20, PAUSE_MS_MAX); !signal.aborted;) {
+        if (await this.#takeCalls()) backoff.reset();
+        else await backoff.wait(signal);
+        // Short functions end meanwhile, so the next request asks for their places too.
+        await setImmediate();
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      console.error(`Handfast: the worker ${this.name} ends: ${messageOf(error)}`);
+      const drained = once(signal, "abort");
+      this.#isTaking = false;
+      this.#beginStop(0);
+      await drained;
+      throw error;
+    } finally {
+      await this.#close();
+    }
+  }
+
+  /** One waiting request, which also renews the leases. Returns whether it had a response. */
+  async #takeCalls(): Promise<boolean> {
+    const [link, sentAt] = [this.#link, performance.now()];
+    const taken = this.#functions.count + this.#reporter.count;
+    const take = link.isStopping ? 0 : Math.max(0, this.#concurrency - taken);
+    const request = { take, wait_ms: Math.floor(link.leaseMs / 4), running: this.#leases() };
+    this.#isTaking = take > 0;
+    const response = await link.poll(request, this.#end.signal);
+    this.#isTaking = false;
+    this.#functions.stop(response?.stop ?? []);
+    this.#reporter.noteLost(response?.stop ?? []);
+    // After a pause of this process, the leases may have ended, and their steps may be undone.
+    const isLate = link.isStopping || performance.now() - sentAt >= link.leaseMs;
+    for (const call of response?.calls ?? []) {
+      if (isLate) this.#report(call, { lease: call.lease, outcome: "not_started" });
+      else this.#functions.begin(call);
+    }
+    link.updateThread(this.#leases());
+    this.#endIfDrained();
+    return response !== undefined;
+  }
+
+  #leases(): string[] {
+    return [...this.#functions.leases(), ...this.#reporter.leases()].slice(0, LEASES_MAX);
+  }
+
+  #report({ verb, step, gid }: LeasedCall, result: CallResult): void {
+    this.#reporter.add(result, `the ${verb} of \`${step}\` in ${gid}`);
+  }
+
+  #beginStop(graceMs: number): void {
+    if (this.#end.signal.aborted) return;
+    if (graceMs <= TIMER_MS_MAX) this.#timers.push(setTimeout(() => this.#cancel(), graceMs));
+    if (!this.#link.isStopping) {
+      this.#link.isStopping = true;
+      if (this.#isTaking) void this.#announceStop();
+    }
+    this.#endIfDrained();
+  }
+
+  /** Makes the node end the waiting request. */
+  async #announceStop(): Promise<void> {
+    this.#isAnnouncingStop = true;
+    await this.#link.send({ take: 0, wait_ms: 0 }, this.#end.signal).catch(() => undefined);
+    this.#isAnnouncingStop = false;
+    this.#endIfDrained();
+  }
+
+  /** JavaScript cannot end a function, so one that ignores its signal is left behind. */
+  #cancel(): void {
+    this.#functions.cancelAll();
+    const giveUp = () => {
+      const left = `${this.#functions.count} running functions, or results that are not reported`;
+      warn("HANDFAST_WORKER", `the worker ${this.name} ends with ${left}: the node repeats them`);
+      this.#end.abort();
+    };
+    this.#timers.push(setTimeout(giveUp, AFTER_CANCEL_MS));
+  }
+
+  #endIfDrained(): void {
+    if (!this.#link.isStopping || this.#isTaking || this.#isAnnouncingStop) return;
+    if (this.#functions.count > 0 || !this.#reporter.isIdle) return;
+    this.#timers.forEach(clearTimeout);
+    this.#end.abort();
+  }
+
+  async #close(): Promise<void> {
+    this.#end.abort();
+    this.#timers.forEach(clearTimeout);
+    await this.#link.endThread();
+  }
+}
