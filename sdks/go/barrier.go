@@ -215,7 +215,16 @@ func (d *Database[T]) settle(
 	return result, err
 }
 
+// verdictOf is readVerdict for an answer that the barrier will store.
 func verdictOf(answer []byte, err error) (settled, error) {
+	result, err := readVerdict(answer, err)
+	if err == nil && len(result.answer) > answerBytesMax {
+		err = mistake("the answer has %d bytes, more than %d", len(result.answer), answerBytesMax)
+	}
+	return result, err
+}
+
+func readVerdict(answer []byte, err error) (settled, error) {
 	result := settled{done, answer}
 	if errors.Is(err, ErrFencedOff) {
 		err = Refuse(object{"code": "fenced_off", "detail": err.Error()})
@@ -225,9 +234,6 @@ func verdictOf(answer []byte, err error) (settled, error) {
 		result.answer, err = plainJSON(refusal.body)
 	} else if err == ErrLater {
 		return settled{verdict: accepted}, nil
-	}
-	if err == nil && len(result.answer) > answerBytesMax {
-		err = mistake("the answer has %d bytes, more than %d", len(result.answer), answerBytesMax)
 	}
 	return result, err
 }

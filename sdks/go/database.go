@@ -53,6 +53,20 @@ func (d *Database[T]) Install(ctx context.Context) error {
 	return nil
 }
 
+// installIfMissing looks first, since Install needs the right to create tables even if they exist.
+func (d *Database[T]) installIfMissing(ctx context.Context) error {
+	taken, _, err := d.take(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := taken.Exec(ctx, "SELECT 1 FROM handfast_barrier WHERE 1 = 0"); err != nil {
+		taken.Destroy()
+		return d.Install(ctx)
+	}
+	taken.Release()
+	return nil
+}
+
 func (d *Database[T]) take(ctx context.Context) (conn.Conn[T], conn.Dialect, error) {
 	taken, err := d.pool(ctx)
 	if err != nil {

@@ -22,6 +22,7 @@ var errNoTemplate = errors.New("the node reads no template here: give a plain va
 
 // encoder writes the types that have `api` tags. The option `templates` of a tag marks a field in
 // which the node reads templates, and `definition` one in which it does so only for a saga.
+// A field with the option `worker` must have been moved to its place in the API before.
 type encoder struct {
 	isDefinition bool
 	// Whether statements are those of a call, and not of a branch that prepares.
@@ -44,7 +45,11 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 			continue
 		}
 		name, option, _ := strings.Cut(value.Type().Field(at).Tag.Get("api"), ",")
-		if name == "-" {
+		if option == "worker" {
+			const format = "%s is only for the functions of a saga without a Resource, which run " +
+				"in a Worker: remove it, or limit the node's call with Retry.Call"
+			return nil, fmt.Errorf(format, value.Type().Field(at).Name)
+		} else if name == "-" {
 			continue
 		}
 		hasTemplates := option == "templates" || (option == "definition" && e.isDefinition)

@@ -4,7 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
+	"runtime"
 	"runtime/debug"
+	"strings"
+
+	"handfast/internal/wire"
+)
+
+// The limits of an exception's parts, in bytes.
+const (
+	exceptionBytesMax = 3000
+	typeBytesMax      = 200
+	messageBytesMax   = 1000
+	causesMax         = 32
 )
 
 // panicError is a panic of the application's function. It wraps nothing, so that a panic is never
@@ -32,9 +45,75 @@ func (c *ServiceCall) logAttributes() []any {
 }
 
 func logFailure(logger *slog.Logger, call *ServiceCall, failure error) {
-	attributes := append(call.logAttributes(), "error", failure)
+	logger.Error("handfast: a handler has failed", withFailure(call.logAttributes(), failure)...)
+}
+
+func withFailure(attributes []any, failure error) []any {
+	attributes = append(attributes, "error", failure)
 	if panicked, ok := errors.AsType[*panicError](failure); ok {
 		attributes = append(attributes, "stack", panicked.stack)
 	}
-	logger.Error("handfast: a handler has failed", attributes...)
+	return attributes
+}
+
+// exceptionOf describes the failure of a function for the node. An error of Go has no stack, so the
+// function's place in the source stands for it, with the causes and what the error prints for %+v.
+func exceptionOf(failure error, function any) *wire.WorkerException {
+	name, message, stack := "error", fmt.Sprint(failure), sourceOf(function)
+	if panicked, ok := errors.AsType[*panicError](failure); ok {
+		name, stack = "panic", panicked.ownFrames()
+		message = strings.TrimPrefix(message, "panic: ")
+	} else {
+		cause := failure
+		for depth := 0; cause != nil && depth < causesMax; depth++ {
+			// The types of errors.New and fmt.Errorf say nothing.
+			own := fmt.Sprintf("%T", cause)
+			isPlain := strings.HasPrefix(own, "*errors.") || strings.HasPrefix(own, "*fmt.")
+			if name == "error" && !isPlain {
+				name = own
+			}
+			if depth > 0 {
+				stack += "caused by " + own + ": " + cut(fmt.Sprint(cause), typeBytesMax) + "\n"
+			}
+			cause = errors.Unwrap(cause)
+		}
+		if detailed := fmt.Sprintf("%+v", failure); detailed != message {
+			stack += detailed
+		}
+	}
+	name, message = cut(name, typeBytesMax), cut(message, messageBytesMax)
+	stack = cut(strings.TrimSpace(stack), exceptionBytesMax-len(name)-len(message))
+	return &wire.WorkerException{Type: name, Message: message, Stack: stack}
+}
+
+// ownFrames returns the stack from the frame that has panicked, without the SDK's frames below.
+func (e *panicError) ownFrames() string {
+	_, frames, ok := strings.Cut(e.stack, "\npanic(")
+	lines := strings.SplitN(frames, "\n", 3)
+	if !ok || len(lines) < 3 {
+		return e.stack
+	}
+	frames, _, _ = strings.Cut(lines[2], "\nhandfast.functions[")
+	return frames
+}
+
+func sourceOf(function any) string {
+	if function == nil {
+		return ""
+	}
+	code := runtime.FuncForPC(reflect.ValueOf(function).Pointer())
+	if code == nil {
+		return ""
+	}
+	file, line := code.FileLine(code.Entry())
+	return fmt.Sprintf("%s\n\t%s:%d\n", code.Name(), file, line)
+}
+
+// cut returns valid Unicode of at most so many bytes.
+func cut(text string, bytesMax int) string {
+	const mark = "…"
+	if text = strings.ToValidUTF8(text, "\uFFFD"); len(text) <= bytesMax {
+		return text
+	}
+	return strings.ToValidUTF8(text[:bytesMax-len(mark)], "") + mark
 }

@@ -118,7 +118,8 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 	for _, value := range []any{
 		wire.Transaction{}, wire.Problem{}, wire.SessionBranch{}, wire.CommitTransaction{},
 		wire.AbortTransaction{}, wire.SendSignal{}, wire.SendReply{}, wire.AcquireLock{},
-		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{},
+		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{}, wire.Resource{},
+		wire.ClockTime{},
 	} {
 		types[reflect.TypeOf(value).Name()] = value
 	}

@@ -91,6 +91,10 @@ type Branch struct {
 	OnRefusal     string `api:"on_refusal"`
 	WithoutOutput string `api:"without_output"`
 	Compensation  string `api:"compensation"`
+	// Timeout limits each attempt of a function in a [Worker]: 10 minutes by default, and a day at
+	// most. UndoTimeout does that for its undo, and is Timeout by default.
+	Timeout     time.Duration `api:"-,worker"`
+	UndoTimeout time.Duration `api:"-,worker"`
 
 	Message Message `api:"message"`
 	// When is "aborted" for a delivery that is sent after an abort instead.

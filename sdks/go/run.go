@@ -1,6 +1,7 @@
 package handfast
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"net/http"
@@ -108,6 +109,33 @@ func (c *Client) Signal(ctx context.Context, gid, name string, data any) (r Rece
 		err = c.send(ctx, "POST", pathOf(gid)+":signal", body, &r)
 	}
 	return r, err
+}
+
+// Cancel aborts a run: its running functions in workers are cancelled, and its steps are undone.
+// It returns nil once the run has aborted, for whichever reason, and is safe to repeat. If the run
+// has committed, or has reached its point of no return, the error matches [ErrTooLate].
+func (c *Client) Cancel(ctx context.Context, gid, reason string) error {
+	body := wire.AbortTransaction{Reason: cmp.Or(reason, "cancelled by the caller")}
+	response := c.post(ctx, pathOf(gid)+":abort", body, 0)
+	seen, err := outcomeOf(gid, response)
+	if response.Code() == "wrong_state" && !seen.isAborted() {
+		problem := problemOf(response.Problem)
+		problem.Code = "too_late"
+		return problem
+	} else if err != nil {
+		return err
+	}
+	if seen.isRunning() {
+		seen = c.await(ctx, gid, 0)
+	}
+	if seen.isAborted() {
+		return nil
+	}
+	if _, err = seen.result(); err != nil {
+		return err
+	}
+	title, detail := "The request came too late", gid+" has committed"
+	return &ProblemError{Status: 409, Code: "too_late", Title: title, Detail: detail}
 }
 
 // CancelDelivery cancels a delayed delivery. It is safe to repeat. If the delivery may have left,

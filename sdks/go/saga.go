@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"reflect"
 	"regexp"
@@ -24,8 +25,12 @@ import (
 // SagaPrefix is the path below which the functions of sagas are served by default.
 const SagaPrefix = "/handfast/sagas"
 
-// The default time for all attempts of a step.
-const functionWithin = 15 * time.Minute
+const (
+	// The default time for all attempts of a step on the route.
+	functionWithin = 15 * time.Minute
+	// The resource of workers that every node has.
+	defaultWorkers = "workers"
+)
 
 var (
 	sagaName   = regexp.MustCompile(`^[\w.-]{1,64}$`)
@@ -37,8 +42,11 @@ type SagaConfig struct {
 	Name string `api:"name"`
 	// Version counts from 1. Raise it when you change the branches, their needs or their types.
 	Version int `api:"version"`
-	// Resource is the name under which the node knows this service.
+	// Resource is the name under which the node knows this service, whose route it then calls.
+	// Without a Resource, the functions run in a [Worker].
 	Resource string `api:"-"`
+	// Workers names the resource of a team's own workers. The default is "workers".
+	Workers string `api:"-"`
 	// Prefix replaces [SagaPrefix].
 	Prefix      string `api:"-"`
 	Description string `api:"description"`
@@ -52,7 +60,8 @@ type SagaConfig struct {
 }
 
 // Saga is one version of a saga whose steps are functions, and whose input has the type In.
-// [TransactionStep], [ExternalStep], [Delivery] and [AddBranch] each append a branch.
+// [TransactionStep], [ExternalStep], [WorkerStep], [Delivery], [WorkerDelivery] and [AddBranch]
+// each append a branch.
 // A mistake in them is reported when the saga is served, run or printed.
 //
 // If In has a method Validate() error, it is called before a run starts and before each function.
@@ -73,27 +82,45 @@ type declaration struct {
 
 // function answers the calls of one branch.
 type function struct {
-	answer  func(*ServiceCall, *slog.Logger) (settled, error)
-	hasUndo bool
+	answerOnRoute  func(*ServiceCall, *slog.Logger) (settled, error)
+	answerInWorker func(context.Context, *ServiceCall) (workerAnswer, error)
+	// The application's functions, whose place in the source a failure shows.
+	do, undo            any
+	hasUndo, isExternal bool
+	// The database in which a worker keeps the barrier, or nil.
+	database interface{ installIfMissing(context.Context) error }
 }
 
 // NewSaga begins the declaration of a saga.
 func NewSaga[In any](config SagaConfig) *Saga[In] {
-	config.Prefix = cmp.Or(config.Prefix, SagaPrefix)
 	if config.InputSchema == nil {
 		config.InputSchema = schema.Of(reflect.TypeFor[In]())
 	}
 	d := &declaration{config: config, functions: map[string]function{}}
 	d.checkName(config.Name)
 	d.checkType(reflect.TypeFor[In](), "input")
-	if config.Version < 1 || config.Resource == "" {
-		d.mistake("it needs a Version from 1, and the Resource of this service")
+	if config.Version < 1 {
+		d.mistake("it needs a Version from 1")
 	}
-	if !prefixForm.MatchString(config.Prefix) {
+	if d.isInWorkers() {
+		if d.config.Workers = cmp.Or(config.Workers, defaultWorkers); config.Prefix != "" {
+			d.mistake("Prefix is for a route: give the Resource of this service, or remove it")
+		}
+		return &Saga[In]{d}
+	}
+	if config.Workers != "" {
+		d.mistake("its functions run either at a Resource or in Workers: remove one of the two")
+	}
+	d.config.Prefix = cmp.Or(config.Prefix, SagaPrefix)
+	if !prefixForm.MatchString(d.config.Prefix) {
 		d.mistake("Prefix must be a path such as %s", SagaPrefix)
 	}
 	return &Saga[In]{d}
 }
+
+func (d *declaration) isInWorkers() bool { return d.config.Resource == "" }
+
+func (d *declaration) resource() string { return cmp.Or(d.config.Resource, d.config.Workers) }
 
 func (d *declaration) declared() *declaration { return d }
 
@@ -104,6 +131,9 @@ func (d *declaration) label() string {
 // markedRoute tells the node that only responses with Handfast-Answer are results of the functions.
 // It is no part of the definition, so that an upgrade of the SDK needs no new version of the saga.
 func (d *declaration) markedRoute() http.Header {
+	if d.isInWorkers() {
+		return nil
+	}
 	return http.Header{"Handfast-Marked-Route": {d.config.Prefix}}
 }
 
@@ -166,8 +196,12 @@ func (d *declaration) add(branch Branch) {
 	d.branches = append(d.branches, branch)
 }
 
-func routeOf(prefix, saga string, version int, step string) string {
-	return fmt.Sprintf("POST %s/%s/%d/%s", prefix, saga, version, step)
+// routeOf returns the call of any saga's function that is served where those of this saga are.
+func (d *declaration) routeOf(saga string, version int, step string) string {
+	if d.isInWorkers() {
+		return fmt.Sprintf("RUN /%s/%d/%s", saga, version, step)
+	}
+	return fmt.Sprintf("POST %s/%s/%d/%s", d.config.Prefix, saga, version, step)
 }
 
 // addFunction adds the branch that all SDKs build for a function.
@@ -179,13 +213,15 @@ func (d *declaration) addFunction(branch Branch, kind Kind, needs []Need, served
 	if served.hasUndo && branch.NoReturn {
 		d.mistake("the undo of `%s` would never run: remove it", branch.Name)
 	}
-	route := routeOf(d.config.Prefix, d.config.Name, d.config.Version, branch.Name)
-	branch.Resource, branch.Kind = d.config.Resource, kind
+	route := d.routeOf(d.config.Name, d.config.Version, branch.Name)
+	branch.Resource, branch.Kind = d.resource(), kind
 	branch.Do = Call{Route: Template(route), Body: d.bodyOf(branch, needs)}
 	if served.hasUndo {
 		branch.Undo = branch.Do
 	}
-	if kind == Step {
+	if d.isInWorkers() {
+		d.adaptToWorkers(&branch, served)
+	} else if kind == Step {
 		// Long enough for a restart or a rolling deployment, which the node's 30 s are not.
 		branch.Retry.Attempts = cmp.Or(branch.Retry.Attempts, 10)
 		branch.Retry.Within = cmp.Or(branch.Retry.Within, functionWithin)
@@ -194,17 +230,43 @@ func (d *declaration) addFunction(branch Branch, kind Kind, needs []Need, served
 	d.functions[branch.Name] = served
 }
 
+// adaptToWorkers adds no default, because the node has those for workers.
+func (d *declaration) adaptToWorkers(branch *Branch, served function) {
+	if (branch.Timeout != 0 && branch.Retry.Call != 0) ||
+		(branch.UndoTimeout != 0 && branch.UndoRetry.Call != 0) {
+		d.mistake("`%s` has a timeout twice: remove the Call of its retries", branch.Name)
+	}
+	branch.Retry.Call = cmp.Or(branch.Timeout, branch.Retry.Call)
+	if served.hasUndo {
+		branch.UndoRetry.Call = cmp.Or(branch.UndoTimeout, branch.UndoRetry.Call, branch.Timeout)
+	} else if branch.UndoTimeout != 0 {
+		d.mistake("`%s` has no undo: remove its UndoTimeout", branch.Name)
+	}
+	branch.Timeout, branch.UndoTimeout = 0, 0
+	if served.hasUndo && served.isExternal {
+		// No barrier keeps the output, so the node sends it.
+		body := maps.Clone(branch.Do.Body.(object))
+		body["output"] = Template("{{" + outputExpression(branch.Name) + "?}}")
+		branch.Undo.Body = body
+	}
+}
+
+func outputExpression(branch string) string {
+	if strings.Contains(branch, ".") {
+		return `outputs["` + branch + `"]`
+	}
+	return branch
+}
+
 func (d *declaration) bodyOf(branch Branch, needs []Need) object {
 	body, outputs := object{"input": Template("{{input}}")}, object{}
 	for _, need := range needs {
 		needed := need.reference()
-		name, expression := needed.name, needed.name
+		name, expression := needed.name, outputExpression(needed.name)
 		if needed.saga != d || needed.isDelivery {
 			d.mistake("`%s` needs an output that no earlier branch of this saga has", branch.Name)
 		}
-		if strings.Contains(name, ".") {
-			expression = `outputs["` + name + `"]`
-		} else if branch.When == "aborted" {
+		if branch.When == "aborted" && expression == name {
 			expression += "?"
 		}
 		outputs[name] = Template("{{" + expression + "}}")
@@ -242,11 +304,18 @@ func (d *declaration) definition() (json.RawMessage, error) {
 
 // Run is [Client.RunSaga] with the version that the saga has here. A repeated gid gets the run
 // that exists, whatever its version.
+//
+// For a saga in workers it waits until the context is done, also while the node is away.
 func (s *Saga[In]) Run(ctx context.Context, c *Client, gid string, input In) (r Result, _ error) {
 	err := s.begin(ctx, c, gid, input, func(run SagaRun) (err error) {
 		r, err = c.runSaga(ctx, run, s.markedRoute())
 		return err
 	})
+	if unknown, ok := errors.AsType[*UnknownError](err); ok && s.isInWorkers() && ctx.Err() == nil {
+		// The run may have begun, so a refusal to tell says nothing about it.
+		seen, _ := c.poll(ctx, unknown.GID, time.Time{}, outcome.isKnown)
+		return seen.result()
+	}
 	return r, err
 }
 

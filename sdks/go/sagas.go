@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -19,33 +20,58 @@ var functionPath = regexp.MustCompile(`/([^/]+)/(\d+)/([^/]+)$`)
 // Sagas are those that a process serves. It is the handler for the path [SagaPrefix] + "/".
 type Sagas struct {
 	http.Handler
-	service *Service
+	sagaSet
+}
+
+// sagaSet has the sagas of a route or of a worker.
+type sagaSet struct {
 	// In the order of their versions.
-	all []*declaration
+	all    []*declaration
+	logger func() *slog.Logger
 }
 
 // Sagas checks the declarations of all sagas of this process. Nothing can be added to them later.
 func (s *Service) Sagas(sagas ...AnySaga) (*Sagas, error) {
-	served := &Sagas{service: s}
-	for _, saga := range sagas {
-		d := saga.declared()
-		if _, err := d.definition(); err != nil {
-			return nil, err
-		}
-		if served.find(d.label()) != nil {
-			return nil, mistake("saga %s is declared twice: give one another version", d.label())
-		}
-		d.isSealed.Store(true)
-		served.all = append(served.all, d)
+	served := &Sagas{sagaSet: sagaSet{logger: s.logger}}
+	if err := served.seal(sagas); err != nil {
+		return nil, err
 	}
-	slices.SortStableFunc(served.all, func(a, b *declaration) int {
-		return cmp.Compare(a.config.Version, b.config.Version)
-	})
+	if at := slices.IndexFunc(served.all, (*declaration).isInWorkers); at >= 0 {
+		return nil, mistake("saga %s has no Resource, so it runs in workers: give it to "+
+			"Client.Worker, or give it the Resource of this service", served.all[at].label())
+	}
 	served.Handler = s.accept(served.answer)
 	return served, nil
 }
 
-func (s *Sagas) find(label string) *declaration {
+// seal checks the declarations, and takes them into the set.
+func (s *sagaSet) seal(sagas []AnySaga) error {
+	for _, saga := range sagas {
+		d := saga.declared()
+		if _, err := d.definition(); err != nil {
+			return err
+		}
+		if s.find(d.label()) != nil {
+			return mistake("saga %s is declared twice: give one another version", d.label())
+		}
+		d.isSealed.Store(true)
+		s.all = append(s.all, d)
+	}
+	slices.SortStableFunc(s.all, func(a, b *declaration) int {
+		return cmp.Compare(a.config.Version, b.config.Version)
+	})
+	return nil
+}
+
+// function returns the function that has this kind of call, "do" or "undo".
+func (s *sagaSet) function(label, step, kind string) (served function, ok bool) {
+	if saga := s.find(label); saga != nil {
+		served, ok = saga.functions[step]
+	}
+	return served, ok && (kind == "do" || served.hasUndo)
+}
+
+func (s *sagaSet) find(label string) *declaration {
 	for _, d := range s.all {
 		if d.label() == label {
 			return d
@@ -60,10 +86,8 @@ func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 		return settled{}, badCall("it is no do or undo at PREFIX/SAGA/VERSION/STEP")
 	}
 	label, step := parts[1]+"@"+parts[2], parts[3]
-	if saga := s.find(label); saga != nil {
-		if served, ok := saga.functions[step]; ok && (call.Kind == "do" || served.hasUndo) {
-			return served.answer(call, s.service.logger())
-		}
+	if served, ok := s.function(label, step, call.Kind); ok {
+		return served.answerOnRoute(call, s.logger())
 	}
 	detail := fmt.Sprintf("it does not have the %s of `%s` in %s", call.Kind, step, label)
 	rejected := reject(425, "missing_handler", "This instance lacks the function.", detail)
@@ -97,15 +121,72 @@ func (e *MissingHandlersError) Error() string {
 // that are missing, which needs the role `operate`. It logs and returns the open runs of later
 // versions, which other instances must serve.
 //
-// Nothing is stored after a [*MissingHandlersError], or if a stored version has another definition,
-// which is a [*ProblemError] with the code saga_version_taken.
+// Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
+// saga_version_taken, for a stored version with another definition, or unknown_resource.
 func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, _ error) {
+	var missing []UnservedRuns
+	fresh, err := s.compare(ctx, c, func(name string, version int) error {
+		runs, err := s.unserved(ctx, c, name, version)
+		if len(runs.Steps) > 0 && s.isNewer(runs) {
+			newer = append(newer, runs)
+		} else if len(runs.Steps) > 0 {
+			missing = append(missing, runs)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if missing != nil {
+		return nil, &MissingHandlersError{missing}
+	}
+	if err := s.checkResources(ctx, c, fresh); err != nil {
+		return nil, err
+	}
+	for _, runs := range newer {
+		s.logger().Warn("handfast: another instance must serve a saga", "runs", runs)
+	}
+	if err := storeSagas(ctx, c, fresh); err != nil {
+		return nil, err
+	}
+	return newer, nil
+}
+
+// checkResources finds a resource that the node lacks, with which it would still store a saga.
+// For a stored saga it only warns, because a token may run sagas whose resources it cannot see.
+func (s *Sagas) checkResources(ctx context.Context, c *Client, fresh []*declaration) error {
+	var known []wire.Resource
+	if err := c.send(ctx, "GET", "/v1/resources", nil, &known); err != nil {
+		return err
+	}
+	for _, d := range s.all {
+		if len(d.functions) == 0 || slices.Contains(known, wire.Resource{Name: d.resource()}) {
+			continue
+		}
+		const format = "saga %s has the Resource `%s`, which the node lacks or does not show"
+		detail := fmt.Sprintf(format, d.label(), d.resource())
+		if slices.Contains(fresh, d) {
+			return &ProblemError{
+				Status: 422, Code: "unknown_resource", Title: "The saga names an unknown resource",
+				Detail: detail, Cure: "Configure the resource at the node, or correct the name.",
+			}
+		} else if len(known) > 0 {
+			s.logger().Warn("handfast: " + detail)
+		}
+	}
+	return nil
+}
+
+// compare checks the versions that the node has stored, and returns the sagas that it has not.
+// It calls onOther for each stored version that is not in the set.
+func (s *sagaSet) compare(
+	ctx context.Context, c *Client, onOther func(name string, version int) error,
+) (fresh []*declaration, _ error) {
 	var stored []wire.SagaLine
 	if err := c.send(ctx, "GET", "/v1/sagas", nil, &stored); err != nil {
 		return nil, err
 	}
-	var missing []UnservedRuns
-	fresh := slices.Clone(s.all)
+	fresh = slices.Clone(s.all)
 	for _, line := range stored {
 		for _, version := range line.Versions {
 			if own := s.find(fmt.Sprintf("%s@%d", line.Name, version)); own != nil {
@@ -114,27 +195,21 @@ func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, 
 					return nil, err
 				}
 				fresh = slices.DeleteFunc(fresh, func(d *declaration) bool { return d == own })
-			} else if runs, err := s.unserved(ctx, c, line.Name, version); err != nil {
+			} else if err := onOther(line.Name, version); err != nil {
 				return nil, err
-			} else if len(runs.Steps) > 0 && s.isNewer(runs) {
-				newer = append(newer, runs)
-			} else if len(runs.Steps) > 0 {
-				missing = append(missing, runs)
 			}
 		}
 	}
-	if missing != nil {
-		return nil, &MissingHandlersError{missing}
-	}
-	for _, runs := range newer {
-		s.service.logger().Warn("handfast: another instance must serve a saga", "runs", runs)
-	}
-	for _, d := range fresh {
+	return fresh, nil
+}
+
+func storeSagas(ctx context.Context, c *Client, sagas []*declaration) error {
+	for _, d := range sagas {
 		if err := d.send(ctx, c, "PUT", ""); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return newer, nil
+	return nil
 }
 
 func (s *Sagas) isNewer(runs UnservedRuns) (isNewer bool) {
@@ -147,7 +222,7 @@ func (s *Sagas) isNewer(runs UnservedRuns) (isNewer bool) {
 }
 
 // unserved has no steps unless the version has open runs, and functions where this process has.
-func (s *Sagas) unserved(
+func (s *sagaSet) unserved(
 	ctx context.Context, c *Client, name string, version int,
 ) (UnservedRuns, error) {
 	runs := UnservedRuns{Saga: name, Version: version}
@@ -163,7 +238,7 @@ func (s *Sagas) unserved(
 		}
 		if runs.GIDs == nil && len(page.Unchecked) > 0 {
 			const warning = "handfast: a saga may have open runs that were not seen"
-			s.service.logger().Warn(warning, "saga", label, "unchecked", page.Unchecked)
+			s.logger().Warn(warning, "saga", label, "unchecked", page.Unchecked)
 		}
 		if query.Set("after", page.Next); runs.GIDs == nil && page.Next == "" {
 			return runs, nil
@@ -176,8 +251,8 @@ func (s *Sagas) unserved(
 		step, _ := branch["name"].(string)
 		do, _ := branch["do"].(object)
 		if slices.ContainsFunc(s.all, func(d *declaration) bool {
-			route := routeOf(d.config.Prefix, name, version, step)
-			return branch["resource"] == d.config.Resource && do["call"] == route
+			route := d.routeOf(name, version, step)
+			return branch["resource"] == d.resource() && do["call"] == route
 		}) {
 			runs.Steps = append(runs.Steps, step)
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"strings"
 	"time"
 
 	"handfast/internal/values"
@@ -21,6 +22,8 @@ type SagaCall[In any] struct {
 	// Key is the same in all attempts of a step and in its undo, and differs for each run, step and
 	// item. Give it to a provider as an idempotency key or a reference.
 	Key string
+	// Attempt counts the node's calls of this function, from 1.
+	Attempt int
 	// Index is the place of the item, in a branch with ForEach.
 	Index int
 	// Reason says why the run has aborted, in a [Delivery] whose When is "aborted".
@@ -71,9 +74,15 @@ func newOutput[In, Out any](saga *Saga[In], branch Branch) Output[In, Out] {
 	return Output[In, Out]{ref}
 }
 
+var errOmitted = errors.New("the output was too long for the node to keep: return less, " +
+	"such as the key under which it is stored")
+
 // decodeAs returns a *Value, which is nil for null or no text.
 func decodeAs[Value any](text json.RawMessage) (_ any, err error) {
 	var value *Value
+	if values.IsOmitted(text) {
+		return value, errOmitted
+	}
 	if len(text) > 0 && !values.IsMarkedNothing(text) {
 		err = wire.Decode(text, &value)
 	}
@@ -118,6 +127,40 @@ func (o Output[In, Out]) List(call *SagaCall[In]) (outputs []Out, ok bool) {
 	return nil, false
 }
 
+// From returns the output in the result of a run, from [Saga.Run] or [Client.Wait]. If there is
+// none, the error matches [ErrNoOutput].
+func (o Output[In, Out]) From(result Result) (Out, error) {
+	return outputIn[Out](result, o.reference(), false)
+}
+
+// ListFrom is [Output.From] for a branch with ForEach.
+func (o Output[In, Out]) ListFrom(result Result) ([]Out, error) {
+	return outputIn[[]Out](result, o.reference(), true)
+}
+
+func outputIn[Value any](result Result, ref *reference, isList bool) (none Value, _ error) {
+	var text json.RawMessage
+	if err := result.Output(ref.name, &text); err != nil {
+		return none, err
+	}
+	// The response to a start does not name the saga.
+	saga, _, isNamed := strings.Cut(result.view.Saga, "@")
+	if isNamed && saga != ref.saga.config.Name {
+		return none, mistake("%s is no run of the saga %s", result.GID, ref.saga.config.Name)
+	}
+	if ref.isList != isList {
+		return none, mistake("`%s`: use ListFrom with ForEach, and From without", ref.name)
+	}
+	found, err := ref.decode(text)
+	if err != nil {
+		return none, mistake("`%s` in run %s: %w", ref.name, result.GID, err)
+	}
+	if value := found.(*Value); value != nil {
+		return *value, nil
+	}
+	return none, fmt.Errorf("%w: `%s` in run %s", ErrNoOutput, ref.name, result.GID)
+}
+
 func (o Output[In, Out]) of(call *SagaCall[In], isList bool) any {
 	found, ok := call.outputs[o.ref]
 	if !ok {
@@ -151,7 +194,7 @@ func TransactionStep[In, Out, T any](
 	undo func(ctx context.Context, db T, call *SagaCall[In], output Out) error,
 	needs ...Need,
 ) Output[In, Out] {
-	step := functions[In, Out, T]{do: do}
+	step := functions[In, Out, T]{do: do, givenDo: do, givenUndo: undo}
 	if undo != nil {
 		step.undo = func(ctx context.Context, db T, call *SagaCall[In], output *Out) error {
 			if output == nil {
@@ -170,13 +213,15 @@ func TransactionStep[In, Out, T any](
 // Its undo runs whenever it may have begun, also after a refusal. If no attempt has returned an
 // output, that is nil: the undo must then look for the effect by the Key, and accept that there is
 // none.
+//
+// In a saga without a Resource, it is [WorkerStep], and does not use the database.
 func ExternalStep[In, Out, T any](
 	saga *Saga[In], database *Database[T], branch Branch,
 	do func(ctx context.Context, call *SagaCall[In]) (Out, error),
 	undo func(ctx context.Context, call *SagaCall[In], output *Out) error,
 	needs ...Need,
 ) Output[In, Out] {
-	step := functions[In, Out, T]{isExternal: true}
+	step := functions[In, Out, T]{isExternal: true, givenDo: do, givenUndo: undo}
 	if do != nil {
 		step.do = func(ctx context.Context, _ T, call *SagaCall[In]) (Out, error) {
 			return do(ctx, call)
@@ -190,6 +235,17 @@ func ExternalStep[In, Out, T any](
 	return step.addTo(saga, database, branch, Step, needs)
 }
 
+// WorkerStep is [ExternalStep] for a saga without a Resource, and needs no database. Its context
+// ends at the branch's Timeout, or for another of the causes that [Worker] lists.
+func WorkerStep[In, Out any](
+	saga *Saga[In], branch Branch,
+	do func(ctx context.Context, call *SagaCall[In]) (Out, error),
+	undo func(ctx context.Context, call *SagaCall[In], output *Out) error,
+	needs ...Need,
+) Output[In, Out] {
+	return ExternalStep(saga, (*Database[struct{}])(nil), branch, do, undo, needs...)
+}
+
 // Delivery adds a function that runs after the commit; or, if the branch's When is "aborted", after
 // an abort and its undos. It takes effect exactly once in the database, and at least once
 // elsewhere.
@@ -198,7 +254,7 @@ func Delivery[In, T any](
 	do func(ctx context.Context, db T, call *SagaCall[In]) error,
 	needs ...Need,
 ) {
-	var delivery functions[In, struct{}, T]
+	delivery := functions[In, struct{}, T]{givenDo: do}
 	if do != nil {
 		delivery.do = func(ctx context.Context, db T, call *SagaCall[In]) (struct{}, error) {
 			return struct{}{}, do(ctx, db, call)
@@ -207,11 +263,28 @@ func Delivery[In, T any](
 	delivery.addTo(saga, database, branch, Deliver, needs)
 }
 
+// WorkerDelivery is [Delivery] for a saga without a Resource, and needs no database. It runs at
+// least once, always with the same Key.
+func WorkerDelivery[In any](
+	saga *Saga[In], branch Branch, do func(ctx context.Context, call *SagaCall[In]) error,
+	needs ...Need,
+) {
+	delivery := functions[In, struct{}, struct{}]{isExternal: true, givenDo: do}
+	if do != nil {
+		delivery.do = func(ctx context.Context, _ struct{}, call *SagaCall[In]) (struct{}, error) {
+			return struct{}{}, do(ctx, call)
+		}
+	}
+	delivery.addTo(saga, nil, branch, Deliver, needs)
+}
+
 // functions are those of one branch, in the form that all kinds have in common.
 type functions[In, Out, T any] struct {
 	do         func(context.Context, T, *SagaCall[In]) (Out, error)
 	undo       func(context.Context, T, *SagaCall[In], *Out) error
 	isExternal bool
+	// The same functions, as the application has given them.
+	givenDo, givenUndo any
 
 	database *Database[T]
 	needs    []Need
@@ -226,8 +299,12 @@ type functions[In, Out, T any] struct {
 func (f functions[In, Out, T]) addTo(
 	saga *Saga[In], database *Database[T], branch Branch, kind Kind, needs []Need,
 ) Output[In, Out] {
-	if f.do == nil || database == nil {
-		saga.mistake("`%s` needs a function and a Database", branch.Name)
+	if f.do == nil {
+		saga.mistake("`%s` needs a function", branch.Name)
+	}
+	if database == nil && !(f.isExternal && saga.isInWorkers()) {
+		saga.mistake("`%s` needs a Database: give it one, or make it a WorkerStep or "+
+			"WorkerDelivery of a saga without a Resource", branch.Name)
 	}
 	f.database, f.needs = database, needs
 	f.within = max(branch.Retry.Within, branch.UndoRetry.Within, functionWithin)
@@ -240,11 +317,16 @@ func (f functions[In, Out, T]) addTo(
 	for _, need := range needs {
 		need.reference().markRead()
 	}
-	answer := f.answerInTransaction
-	if f.isExternal {
-		answer = f.answerUnderLease
+	served := function{
+		do: f.givenDo, undo: f.givenUndo, hasUndo: f.undo != nil, isExternal: f.isExternal,
 	}
-	saga.addFunction(branch, kind, needs, function{answer, f.undo != nil})
+	if f.isExternal {
+		served.answerOnRoute, served.answerInWorker = f.answerUnderLease, f.answerWithoutBarrier
+	} else {
+		served.answerOnRoute, served.answerInWorker = f.answerInTransaction, f.answerUnlessCancelled
+		served.database = database
+	}
+	saga.addFunction(branch, kind, needs, served)
 	return output
 }
 
@@ -252,14 +334,17 @@ func (f functions[In, Out, T]) answerInTransaction(
 	received *ServiceCall, _ *slog.Logger,
 ) (settled, error) {
 	ctx := received.Request.Context()
-	work := func(l *local[T], doAnswer []byte) (answer []byte, _ error) {
+	return f.database.settle(ctx, received, f.workFor(ctx, received))
+}
+
+func (f functions[In, Out, T]) workFor(ctx context.Context, received *ServiceCall) barrierWork[T] {
+	return func(l *local[T], doAnswer []byte) (answer []byte, _ error) {
 		err := l.use(ctx, func(ctx context.Context, db T) (err error) {
 			answer, err = f.invoke(ctx, db, received, received.Kind, doAnswer)
 			return err
 		})
 		return answer, err
 	}
-	return f.database.settle(ctx, received, work)
 }
 
 func (f functions[In, Out, T]) answerUnderLease(
@@ -358,7 +443,8 @@ func sagaCallOf[In any](
 	}
 	call := &SagaCall[In]{
 		Input: input, GID: received.GID, Key: received.GID + "/" + received.Branch,
-		Index: body.Index, Reason: body.Reason, item: body.Item, outputs: map[*reference]any{},
+		Attempt: received.attempt, Index: body.Index, Reason: body.Reason, item: body.Item,
+		outputs: map[*reference]any{},
 	}
 	for _, need := range needs {
 		ref := need.reference()

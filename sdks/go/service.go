@@ -43,6 +43,9 @@ type ServiceConfig struct {
 	Tolerance time.Duration
 	// BodyBytesMax limits the body of a call. The default is 2 MiB.
 	BodyBytesMax int64
+	// RootPath is the part that a proxy removes from the front of each path, such as "/shop". The
+	// node signs the path that it has sent.
+	RootPath string
 	// Logger gets the errors and panics of handlers. The default is [slog.Default].
 	Logger *slog.Logger
 }
@@ -57,6 +60,10 @@ func NewService(config ServiceConfig) (*Service, error) {
 	hasSecrets := len(config.Secrets) > 0
 	if hasSecrets == config.Unsigned || slices.ContainsFunc(config.Secrets, isShort) {
 		return nil, mistake("a service needs either Secrets of at least 16 bytes, or Unsigned")
+	}
+	config.RootPath = strings.TrimRight(config.RootPath, "/")
+	if config.RootPath != "" && config.RootPath[0] != '/' {
+		return nil, mistake("RootPath must be a path such as /shop")
 	}
 	config.Secrets = slices.Clone(config.Secrets)
 	config.Tolerance = cmp.Or(config.Tolerance, 5*time.Minute)
@@ -80,6 +87,8 @@ type ServiceCall struct {
 	Body []byte
 	// Request has the path values and the headers. Its body has been read.
 	Request *http.Request `json:"-"`
+
+	attempt int
 }
 
 // Decode reads the body as JSON. If a handler returns this error, the response is 400.
@@ -179,12 +188,19 @@ func (s *Service) read(w http.ResponseWriter, r *http.Request) (*ServiceCall, er
 	if !slices.Contains([]string{"do", "undo", "try", "confirm", "cancel", "ask"}, call.Kind) {
 		return nil, badCall("`Handfast-Call` must be do, undo, try, confirm, cancel or ask")
 	}
-	keep, err := strconv.ParseUint(cmp.Or(r.Header.Get("Handfast-Keep-Ms"), "0"), 10, 64)
-	if err != nil {
-		return nil, badCall("`Handfast-Keep-Ms` must be a number of milliseconds")
+	call.attempt, _ = strconv.Atoi(r.Header.Get("Handfast-Attempt"))
+	if call.Keep, err = parseKeep(r.Header.Get("Handfast-Keep-Ms")); err != nil {
+		return nil, err
 	}
-	call.Keep = time.Duration(min(keep, uint64(keepMax.Milliseconds()))) * time.Millisecond
 	return call, nil
+}
+
+func parseKeep(header string) (time.Duration, error) {
+	keep, err := strconv.ParseUint(cmp.Or(header, "0"), 10, 64)
+	if err != nil {
+		return 0, badCall("`Handfast-Keep-Ms` must be a number of milliseconds")
+	}
+	return time.Duration(min(keep, uint64(keepMax.Milliseconds()))) * time.Millisecond, nil
 }
 
 // checkSignature returns what is wrong with it, or nothing.
@@ -201,7 +217,8 @@ func (s *Service) checkSignature(r *http.Request, body []byte, now time.Time) st
 		return fmt.Sprintf("it was signed %s from now", apart.Round(time.Second))
 	}
 	// The path as it was received, which routers leave alone when they strip a prefix.
-	lines := []string{parts[1], r.Method, cmp.Or(r.RequestURI, r.URL.RequestURI())}
+	path := s.config.RootPath + cmp.Or(r.RequestURI, r.URL.RequestURI())
+	lines := []string{parts[1], r.Method, path}
 	for _, name := range []string{"Transaction", "Branch", "Call", "Attempt"} {
 		lines = append(lines, r.Header.Get("Handfast-"+name))
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -97,6 +98,26 @@ func New(config Config) (*Node, error) {
 	return n, nil
 }
 
+// Worker starts a worker, which stops with the test and cancels the functions that still run.
+// It logs to the test, unless the settings have a Logger.
+func (n *Node) Worker(
+	t testing.TB, config handfast.WorkerConfig, sagas ...handfast.AnySaga,
+) *handfast.Worker {
+	t.Helper()
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	worker := n.Client.Worker(config, sagas...)
+	if err := worker.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		// The test's context is done by now.
+		if err := worker.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	return worker
+}
+
 // Close ends the node and deletes its data. Wait for outcomes first: it finishes nothing more.
 func (n *Node) Close() {
 	n.Kill()
@@ -141,21 +162,38 @@ func (n *Node) Log() string {
 
 // Advance skips time for all transactions, and returns once the timers that are due have fired.
 func (n *Node) Advance(ctx context.Context, by time.Duration) error {
+	_, err := n.advance(ctx, by)
+	return err
+}
+
+func (n *Node) advance(ctx context.Context, by time.Duration) (clock wire.ClockTime, _ error) {
 	body := map[string]int64{"by_ms": by.Milliseconds()}
 	// One attempt, because a second would skip twice.
 	request := transport.Request{
 		Method: "POST", Path: "/v1/clock:advance", Body: body,
 		NodeTime: startWithin, Timeout: transport.OneRound,
 	}
-	if response := n.transport.Do(ctx, request); !response.IsSuccess() {
-		return fmt.Errorf("the clock was not advanced: %s", response.Why)
+	response := n.transport.Do(ctx, request)
+	if !response.IsSuccess() {
+		return clock, fmt.Errorf("the clock was not advanced: %s", response.Why)
 	}
-	return nil
+	err := wire.Decode(response.Body, &clock)
+	return clock, err
 }
 
 // Settle waits until a transaction has ended everywhere, with its undos and deliveries, or waits
 // for a signal, a time or an operator. It returns the state, such as "committed" or "running".
 func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
+	return n.settle(ctx, gid, false)
+}
+
+// FastForward is [Node.Settle], but skips the pauses between retries, and each wait with a limit.
+// It skips no time while a function of this transaction runs, but the clock is that of all.
+func (n *Node) FastForward(ctx context.Context, gid string) (state string, _ error) {
+	return n.settle(ctx, gid, true)
+}
+
+func (n *Node) settle(ctx context.Context, gid string, skipsTime bool) (state string, _ error) {
 	request := transport.Request{Method: "GET", Path: "/v1/transactions/" + gid}
 	for {
 		var view wire.Transaction
@@ -163,17 +201,52 @@ func (n *Node) Settle(ctx context.Context, gid string) (state string, _ error) {
 		if !response.IsSuccess() || wire.Decode(response.Body, &view) != nil {
 			return state, fmt.Errorf("%s has not settled: %s", gid, response.Why)
 		}
-		isBusy := slices.ContainsFunc(view.Branches, func(branch wire.BranchView) bool {
-			waits := slices.Contains(view.Waiting, wire.Waiting{Branch: branch.Name})
-			return branch.State == "working" && !waits
-		})
 		state = view.State
-		hasEnded := state == "committed" || state == "aborted" || state == "mixed"
-		if hasEnded || view.Stuck || (len(view.Waiting) > 0 && !isBusy) {
+		if state == "committed" || state == "aborted" || state == "mixed" || view.Stuck {
+			return state, nil
+		}
+		if next := nextTimer(&view); skipsTime && next > 0 {
+			if err := n.advanceTo(ctx, next); err != nil {
+				return state, err
+			}
+		} else if len(view.Waiting) > 0 && len(workingBranches(&view)) == 0 {
 			return state, nil
 		}
 		transport.Sleep(ctx, 10*time.Millisecond)
 	}
+}
+
+func (n *Node) advanceTo(ctx context.Context, unixMilli int64) error {
+	clock, err := n.advance(ctx, 0)
+	if err != nil || clock.Now >= unixMilli {
+		return err
+	}
+	return n.Advance(ctx, time.Duration(unixMilli-clock.Now)*time.Millisecond)
+}
+
+// workingBranches are those whose call runs, or pauses before a retry.
+func workingBranches(view *wire.Transaction) []wire.BranchView {
+	return slices.DeleteFunc(slices.Clone(view.Branches), func(branch wire.BranchView) bool {
+		isOwn := func(waiting wire.Waiting) bool { return waiting.Branch == branch.Name }
+		return branch.State != "working" || slices.ContainsFunc(view.Waiting, isOwn)
+	})
+}
+
+// nextTimer returns the end of the first pause or wait. It is 0 without one, and while a call runs.
+func nextTimer(view *wire.Transaction) int64 {
+	var ends []int64
+	for _, branch := range workingBranches(view) {
+		ends = append(ends, branch.NextAttemptAt)
+	}
+	for _, waiting := range view.Waiting {
+		if waiting.Until > 0 {
+			ends = append(ends, waiting.Until)
+		}
+	}
+	if ends == nil {
+		return 0
+	}
+	return slices.Min(ends)
 }
 
 func (n *Node) command() *exec.Cmd {

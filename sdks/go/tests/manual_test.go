@@ -212,6 +212,48 @@ func (billing) Void(context.Context, string) error {
 	return nil
 }
 
+func (billing) Charge(_ context.Context, card string, cents int64, _ string) (string, error) {
+	return fmt.Sprint(card, "-", cents), nil
+}
+
+func (billing) Refund(context.Context, string) error { return nil }
+
+func Example_worker() {
+	ctx, url, provider := context.Background(), node.URL, billing{}
+
+	type Order struct {
+		Card  string `json:"card"`
+		Cents int64  `json:"cents"`
+	}
+	type Call = handfast.SagaCall[Order]
+	order := handfast.NewSaga[Order](handfast.SagaConfig{Name: "checkout", Version: 1})
+
+	charge := handfast.WorkerStep(order, handfast.Branch{Name: "charge", Timeout: 10 * time.Minute},
+		func(ctx context.Context, call *Call) (string, error) {
+			return provider.Charge(ctx, call.Input.Card, call.Input.Cents, call.Key)
+		},
+		func(ctx context.Context, call *Call, _ *string) error { // the undo
+			return provider.Refund(ctx, call.Key)
+		})
+
+	hf, err := handfast.New(handfast.Config{URL: url})
+	if err != nil {
+		log.Fatal(err)
+	}
+	worker := hf.Worker(handfast.WorkerConfig{}, order)
+	if err := worker.Start(ctx); err != nil { // or worker.Run(ctx), until SIGTERM
+		log.Fatal(err)
+	}
+	defer worker.Stop(ctx)
+
+	result, err := order.Run(ctx, hf, "order-1", Order{Card: "visa", Cents: 1990})
+	if err != nil {
+		log.Fatal(err) // an abort shows the function's last error
+	}
+	fmt.Println(charge.From(result))
+	// Output: visa-1990 <nil>
+}
+
 func Example_saga() {
 	ctx, ledger, provider := context.Background(), postgres.Database, billing{}
 	must(postgres.pool.Exec("INSERT INTO account VALUES ('erin', 100)"))

@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -136,6 +138,22 @@ func TestAnExternalStepOutlastsTheNodesCallAndHoldsNoConnection(t *testing.T) {
 
 // hangUpKey has a channel that is closed when the node gives up its call.
 type hangUpKey struct{}
+
+func TestARouteWorksBehindAProxyThatRemovesAPrefix(t *testing.T) {
+	name := rand.Text()
+	saga := handfast.NewSaga[order](handfast.SagaConfig{
+		Name: name, Version: 1, Resource: "shop", Prefix: "/" + name + "/sagas",
+	})
+	handfast.ExternalStep(saga, postgres.Database, branch{Name: "a"}, returning(1), nil)
+	config := handfast.ServiceConfig{Secrets: []string{secret}, RootPath: "/" + name + "/"}
+	sagas := must(must(handfast.NewService(config)).Sagas(saga))
+	behind := httptest.NewServer(sagas)
+	defer behind.Close()
+	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(behind.URL)))
+	mux.Handle("/"+name+"/", http.StripPrefix("/"+name, proxy))
+	must(sagas.Register(t.Context(), hf))
+	must(saga.Run(t.Context(), hf, name, order{}))
+}
 
 func TestAnItemThatDoesNotFitLeavesNothingToUndo(t *testing.T) {
 	saga, name := newSaga()

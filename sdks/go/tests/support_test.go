@@ -101,6 +101,10 @@ func receiveMail(_ http.ResponseWriter, r *http.Request) {
 }
 
 func TestMain(m *testing.M) {
+	if arguments := os.Getenv(workerVariable); arguments != "" {
+		runWorkerProgram(strings.Fields(arguments))
+		return
+	}
 	postgres = createDatabase("ledger", "HANDFAST_TEST_POSTGRES")
 	defer postgres.drop()
 	mysql = createDatabase("stock", "HANDFAST_TEST_MYSQL")
@@ -110,10 +114,12 @@ func TestMain(m *testing.M) {
 		Resources: map[string]string{
 			"ledger": postgres.url, "stock": mysql.url,
 			"shop": "service+" + shop.URL, "mailer": "service+" + mailer.URL,
+			"short": "worker:",
 		},
 		Settings: map[string]string{
 			"cluster":                           "go" + strings.ToLower(rand.Text()[:6]),
 			"resources.shop.signing_secret_env": "SECRET",
+			"resources.short.lease_ms":          "1000",
 		},
 		Env: []string{"SECRET=" + secret},
 	}))

@@ -30,8 +30,12 @@ const (
 	attemptMost  = 10 * time.Second
 )
 
-// OneRound is the timeout of a request that gets one attempt at each address.
-const OneRound time.Duration = -1
+const (
+	// OneRound is the timeout of a request that gets one attempt at each address.
+	OneRound time.Duration = -1
+	// OneAttempt is that of a request whose body would be out of date at the next address.
+	OneAttempt time.Duration = -2
+)
 
 // Transport is the way to one node, at one of its addresses.
 type Transport struct {
@@ -142,7 +146,7 @@ func (t *Transport) Do(ctx context.Context, request Request) Response {
 		} else {
 			at = t.leave(at)
 		}
-		if result == final {
+		if result == final || request.Timeout == OneAttempt {
 			return response
 		}
 		goesOn := ctx.Err() == nil && (timeout < 0 || time.Now().Before(backoff.End))

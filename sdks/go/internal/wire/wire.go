@@ -57,15 +57,16 @@ type AbortReason struct {
 }
 
 type BranchView struct {
-	Name       string          `json:"name"`
-	Kind       string          `json:"kind"`
-	State      string          `json:"state"`
-	After      []string        `json:"after"`
-	JoinedBy   string          `json:"joined_by"`
-	Skipped    string          `json:"skipped"`
-	Refusal    *AbortReason    `json:"refusal"`
-	Output     json.RawMessage `json:"output"`
-	OutputJSON string          `json:"output_json"`
+	Name          string          `json:"name"`
+	Kind          string          `json:"kind"`
+	State         string          `json:"state"`
+	After         []string        `json:"after"`
+	JoinedBy      string          `json:"joined_by"`
+	Skipped       string          `json:"skipped"`
+	Refusal       *AbortReason    `json:"refusal"`
+	Output        json.RawMessage `json:"output"`
+	OutputJSON    string          `json:"output_json"`
+	NextAttemptAt int64           `json:"next_attempt_at_ms"`
 }
 
 // ExactOutput returns the output with all digits of its numbers.
@@ -81,6 +82,7 @@ func (b *BranchView) ExactOutput() json.RawMessage {
 
 type Waiting struct {
 	Branch string `json:"branch"`
+	Until  int64  `json:"until_ms"`
 }
 
 type ResultSet struct {
@@ -153,6 +155,14 @@ type Lease struct {
 	Token  int64  `json:"token"`
 	TTL    int64  `json:"ttl_ms"`
 	Waited int64  `json:"waited_ms"`
+}
+
+type Resource struct {
+	Name string `json:"name"`
+}
+
+type ClockTime struct {
+	Now int64 `json:"now_ms"`
 }
 
 type Saga struct {

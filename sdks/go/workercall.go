@@ -1,0 +1,152 @@
+package handfast
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"handfast/internal/transport"
+	"handfast/internal/values"
+	"handfast/internal/wire"
+)
+
+// The longest output or refusal that a worker sends.
+const resultBytesMax = 256 << 10
+
+// workerAnswer is the verdict of a function in a worker.
+type workerAnswer struct {
+	settled
+	// needsUndo is set for the refusal of a step that may have had an effect.
+	needsUndo bool
+}
+
+// runCall runs the function of a call, and reports its result however it ends.
+func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
+	label := call.Saga + "@" + strconv.Itoa(call.Version)
+	served, isServed := w.sagas.function(label, call.Step, call.Verb)
+	var answer workerAnswer
+	failure := errGoexit
+	defer func() {
+		result := wire.WorkerResult{Outcome: "failed"}
+		if failure == nil {
+			result = answer.result()
+		} else {
+			result.Exception = w.describeFailure(ctx, call, served, failure)
+		}
+		result.Lease = call.Lease
+		w.calls.end(result)
+	}()
+	defer recoverInto(&failure)
+	received := &ServiceCall{
+		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
+		attempt: call.Attempt,
+	}
+	var err error
+	if received.Keep, err = parseKeep(call.Headers["handfast-keep-ms"]); err != nil {
+		failure = err
+	} else if !isServed {
+		failure = mistake("this worker lacks the %s of `%s` in %s", call.Verb, call.Step, label)
+	} else {
+		traced := WithTrace(ctx, call.Headers["traceparent"], call.Headers["tracestate"])
+		answer, failure = served.answerInWorker(traced, received)
+	}
+}
+
+var errGoexit = errors.New("the function has ended its goroutine, as runtime.Goexit and t.Fatal do")
+
+// describeFailure also logs it.
+func (w *Worker) describeFailure(
+	ctx context.Context, call *wire.WorkerCall, served function, failure error,
+) *wire.WorkerException {
+	// Most libraries return only the context's error, which does not say why it has ended.
+	cause := context.Cause(ctx)
+	if cause != nil && !strings.Contains(fmt.Sprint(failure), cause.Error()) {
+		failure = fmt.Errorf("%v: %w", cause, failure)
+	}
+	attributes := []any{
+		"gid", call.GID, "saga", call.Saga, "step", call.Step, "call", call.Verb,
+		"attempt", call.Attempt,
+	}
+	w.logger().Error("handfast: a function has failed", withFailure(attributes, failure)...)
+	if call.Verb == "undo" {
+		return exceptionOf(failure, served.undo)
+	}
+	return exceptionOf(failure, served.do)
+}
+
+func (a workerAnswer) result() wire.WorkerResult {
+	result := wire.WorkerResult{Outcome: "done", Body: cmp.Or(string(a.answer), "null")}
+	if len(result.Body) > resultBytesMax {
+		result.Body = values.Omitted
+	}
+	if a.verdict == late {
+		result.Body = `{"code":"late_call","detail":"the call came after its undo"}`
+	}
+	if a.verdict != done && a.verdict != empty {
+		result.Outcome, result.NeedsUndo = "refused", a.needsUndo
+	}
+	return result
+}
+
+// answerUnlessCancelled runs a function behind the barrier, and rolls back if it was cancelled.
+func (f functions[In, Out, T]) answerUnlessCancelled(
+	ctx context.Context, received *ServiceCall,
+) (workerAnswer, error) {
+	work := f.workFor(ctx, received)
+	result, err := f.database.settle(ctx, received, func(l *local[T], own []byte) ([]byte, error) {
+		answer, err := work(l, own)
+		if _, isRefusal := errors.AsType[*refusal](err); err == nil || isRefusal {
+			err = cmp.Or(transport.Cause(ctx), err)
+		}
+		return answer, err
+	})
+	return workerAnswer{settled: result}, err
+}
+
+// answerWithoutBarrier runs an external function, whose attempts the node's leases keep apart.
+func (f functions[In, Out, T]) answerWithoutBarrier(
+	ctx context.Context, received *ServiceCall,
+) (workerAnswer, error) {
+	var noDatabase T
+	invoke := func(kind string, doAnswer []byte) (settled, error) {
+		return readVerdict(f.invoke(ctx, noDatabase, received, kind, doAnswer))
+	}
+	if received.Kind == "undo" {
+		result, err := invoke("undo", outputForUndo(received.Body))
+		return workerAnswer{settled: result}, err
+	}
+	do, hasRun := f.do, false
+	f.do = func(ctx context.Context, db T, call *SagaCall[In]) (Out, error) {
+		hasRun = true
+		return do(ctx, db, call)
+	}
+	result, err := invoke("do", nil)
+	if err != nil || result.verdict != refused || !f.isStep {
+		return workerAnswer{settled: result}, err
+	}
+	// An earlier attempt may have accepted what this one refuses.
+	needsUndo := hasRun || received.attempt > 1
+	if hasRun && received.attempt <= 1 && isBadInput(result.answer) {
+		// An undo that cannot read the item either would be stuck at the node, with nothing to do.
+		undone, err := invoke("undo", nil)
+		needsUndo = err != nil || (undone.verdict != done && !isBadInput(undone.answer))
+	}
+	return workerAnswer{result, needsUndo}, nil
+}
+
+// outputForUndo returns nil if no attempt has returned, or the node has not kept the whole output.
+func outputForUndo(body []byte) []byte {
+	var fields struct{ Output *json.RawMessage }
+	// A body that is no JSON is refused when the input is read.
+	if wire.Decode(body, &fields) != nil || fields.Output == nil {
+		return nil
+	}
+	if values.IsOmitted(*fields.Output) {
+		return nil
+	}
+	return *fields.Output
+}
