@@ -97,14 +97,14 @@ final class WorkerRequests {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     if (body != null && body.number("lease_ms") > 0) {
       if (isNodeAway.compareAndSet(true, false)) {
-        LOG.log(Level.INFO, "worker " + name + " reaches the node again");
+        LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }
       return body;
     } else if (response.problem() != null && FINAL_STATUSES.contains(response.status())) {
       return bodyOf(response);
     }
     if (!Interrupts.isSet() && isNodeAway.compareAndSet(false, true)) {
-      String text = "worker %s cannot reach the node, and keeps trying: %s";
+      String text = "worker %s cannot work with the node now, and keeps trying: %s";
       LOG.log(Level.WARNING, text.formatted(name, response.why()));
     }
     // A restarted node waits only one lease's time for the workers.

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.handfast.AbortedException;
 import dev.handfast.Branch;
+import dev.handfast.Handfast;
 import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
@@ -18,16 +19,23 @@ import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.StopReason;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.Database;
+import dev.handfast.service.Handler;
+import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Refused;
 import dev.handfast.tests.TestDatabase;
 import java.io.IOException;
 import java.math.BigDecimal;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -186,6 +194,48 @@ class WorkerResultsTest extends WorkerTestBase {
     saga.external("next", call -> seen.add(call.output(tooLong))).needs(tooLong);
     assertEquals("missing_output", abort().code());
     assertEquals(List.of(), seen);
+  }
+
+  /** Returns a client whose requests pass a gateway that refuses long bodies. */
+  private Handfast clientBehindGateway(int bodyBytesMax) {
+    HttpClient http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+    Handler gateway =
+        request -> {
+          try {
+            byte[] body = request.body().readAllBytes();
+            if (body.length > bodyBytesMax) {
+              return new Handler.Response(413, Map.of(), new byte[0]);
+            }
+            var forwarded =
+                HttpRequest.newBuilder(
+                        URI.create(node.url() + request.target().substring(1 + name.length())))
+                    .header("Content-Type", "application/json")
+                    .method(request.method(), HttpRequest.BodyPublishers.ofByteArray(body));
+            var response = http.send(forwarded.build(), HttpResponse.BodyHandlers.ofByteArray());
+            return new Handler.Response(response.statusCode(), Map.of(), response.body());
+          } catch (IOException | InterruptedException e) {
+            return new Handler.Response(502, Map.of(), new byte[0]);
+          }
+        };
+    Stage.SERVER.createContext("/" + name, new JdkHandler(gateway));
+    return Handfast.builder(Stage.serviceAt("/" + name).replace("service+", "")).token("").build();
+  }
+
+  @Test
+  void aReportThatIsRejectedBlocksNoOtherResult() {
+    var step = saga.external("a", String.class, call -> "x".repeat(call.input().items().get(0)));
+    Saga.apply(hf, saga.definition());
+    List<Run> runs =
+        Stream.of(20_000, 6000, 6001, 1)
+            .map(length -> saga.submit(hf, name + length, new Job(List.of(length))))
+            .toList();
+    Worker worker = Worker.of(clientBehindGateway(10_000), saga).start();
+    try (worker) {
+      assertEquals(
+          List.of(6000, 6001, 1),
+          runs.stream().skip(1).map(run -> run.output(step).length()).toList());
+      assertThrows(IllegalStateException.class, () -> runs.get(0).output(step));
+    }
   }
 
   @Test
