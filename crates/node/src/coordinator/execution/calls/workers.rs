@@ -41,6 +41,9 @@ impl ReplyOnce<'_> {
     ) {
         // A call that a stop or a move cuts off is no failed try: the next node attaches to it.
         self.answered = true;
+        if self.request.verb == Verb::Undo {
+            self.request.filling.drop_partial_output(self.request.branch);
+        }
         let Some(ended) = self.attempt((resource, workers), self.request.verb, pin).await else {
             return;
         };

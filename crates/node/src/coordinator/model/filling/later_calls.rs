@@ -64,6 +64,13 @@ impl Filling {
         checked.map_err(|why| self.refusal(branch, ("`confirm`", why)))
     }
 
+    /// Leaves out the branch's own output, if that was too long to keep. A function's undo must do
+    /// without it anyway, and should not be stuck for it.
+    pub(crate) fn drop_partial_output(&mut self, branch: Index) {
+        let name = self.names.get(usize::from(branch));
+        self.outputs.retain(|(of, output)| Some(of) != name || !output.is_partial());
+    }
+
     fn own_output(&self, branch: Index) -> Option<&(String, Proof)> {
         let name = self.names.get(usize::from(branch))?;
         self.outputs.iter().find(|(of, _)| of == name)
