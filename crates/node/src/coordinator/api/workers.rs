@@ -5,7 +5,11 @@
 
 pub(super) mod shares;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use handfast_core::id::check_name;
 use serde::{Deserialize, Serialize};
@@ -213,14 +217,17 @@ fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
         for part in list.queues {
             let (key, empty) = queue_of(&part.resource, &part.saga);
             let all = queues.entry(key).or_insert(empty);
+            all.workers = all.workers.max(part.workers);
             all.running += part.running;
             all.waiting += part.waiting;
             all.oldest_waiting_ms = all.oldest_waiting_ms.max(part.oldest_waiting_ms);
         }
     }
     workers.retain(|_, worker| !worker.stopping || worker.running > 0);
+    let with_calls = BTreeSet::from_iter(queues.keys().cloned());
     for worker in workers.values().filter(|worker| !worker.stopping) {
-        for (key, empty) in worker.sagas.iter().map(|saga| queue_of(&worker.resource, saga)) {
+        let own = worker.sagas.iter().map(|saga| queue_of(&worker.resource, saga));
+        for (key, empty) in own.filter(|(key, _)| !with_calls.contains(key)) {
             queues.entry(key).or_insert(empty).workers += 1;
         }
     }

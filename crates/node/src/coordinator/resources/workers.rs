@@ -278,7 +278,8 @@ impl Workers {
         })
     }
 
-    /// Adds the workers and calls that a token may see. The queues lack their numbers of workers.
+    /// Adds the workers and calls that a token may see. A queue also counts the workers that it
+    /// may not see.
     pub(crate) fn list(&self, resource: &str, scope: &Scope, list: &mut WorkerList) {
         let state = self.state.lock();
         let (mut queues, mut running) = (BTreeMap::new(), HashMap::new());
@@ -296,6 +297,7 @@ impl Workers {
         list.queues.extend(queues.into_iter().map(|(saga, queue)| WorkerQueue {
             resource: resource.into(),
             saga: saga.into(),
+            workers: state.workers.values().filter(|worker| worker.has(saga)).count(),
             ..queue
         }));
         let is_shown = |worker: &Worker| {
@@ -335,8 +337,12 @@ impl Workers {
 }
 
 impl Worker {
+    fn has(&self, saga: &str) -> bool {
+        !self.is_stopping && self.sagas.iter().any(|it| it == saga)
+    }
+
     fn takes(&self, saga: &str, gid: &str) -> bool {
-        !self.is_stopping && self.sagas.iter().any(|it| it == saga) && self.scope.has_name(gid)
+        self.has(saga) && self.scope.has_name(gid)
     }
 }
 
