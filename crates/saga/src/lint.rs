@@ -53,6 +53,10 @@ fn warning(
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
 }
 
+fn runs_function(branch: &Branch) -> bool {
+    branch.act.as_ref().is_some_and(|call| call.call.starts_with("RUN "))
+}
+
 fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
@@ -65,6 +69,9 @@ fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
         };
         let better = match definition.branches.iter().any(is_open) {
             true => "say how long a run may take, with all of its waits".into(),
+            false if definition.branches.iter().any(runs_function) => {
+                "say how long a run may take, with the timeouts of its functions".into()
+            }
             false => format!("say how long a run may take, such as `deadline_ms: {deadline_ms}`"),
         };
         warnings.push(warning("no_deadline", None, message, better));
@@ -241,7 +248,7 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
         return None;
     }
     let uses = template::uses_in_definition(branch).unwrap_or_default();
-    let is_own = |used: &&Use<'_>| used.name.root == branch.name;
+    let is_own = |used: &&Use<'_>| used.name.root == branch.name && !used.is_optional;
     let used = uses.iter().filter(is_own).find(|used| matches!(used.field, "undo" | "cancel"))?;
     let asked = if used.field == "undo" { "do" } else { "try" };
     let message = format!(
@@ -252,6 +259,10 @@ fn needs_output(branch: &Branch) -> Option<SagaFinding> {
         "undo" => "; or say `without_output: continue`, so that the other steps are undone",
         _ => "",
     };
+    if runs_function(branch) {
+        let better = format!("write `{{{{{}?}}}}`, and find the effect by the key", used.name);
+        return Some(warning("undo_needs_output", Some(branch), message, better));
+    }
     let better = format!(
         "use a name that the caller makes up in both, such as `{{{{input.id}}}}`; or let the \
          service find what `{asked}` did by the header Handfast-Branch{or_continue}"
