@@ -58,6 +58,7 @@ mod steps;
 mod timeline;
 mod transactions;
 mod waits;
+mod workers;
 
 /// Compares a committed page with what the code makes of it; rewrites it with `HANDFAST_BLESS=1`.
 fn assert_fresh(page: &str, made: &str) {

@@ -6,7 +6,7 @@ use super::job::Round;
 pub const SUITE: &str = "server-tests";
 
 /// Their modules.
-pub const MODULES: [&str; 25] = [
+pub const MODULES: [&str; 26] = [
     "api",
     "audit",
     "bulk",
@@ -32,6 +32,7 @@ pub const MODULES: [&str; 25] = [
     "shown",
     "steps",
     "timeline",
+    "workers",
 ];
 
 /// The beginnings of the paths of tests that read or change the files of a data directory.

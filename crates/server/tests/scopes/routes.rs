@@ -42,6 +42,7 @@ fn body(line: &str, lease: &str) -> Option<Json> {
             json!({ "filter": filter, "outcome": "aborted", "reason": reason })
         }
         "cuts" => json!({ "resources": ["bank"] }),
+        "workers/{resource}:poll" => json!({ "worker": "w" }),
         "sagas/{name}" | "sagas/{name}:compare" => {
             json!({ "name": THEIRS, "version": 1, "branches": [step("bank-api")] })
         }

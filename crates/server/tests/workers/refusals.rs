@@ -1,0 +1,83 @@
+//! What workers may not do, and calls that do not fit their resources.
+
+use axum::{body::Body, http::Request};
+use serde_json::{Value as Json, json};
+use sha2::{Digest as _, Sha256};
+
+use super::{POLL, World, step};
+use crate::{
+    pauses::Pauses,
+    requests::{Answer, nowhere},
+};
+
+#[tokio::test]
+async fn what_does_not_fit_is_refused() {
+    let service = format!("service+http://{}", nowhere());
+    let world = World::new(&[("resources.svc.url", &service)]);
+    for (fields, code) in [
+        (json!({ "resource": "svc" }), "wrong_work"),
+        (json!({ "do": "POST /a", "undo": "DELETE /a" }), "wrong_work"),
+        (json!({ "undo": "DELETE /a" }), "bad_call"),
+        (json!({ "do": "RUN /order/one/a" }), "bad_call"),
+        (json!({ "reply_within_ms": 5 }), "wrong_work"),
+        (json!({ "retry": { "call_ms": 86_400_001 } }), "retry_out_of_range"),
+    ] {
+        let body = json!({ "input": {}, "branches": [step("a", fields.clone())] });
+        let answer = world.post("/v1/transactions", body).await;
+        assert_eq!(answer.code(), code, "{fields}: {}", answer.body);
+    }
+    for (path, body, code) in [
+        ("/v1/workers/svc:poll", json!({ "worker": "w" }), "no_such_resource"),
+        ("/v1/workers/workers", json!({ "worker": "w" }), "no_such_route"),
+        (POLL, json!({ "worker": "a b" }), "bad_name"),
+        (POLL, json!({ "worker": "w", "sagas": ["order"] }), "bad_name"),
+        (POLL, json!({ "worker": "w", "take": 4097 }), "bad_call"),
+    ] {
+        assert_eq!(world.post(path, &body).await.code(), code, "{path} {body}");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
+    let mut flags = Vec::new();
+    for (name, role, list, entries) in [
+        ("shop", "write", "prefixes", "shop-"),
+        ("bank", "write", "prefixes", "bank-"),
+        ("runner", "write", "sagas", "order"),
+        ("reader", "read", "prefixes", "shop-"),
+    ] {
+        let key = |field: &str| format!("auth.tokens.{name}.{field}");
+        let digest = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
+        flags.extend([(key("role"), role.into()), (key(list), entries.into())]);
+        flags.push((key("sha256"), digest));
+    }
+    let flags: Vec<(&str, &str)> =
+        flags.iter().map(|(key, value): &(String, String)| (&**key, &**value)).collect();
+    let world = World::new(&flags);
+    let send = async |token: &str, path: &str, body: Json| -> Answer {
+        let request = if body.is_null() { Request::get(path) } else { Request::post(path) };
+        let request = request.header("authorization", format!("Bearer {token}"));
+        let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
+        world.send(request.header("content-type", "application/json").body(body).unwrap()).await
+    };
+    let asks = |name| json!({ "worker": name, "sagas": ["order@1"], "take": 64 });
+    for token in ["runner", "reader"] {
+        assert_eq!(send(token, POLL, asks(token)).await.status.as_u16(), 403, "{token}");
+    }
+    let run = json!({ "gid": "shop-1", "wait": "none", "input": {},
+        "branches": [step("a", json!({}))] });
+    send("shop", "/v1/transactions", run).await;
+    let pauses = Pauses::start();
+    while send("shop", "/v1/workers", Json::Null).await.body["queues"][0]["waiting"] != 1 {
+        pauses.wait().await;
+    }
+    assert_eq!(send("bank", POLL, asks("bank")).await.body["calls"], json!([]));
+    let lease = send("shop", POLL, asks("shop")).await.body["calls"][0]["lease"].take();
+    let forged = json!({ "worker": "bank", "running": [lease],
+        "results": [{ "lease": lease, "outcome": "done" }] });
+    assert_eq!(send("bank", POLL, forged).await.body["stop"][0]["reason"], "lost");
+    let own = send("shop", POLL, json!({ "worker": "shop", "running": [lease] })).await;
+    assert_eq!(own.body["stop"], json!([]));
+    let seen = send("bank", "/v1/workers", Json::Null).await.body;
+    assert_eq!((&seen["workers"][1], &seen["queues"][0]["running"]), (&Json::Null, &json!(0)));
+}
