@@ -20,6 +20,7 @@ from . import json
 from ._call import LOCAL, BadCall, Call, Kind
 from ._db.connection import Db, adapt, adapt_blocking, blocking, finish, resolved
 from ._db.sql import BARRIER
+from ._db.tables import create_table
 from .fence import FencedOff
 
 __all__ = [
@@ -147,7 +148,7 @@ def _end_of(kind: Kind) -> str:
 
 
 def install(db: Any) -> None:
-    """Creates the barrier's table, unless it exists."""
+    """Creates the barrier's table, unless it exists. Several processes may do so at once."""
     finish(_install(adapt_blocking(db)))
 
 
@@ -211,7 +212,7 @@ async def prune_async(db: Any, older_than: timedelta) -> int:
 
 
 async def _install(db: Db) -> None:
-    await db.run(BARRIER[db.dialect]["schema"])
+    await create_table(db, "handfast_barrier", BARRIER)
 
 
 async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:

@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
+import anyio.to_thread
+from anyio.lowlevel import RunVar
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Response
-from fastapi.concurrency import run_in_threadpool
 from pydantic import BaseModel
 
 from . import _http
@@ -32,6 +33,7 @@ _Exchange = tuple[Request, Response, BackgroundTasks]
 
 # The dependencies of an endpoint inherit it, also when they go on after their `yield`.
 _serving: ContextVar[object] = ContextVar("handfast_request", default=None)
+_thread_limiter: RunVar[anyio.CapacityLimiter] = RunVar("handfast_threads")
 
 
 class Steps(BaseSteps):
@@ -79,7 +81,7 @@ class Steps(BaseSteps):
             read, path = of_asgi(request.scope, body), f"{prefix}/{rest}"
             if is_async_source(self._database):
                 return _response(await self._respond_saga(read, path))
-            return _response(await run_in_threadpool(self._respond_saga_blocking, read, path))
+            return _response(await _in_thread(self._respond_saga_blocking, read, path))
 
         return endpoint
 
@@ -94,8 +96,16 @@ class Steps(BaseSteps):
         if is_async_source(self._database):
             response = await self.respond_async(read, work)
         else:
-            response = await run_in_threadpool(self.respond, read, work)
+            response = await _in_thread(self.respond, read, work)
         return _response(response)
+
+
+async def _in_thread(respond: Callable[..., _http.Response], *arguments: Any) -> _http.Response:
+    """Steps have their own threads, as endpoints that wait for sagas can hold all the others."""
+    if (limiter := _thread_limiter.get(None)) is None:
+        count = anyio.to_thread.current_default_thread_limiter().total_tokens
+        _thread_limiter.set(limiter := anyio.CapacityLimiter(count))
+    return await anyio.to_thread.run_sync(respond, *arguments, limiter=limiter)
 
 
 async def _body(request: Request, limit: int) -> bytes | None:

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 from ._call import Fence
 from ._db.connection import Db, adapt, adapt_blocking, finish
 from ._db.sql import FENCE
+from ._db.tables import create_table
 
 __all__ = ["Fence", "FencedOff", "guard", "guard_async", "install", "install_async"]
 
@@ -59,7 +60,7 @@ async def guard_async(held: Fence | _Held, db: Any) -> None:
 
 
 async def _install(db: Db) -> None:
-    await db.run(FENCE[db.dialect]["schema"])
+    await create_table(db, "handfast_fence", FENCE)
 
 
 async def _guard(held: Fence | _Held, db: Db) -> None:

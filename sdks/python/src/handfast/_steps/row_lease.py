@@ -18,10 +18,11 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from .._call import Call
-from .._db.connection import adapt, finish, is_async_source, release, transaction_async
+from .._db.connection import adapt, finish, is_async_source, release
 from .._db.driver_errors import is_conflict
 from .._io import Backoff
 from ..barrier import _claim, _Row, _write
+from .spare_connections import lease_transaction
 
 T = TypeVar("T")
 
@@ -120,7 +121,7 @@ class RowLease:
     async def _update_once(self, change: Callable[[_Row], T]) -> T:
         try:
             with self._scope():
-                async with transaction_async(self._source) as connection:
+                async with lease_transaction(self._source) as connection:
                     db = adapt(connection)
                     row = await _claim(self._call, db)
                     before = replace(row)
