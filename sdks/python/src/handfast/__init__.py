@@ -2,6 +2,7 @@
 
 from .barrier import LATER, Call, Refused
 from .branches import Branches, sql
+from .cancellation import Cancellation, Cancelled, current_cancellation
 from .client import AsyncHandfast, Handfast
 from .cut import AsyncSnapshot, Snapshot
 from .decider import AsyncRepository, Repository, Snapshots
@@ -31,9 +32,11 @@ from .lock import AsyncLock, Lock
 from .outcome import Committed, Started
 from .participant import AsyncParticipant, Emit, Incoming, Participant
 from .read_model import AsyncReadModel, ReadModel
+from .run import AsyncRun, Run
 from .saga import Saga
 from .template import Template, TemplateWarning, literal
 from .transaction import AsyncOutbox, AsyncTransaction, Outbox, Transaction
+from .worker import AsyncWorker, Worker
 
 __all__ = [
     "LATER",
@@ -46,13 +49,17 @@ __all__ = [
     "AsyncParticipant",
     "AsyncReadModel",
     "AsyncRepository",
+    "AsyncRun",
     "AsyncSnapshot",
     "AsyncTransaction",
+    "AsyncWorker",
     "BadRequest",
     "Branches",
     "Broken",
     "Busy",
     "Call",
+    "Cancellation",
+    "Cancelled",
     "Committed",
     "Emit",
     "Event",
@@ -77,6 +84,7 @@ __all__ = [
     "ReadModel",
     "Refused",
     "Repository",
+    "Run",
     "Saga",
     "Snapshot",
     "Snapshots",
@@ -87,6 +95,8 @@ __all__ = [
     "Transaction",
     "Unknown",
     "Unreachable",
+    "Worker",
+    "current_cancellation",
     "literal",
     "sql",
 ]

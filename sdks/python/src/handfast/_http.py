@@ -20,6 +20,19 @@ class Request:
     target: str
     headers: list[tuple[str, str]]
     body: bytes = b""
+    root: str = ""
+    """The path under which a proxy offers the application."""
+    has_added_root: bool = False
+    """Whether the server may have put `root` in front of the path that it has received."""
+
+    @property
+    def sent_targets(self) -> list[str]:
+        """What the sender may have asked for: through the proxy, or directly."""
+        if not self.root:
+            return [self.target]
+        if self.has_added_root and self.target.startswith(self.root + "/"):
+            return [self.target, self.target.removeprefix(self.root)]
+        return [self.target, self.root + self.target]
 
     @property
     def path(self) -> str:
@@ -61,14 +74,17 @@ def of_asgi(scope: Mapping[str, Any], body: bytes = b"") -> Request:
     path = raw.decode("latin-1").partition("?")[0] if raw else quote(scope["path"], _PLAIN_IN_PATH)
     query = scope.get("query_string", b"").decode("latin-1")
     headers = [(n.decode("latin-1").lower(), v.decode("latin-1")) for n, v in scope["headers"]]
-    return Request(scope["method"], f"{path}?{query}" if query else path, headers, body)
+    # Starlette adds the path of a mounted application to `root_path`. That part is signed.
+    root = quote(scope.get("app_root_path", scope.get("root_path", "")), _PLAIN_IN_PATH)
+    target = f"{path}?{query}" if query else path
+    return Request(scope["method"], target, headers, body, root.rstrip("/"), has_added_root=True)
 
 
 def of_wsgi(environ: Mapping[str, Any], body: bytes = b"", path: str | None = None) -> Request:
     """`path` is the decoded path, for a framework that has changed it in `environ`."""
     # WSGI has only the decoded path. Most servers add the original under one of these names.
     target = environ.get("RAW_URI") or environ.get("REQUEST_URI") or ""
-    if not target.startswith("/"):
+    if is_rebuilt := not target.startswith("/"):
         given = environ.get("SCRIPT_NAME", "") + environ.get("PATH_INFO", "")
         target = quote(path.encode() if path else given.encode("latin-1"), _PLAIN_IN_PATH)
         if query := environ.get("QUERY_STRING"):
@@ -80,4 +96,5 @@ def of_wsgi(environ: Mapping[str, Any], body: bytes = b"", path: str | None = No
     ]
     if kind := environ.get("CONTENT_TYPE"):
         headers.append(("content-type", kind))
-    return Request(environ["REQUEST_METHOD"], target, headers, body)
+    root = quote(environ.get("SCRIPT_NAME", "").encode("latin-1", "replace"), _PLAIN_IN_PATH)
+    return Request(environ["REQUEST_METHOD"], target, headers, body, root.rstrip("/"), is_rebuilt)

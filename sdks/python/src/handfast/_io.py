@@ -7,6 +7,7 @@ never suspends, so `block` runs it to its end without an event loop.
 from __future__ import annotations
 
 import asyncio
+import collections
 import concurrent.futures
 import contextlib
 import os
@@ -15,13 +16,15 @@ import ssl
 import sys
 import threading
 import time
+from asyncio import AbstractEventLoop
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
 import httpx
 
 from . import json
+from ._lean_http import ANSWER_BYTES_MAX, IDLE_SECONDS, AsyncLeanTransport, LeanTransport
 
 if TYPE_CHECKING:
     from .wire import Problem
@@ -29,12 +32,15 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Flow = Coroutine[Any, Any, T]
 
-ANSWER_BYTES_MAX = 8 << 20
+LEAN = "handfast_lean"
+"""A request with this extension goes through a transport of `_lean_http`."""
 CONNECT_TIMEOUT = 3.0
 # How long a cancelled task waits for its clean-up, which then continues without it.
 SHIELD_SECONDS = 30.0
-# No limit on connections: calls that wait for locks must not hold up the renewal of a lease.
-_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=32, keepalive_expiry=30)
+_IDLE_TRANSPORTS_MAX = 256
+_LIMITS = httpx.Limits(
+    max_connections=None, max_keepalive_connections=None, keepalive_expiry=IDLE_SECONDS
+)
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
 
@@ -120,6 +126,8 @@ class Job(Protocol[T]):  # type: ignore[misc]
 class Io(Protocol):
     """All that a flow may wait for."""
 
+    tls: ssl.SSLContext
+
     async def sleep(self, seconds: float) -> None: ...
 
     async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault: ...
@@ -155,20 +163,57 @@ def _late(within: float) -> Fault:
 _TOO_LONG = Fault(f"the answer is longer than {ANSWER_BYTES_MAX} bytes")
 
 
+class _Pool(Generic[T]):
+    """Lends each request a transport of its own, which has a connection for each address.
+
+    For each request, httpx's own pool takes time in the square of its connections, and under load
+    it closes them all. There is no limit on requests: calls that wait for locks must not hold up
+    the renewal of a lease.
+    """
+
+    def __init__(self) -> None:
+        self._idle = collections.deque[tuple[float, T]]()
+        self._lock = threading.Lock()
+        self._is_closed = False
+
+    def take(self) -> T | None:
+        with self._lock:
+            return self._idle.pop()[1] if self._idle else None
+
+    def give_back(self, transport: T) -> list[T]:
+        """Returns the transports that the caller must close."""
+        now, surplus = time.monotonic(), list[T]()
+        with self._lock:
+            if self._is_closed:
+                return [transport]
+            self._idle.append((now, transport))
+            while len(self._idle) > _IDLE_TRANSPORTS_MAX or self._idle[0][0] < now - IDLE_SECONDS:
+                surplus.append(self._idle.popleft()[1])
+        return surplus
+
+    def close(self) -> list[T]:
+        """Returns the transports that the caller must close."""
+        with self._lock:
+            self._is_closed = True
+            return [transport for _, transport in self._idle]
+
+
 class BlockingIo:
     """Waits by blocking the thread."""
 
     def __init__(self, tls: ssl.SSLContext) -> None:
-        self._tls = tls
-        self._pools: dict[int, httpx.HTTPTransport] = {}
+        self.tls = tls
+        self._pools: dict[tuple[int, bool], _Pool[httpx.BaseTransport]] = {}
 
-    @property
-    def http(self) -> httpx.HTTPTransport:
+    def _pool(self, is_lean: bool) -> _Pool[httpx.BaseTransport]:
         # After a fork, a shared socket would give one process the answer of another.
-        pid = os.getpid()
-        return self._pools.get(pid) or self._pools.setdefault(
-            pid, httpx.HTTPTransport(verify=self._tls, limits=_LIMITS)
-        )
+        key = os.getpid(), is_lean
+        return self._pools.get(key) or self._pools.setdefault(key, _Pool())
+
+    def _new_transport(self, is_lean: bool) -> httpx.BaseTransport:
+        if is_lean:
+            return LeanTransport(self.tls)
+        return httpx.HTTPTransport(verify=self.tls, limits=_LIMITS)
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
@@ -176,8 +221,10 @@ class BlockingIo:
     async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
         _limit(request, within)
         end, body = time.monotonic() + within, bytearray()
+        pool = self._pool(is_lean := LEAN in request.extensions)
+        transport = pool.take() or self._new_transport(is_lean)
         try:
-            response = self.http.handle_request(request)
+            response = transport.handle_request(request)
             try:
                 for chunk in response.iter_bytes():
                     body += chunk
@@ -191,6 +238,9 @@ class BlockingIo:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)
+        finally:
+            for surplus in pool.give_back(transport):
+                surplus.close()
         return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
@@ -221,29 +271,34 @@ class BlockingIo:
                 await flow
 
     async def close(self) -> None:
-        if pool := self._pools.pop(os.getpid(), None):
-            pool.close()
+        for is_lean in (False, True):
+            for transport in self._pools.pop((os.getpid(), is_lean), _Pool()).close():
+                transport.close()
 
 
 class AsyncIo:
     """Waits with asyncio."""
 
     def __init__(self, tls: ssl.SSLContext) -> None:
-        self._tls = tls
-        self._pools: dict[asyncio.AbstractEventLoop, httpx.AsyncHTTPTransport] = {}
+        self.tls = tls
+        self._pools: dict[tuple[AbstractEventLoop, bool], _Pool[httpx.AsyncBaseTransport]] = {}
         # A loop holds its tasks only weakly.
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    @property
-    def http(self) -> httpx.AsyncHTTPTransport:
+    def _pool(self, is_lean: bool) -> _Pool[httpx.AsyncBaseTransport]:
         # A connection works only in the loop that opened it.
-        loop = asyncio.get_running_loop()
-        if loop not in self._pools:
+        key = asyncio.get_running_loop(), is_lean
+        if key not in self._pools:
             for other in list(self._pools):
-                if other.is_closed():
+                if other[0].is_closed():
                     self._pools.pop(other, None)
-            self._pools[loop] = httpx.AsyncHTTPTransport(verify=self._tls, limits=_LIMITS)
-        return self._pools[loop]
+            self._pools[key] = _Pool()
+        return self._pools[key]
+
+    def _new_transport(self, is_lean: bool) -> httpx.AsyncBaseTransport:
+        if is_lean:
+            return AsyncLeanTransport(self.tls)
+        return httpx.AsyncHTTPTransport(verify=self.tls, limits=_LIMITS)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -251,8 +306,10 @@ class AsyncIo:
     async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
         _limit(request, within)
         end, body = time.monotonic() + within, bytearray()
+        pool = self._pool(is_lean := LEAN in request.extensions)
+        transport = pool.take() or self._new_transport(is_lean)
         try:
-            response = await self.http.handle_async_request(request)
+            response = await transport.handle_async_request(request)
             try:
                 async for chunk in response.aiter_bytes():
                     body += chunk
@@ -266,6 +323,9 @@ class AsyncIo:
             return _late(within)
         except httpx.HTTPError as error:
             return _fault(error)
+        finally:
+            for surplus in pool.give_back(transport):
+                await surplus.aclose()
         return ReceivedResponse(response.status_code, response.headers, bytes(body))
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
@@ -304,5 +364,7 @@ class AsyncIo:
                 raise error
 
     async def close(self) -> None:
-        if pool := self._pools.pop(asyncio.get_running_loop(), None):
-            await pool.aclose()
+        loop = asyncio.get_running_loop()
+        for is_lean in (False, True):
+            for transport in self._pools.pop((loop, is_lean), _Pool()).close():
+                await transport.aclose()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import types
 import typing
 import uuid
@@ -43,6 +44,8 @@ class Misfit(ValueError):
 
 def parts(hint: Any) -> tuple[Any, tuple[Any, ...]]:
     """The class or special form of a hint, and its arguments."""
+    if type(hint) is type and hint is not object:
+        return hint, ()
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if origin is typing.Annotated or _name(origin) in ("Required", "NotRequired", "ReadOnly"):
         return parts(arguments[0])
@@ -62,6 +65,7 @@ def is_enum(kind: Any) -> bool:
     return isinstance(kind, enum.EnumMeta)
 
 
+@functools.lru_cache(maxsize=1024)
 def fields_of(kind: Any) -> dict[str, tuple[Any, bool]] | None:
     """The hint of each field of a dataclass or TypedDict, and whether the field is required."""
     if dataclasses.is_dataclass(kind):

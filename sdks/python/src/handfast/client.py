@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from . import outcome, wire
 from ._blocks.called_service import Called
@@ -26,9 +26,14 @@ from .flows import Flows
 from .groups import Group
 from .joining import Joined, require_kind
 from .lock import Lock
-from .outcome import Committed, Started
+from .outcome import Committed
+from .run import Run
 from .saga import Saga
 from .transaction import Outbox, Transaction
+from .worker import Options, Worker
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 __all__ = ["AsyncHandfast", "Handfast"]
 
@@ -176,17 +181,17 @@ class Handfast(BlockingClient):
         input: Any = None,
         gid: str | None = None,
         *,
-        within: float = 60,
+        within: float | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """Runs a stored saga, which may take `within` seconds. Otherwise as `submit`.
 
-        A `Saga` runs with its own version, and a name with the last one.
+        A `Saga` runs with its own version, and a name with the last one. `within` is 60, but a
+        `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
         """
         fields = {"gid": gid, "input": input, **fields}
-        flow = outcome.run_saga(self._link, name, within, traceparent, **fields)
-        return outcome.committed(self._link, block(flow))
+        return block(outcome.run_to_commit(self._link, name, within, traceparent, **fields))
 
     def start(
         self,
@@ -196,10 +201,11 @@ class Handfast(BlockingClient):
         input: Any = None,
         traceparent: str | None = None,
         **fields: Any,
-    ) -> Started:
+    ) -> Run:
         """As `submit`, but returns as soon as the node has the run."""
         fields = {"gid": gid, "input": input, **fields, "wait": "none"}
-        return outcome.started(block(outcome.submit(self._link, branches, traceparent, **fields)))
+        seen = block(outcome.submit(self._link, branches, traceparent, **fields))
+        return Run(self._link, outcome.unless_aborted(seen))
 
     def start_saga(
         self,
@@ -209,10 +215,22 @@ class Handfast(BlockingClient):
         *,
         traceparent: str | None = None,
         **fields: Any,
-    ) -> Started:
+    ) -> Run:
         """As `run_saga`, but returns as soon as the node has the run."""
         fields = {"gid": gid, "input": input, **fields, "wait": "none"}
-        return outcome.started(block(outcome.run_saga(self._link, name, 0, traceparent, **fields)))
+        seen = block(outcome.run_saga(self._link, name, 0, traceparent, **fields))
+        return Run(self._link, outcome.unless_aborted(seen))
+
+    def get_run(self, gid: str) -> Run:
+        """The run with this gid, whoever has started it. Raises `NotFound`."""
+        return Run(self._link, self.get(gid))
+
+    def worker(self, *sagas: Saga, **options: Unpack[Options]) -> Worker:
+        """A worker for the functions of these sagas. Use it in `with`, or call its `run`.
+
+        `handfast.worker.Options` explains `database`, `concurrency`, `grace` and `context`.
+        """
+        return Worker(self._link, sagas, **options)
 
     def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
         """Sends a signal, whose `data` becomes the output of its wait. Raises `TooLate`.

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig
+from django.core.signals import request_started
 from django.db import connections
 from django.db.transaction import atomic, non_atomic_requests
 from django.http import HttpRequest, HttpResponse
@@ -20,7 +21,8 @@ from ._frameworks.django_joins import RequestAtomic, mark_error_response, read_b
 from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
-from ._steps.handlers import BODY_BYTES_MAX, BaseSteps, GuardedWork, Work
+from ._serving.database import GuardedWork
+from ._steps.handlers import BODY_BYTES_MAX, BaseSteps, Work
 from .barrier import Settled
 from .client import Handfast
 from .joining import require_kind
@@ -48,6 +50,14 @@ class Steps(BaseSteps):
         A body above `body_bytes_max` is not read, and gets 413.
         """
         super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)
+        self._has_one_thread = False
+        request_started.connect(self._note_server)
+
+    def _note_server(self, environ: Mapping[str, Any] | None = None, **_: object) -> None:
+        self._has_one_thread = environ is not None and not environ.get("wsgi.multithread")
+
+    def _is_only_request(self) -> bool:
+        return self._has_one_thread
 
     def handler(self, work: Callable[..., object]) -> View:
         """Makes a view of `work(call, db, **path_parameters)`; `db` is Django's connection.

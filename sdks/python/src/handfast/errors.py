@@ -176,7 +176,7 @@ class LockHeld(BadRequest):
 
 
 class TooLate(BadRequest):
-    """The run no longer waits for this signal or reply, or the delivery may have left."""
+    """The run no longer waits for this signal or reply, or it is too late to cancel."""
 
 
 class Forbidden(ProblemError):

@@ -68,6 +68,9 @@ class Steps(BaseSteps):
             return _response(self._too_long())
         return _response(respond(of_wsgi(flask.request.environ, body)))
 
+    def _is_only_request(self) -> bool:
+        return flask.has_request_context() and not flask.request.environ.get("wsgi.multithread")
+
     def _new_scope(self) -> AbstractContextManager[object]:
         return (flask.current_app if flask.has_app_context() else self._app).app_context()
 

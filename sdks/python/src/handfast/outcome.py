@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 import sys
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Coroutine, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import Any, TypeVar, cast, overload
 
 from . import json, wire
 from ._fields.durations import seconds_of
 from ._fields.templates import DefinitionStrings, Strings
 from ._io import Backoff, ReceivedResponse
 from ._link.node_calls import Call, Link, escape, present
-from ._sagas import nothing
+from ._sagas import nothing, values
 from .audit import because
 from .branches import exact, refuse_rounded
-from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable
-from .saga import Saga
+from .errors import Aborted, BadRequest, Busy, NotFound, NotHandfast, Unknown, Unreachable
+from .saga import Saga, Step
+
+T = TypeVar("T")
 
 # The node's defaults, from which the time for an answer is worked out.
 VOTES_MS = 5_000
@@ -28,6 +31,8 @@ STEP_MS = 30_000
 POLL_MS = 3_600_000
 # The node answers at once if a run waits for longer than this.
 SHORT_WAIT_MS = 5_000
+# How long the request that starts a saga waits for its outcome, unless the caller says otherwise.
+_RUN_SECONDS = 60
 
 _TRACEPARENT = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
 
@@ -47,6 +52,28 @@ class Committed:
         """The output of each step and reservation that has one, by name."""
         views = self.transaction.get("branches", [])
         return {one["name"]: nothing.unmarked(output_of(one)) for one in views if "output" in one}
+
+    @overload
+    def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...
+    @overload
+    def output(self, step: Step[..., T]) -> T: ...
+    @overload
+    def output(self, step: str) -> Any: ...
+    def output(self, step: Step[..., Any] | str) -> Any:
+        """A step's output with its declared type, or as JSON for a name. `for_each` gives a list.
+
+        It is `None` if the step was skipped or refused.
+        """
+        name = step if isinstance(step, str) else step.name
+        views = self.transaction.get("branches", [])
+        if (view := next((one for one in views if one["name"] == name), None)) is None:
+            raise ValueError(f"`{self.gid}` has no branch `{name}`")
+        output = nothing.unmarked(output_of(view))
+        if values.is_omitted(output):
+            raise ValueError(f"the output of `{name}` was too long to be kept: return a reference")
+        if isinstance(step, str) or (output is None and view.keys() & {"skipped", "refusal"}):
+            return output
+        return step._read_output(output)
 
     @property
     def results(self) -> dict[str, list[wire.ResultSet]]:
@@ -149,11 +176,15 @@ def committed(link: Link, seen: wire.Transaction) -> Committed:
     raise unknown(link, seen["gid"], why, seen)
 
 
-def started(seen: wire.Transaction) -> Started:
+def unless_aborted(seen: wire.Transaction) -> wire.Transaction:
     """Raises `Aborted` if the transaction has aborted already."""
     if seen["outcome"] == "aborted":
         raise Aborted(seen)
-    return Started(seen)
+    return seen
+
+
+def started(seen: wire.Transaction) -> Started:
+    return Started(unless_aborted(seen))
 
 
 async def wait(
@@ -215,16 +246,46 @@ async def run_saga(
 ) -> wire.Transaction:
     if isinstance(name, Saga):
         return await _run_own_version(link, name, within, traceparent, fields)
-    return await _run_stored(link, name, within, trace(traceparent), fields)
+    return await _run_stored(link, name, fields, headers=trace(traceparent), own=within)
+
+
+async def run_to_commit(
+    link: Link, name: str | Saga, within: float | None, traceparent: str | None, **fields: Any
+) -> Committed:
+    """A run in workers may take hours, so it is awaited beyond the request that starts it."""
+    if not (isinstance(name, Saga) and name._in_workers):
+        if isinstance(name, Saga):
+            name._before_waiting()
+        within = _RUN_SECONDS if within is None else within
+        return committed(link, await run_saga(link, name, within, traceparent, **fields))
+    backoff = Backoff(0.05, 1, math.inf if within is None else within)
+    unsure: Unknown | None = None
+    while True:
+        try:
+            own = min(backoff.left(), _RUN_SECONDS)
+            seen = await run_saga(link, name, own, traceparent, **fields)
+            return await wait(link, seen["gid"], backoff.left(), seen)
+        except Unknown as error:
+            unsure, fields["gid"] = error, error.gid or fields["gid"]
+        except (Unreachable, Busy, NotHandfast):
+            if unsure is None:
+                raise
+        if not backoff.left():
+            raise unsure
+        # If the node does not know the gid, the start has not arrived, and is sent again.
+        with contextlib.suppress(NotFound):
+            return await wait(link, fields["gid"], backoff.left())
+        if not await backoff.wait(link.io):
+            raise unsure
 
 
 async def _run_stored(
-    link: Link, name: str, within: float, headers: dict[str, str], fields: dict[str, Any]
+    link: Link, name: str, fields: dict[str, Any], **options: Any
 ) -> wire.Transaction:
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
-    gid, call = await begin(link, path, body, is_made, headers=headers, own=within)
+    gid, call = await begin(link, path, body, is_made, **options)
     return seen_in(link, gid, call)
 
 
@@ -235,8 +296,9 @@ async def _run_own_version(
         raise ValueError(f"`{saga}` runs only with its own version")
     headers, input = trace(traceparent) | saga._headers(), saga._write_input(fields["input"])
     fields = {**fields, "input": input.sent, "version": saga.version}
+    options = {"headers": headers, "own": within, "lean": saga._in_workers}
     try:
-        return await _run_stored(link, saga.name, within, headers, fields)
+        return await _run_stored(link, saga.name, fields, **options)
     except BadRequest as error:
         if error.code != "other_content" or fields["gid"] is None:
             raise
@@ -248,7 +310,7 @@ async def _run_own_version(
         repeated = {**fields, "input": input.as_in(run.get("input")), "version": int(version)}
         if repeated == fields:
             raise
-    return await _run_stored(link, name, within, headers, repeated)
+    return await _run_stored(link, name, repeated, **options)
 
 
 async def delete_saga(link: Link, name: str) -> None:

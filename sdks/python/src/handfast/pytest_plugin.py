@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from ._steps.handlers import BaseSteps
 from .client import Handfast
 from .testing import Node, SagaTest
 
@@ -51,9 +50,9 @@ def hf(handfast_node: Node, handfast_options: Mapping[str, Any]) -> Iterator[Han
 @pytest.fixture
 def handfast_sagas(
     handfast_resources: Mapping[str, str], handfast_settings: Mapping[str, object]
-) -> Iterator[Callable[[BaseSteps], SagaTest]]:
-    """Takes your `Steps`, and serves its sagas on a new node, for this test alone."""
+) -> Iterator[Callable[..., SagaTest]]:
+    """Takes sagas or your `Steps`, and a worker's keywords, and serves them on a new node."""
     with ExitStack() as stack:
-        yield lambda steps: stack.enter_context(
-            SagaTest(steps, handfast_resources, handfast_settings)
+        yield lambda *served, **options: stack.enter_context(
+            SagaTest(served, handfast_resources, handfast_settings, **options)
         )

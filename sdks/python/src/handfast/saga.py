@@ -5,7 +5,8 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
-from typing import Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from datetime import timedelta
+from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _types, json, wire
 from ._fields import durations
@@ -15,6 +16,7 @@ from ._sagas import losses, nothing, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from .branches import Adds, Time, exact
 from .errors import BadRequest
+from .template import Template
 
 __all__ = ["Saga", "Step"]
 
@@ -22,9 +24,15 @@ P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
+Duration = float | timedelta | str
+"""Seconds, a `timedelta`, or a text with a unit such as `"10m"`."""
+
 # Longer than the node's default, to outlast a deployment. It is part of stored definitions,
 # so another value would make every application fail at start-up.
 _RETRY = {"attempts": 10, "within_ms": 900_000}
+_DEFAULT_PREFIX = "/handfast/sagas"
+_ROUTE_TIMEOUT_SECONDS_MAX = 60
+_WORKER_TIMEOUT_SECONDS_MAX = 86_400
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}")
 _PREFIX = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
@@ -40,18 +48,30 @@ class Step(Generic[P, T]):
         *,
         is_external: bool,
         database: Any,
+        in_workers: bool,
     ) -> None:
         functools.update_wrapper(self, work, updated=())
         self.name = name
         self._sources, self._is_external, self._database = sources, is_external, database
         self._functions = {"do": Function(work, name, sources)}
         self._branch: dict[str, Any] = {}
+        self._in_workers = in_workers
+        self._timeout: Duration | None = None
 
     def __call__(self, *arguments: P.args, **keywords: P.kwargs) -> T:
         return cast(T, self._functions["do"].work(*arguments, **keywords))
 
-    def undo(self, work: F) -> F:
-        """Declares the function that takes this step back. `output` is what the step returned."""
+    @overload
+    def undo(self, work: F, *, timeout: Duration | None = None) -> F: ...
+    @overload
+    def undo(self, *, timeout: Duration | None = None) -> Callable[[F], F]: ...
+    def undo(self, work: F | None = None, *, timeout: Duration | None = None) -> Any:
+        """Declares the function that takes this step back. `output` is what the step returned.
+
+        Without a `timeout`, it has that of its step.
+        """
+        if work is None:
+            return functools.partial(self.undo, timeout=timeout)
         if self._branch["kind"] != "step":
             raise TypeError(f"`{self.name}` is a delivery, which has no undo")
         if "undo" in self._functions:
@@ -59,14 +79,33 @@ class Step(Generic[P, T]):
         null_if = "no attempt of the step has returned" if self._is_external else None
         output = Source(self._output_hint(), null_if, self._functions["do"].readers)
         sources = {**self._sources, "output": output}
+        retry = self._branch.get("undo_retry", {})
+        if timeout is None and not retry.keys() & {"call", "call_ms"}:
+            timeout = self._timeout
+        if timeout is not None:
+            self._branch["undo_retry"] = _with_timeout(retry, timeout, self.name, self._in_workers)
         undo = self._functions["undo"] = Function(work, f"the undo of {self.name}", sources)
         body = undo.body(has_items="for_each" in self._branch, is_after_abort=False)
+        if self._in_workers and self._is_external and undo.takes_output:
+            name = f'outputs["{self.name}"]' if "." in self.name else self.name
+            body["output"] = Template("{{" + name + "?}}")
         self._branch["undo"] = {**self._branch["do"], "body": body}
         return work
 
     def _output_hint(self) -> Any:
         hint = self._functions["do"].returns
         return Any if hint is type(None) else hint
+
+    def _read_output(self, output: Any) -> Any:
+        """Gives the step's output its declared type."""
+        if self._branch["kind"] != "step":
+            raise TypeError(f"`{self.name}` is a delivery, which has no output")
+        hint: Any = self._output_hint()
+        if "for_each" in self._branch:
+            may_be_refused = self._branch.get("on_refusal") == "continue"
+            item: Any = Optional[hint] if may_be_refused else hint  # noqa: UP045
+            hint = list[item]
+        return _types.load(hint, output, f"the output of {self.name}")
 
 
 class _Decorator(Protocol):
@@ -93,7 +132,7 @@ class Saga(Adds[None]):
 
     A function takes what it needs by the names of its parameters: `input`, `db`, `key`, `gid`,
     `call`, `item`, `index`, `reason`, and the output of any earlier branch. Its decorator takes
-    `name`, `database`, and the options of `step` or `deliver`.
+    `name`, `timeout`, `database`, and the options of `step` or `deliver`.
 
     The methods of `Branches` add waits, SQL steps and calls to other services. Their plain strings
     are always text.
@@ -104,15 +143,17 @@ class Saga(Adds[None]):
         name: str,
         *,
         version: int,
-        resource: str,
+        resource: str | None = None,
+        workers: str | None = None,
         input: Any = None,
         deadline: Time | None = None,
-        prefix: str = "/handfast/sagas",
+        prefix: str = _DEFAULT_PREFIX,
         **fields: Any,
     ) -> None:
-        """`resource` is the node's name for this application, and `input` a type.
+        """The functions run in workers, at the resource `workers` unless that names another.
 
-        Further keywords are fields of the definition, such as `locks` and `defaults`.
+        With `resource`, the node's name for this application, they run behind a route at `prefix`.
+        `input` is a type. Further keywords are fields of the definition, such as `locks`.
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
@@ -120,16 +161,24 @@ class Saga(Adds[None]):
             raise ValueError("`version` is a whole number from 1")
         if not _PREFIX.fullmatch(prefix):
             raise ValueError("`prefix` is a path such as /handfast/sagas")
+        if resource is not None and workers is not None:
+            raise ValueError("`resource` is for a route, and `workers` for workers: remove one")
+        if resource is None and prefix != _DEFAULT_PREFIX:
+            raise ValueError("`prefix` is for a route: remove it, or add `resource`")
         schema = None if input is None else _types.schema_of(input)
         if schema is not None and schema.get("type") != "object":
             raise TypeError("`input` is a dataclass, a TypedDict or a pydantic model")
         losses.check_type(input)
-        self.name, self.version, self.resource, self.prefix = name, version, resource, prefix
+        self.name, self.version, self.prefix = name, version, prefix
+        self._in_workers = resource is None
+        self.resource = (workers or "workers") if resource is None else resource
         self._input = Any if input is None else input
         self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
         self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
+        self._before_waiting: Callable[[], None] = lambda: None
+        """Set by the route that serves it in this process."""
 
     def __repr__(self) -> str:
         return f"{self.name}@{self.version}"
@@ -192,6 +241,7 @@ class Saga(Adds[None]):
         *,
         name: str | None = None,
         database: Any = None,
+        timeout: Duration | None = None,
         **options: Any,
     ) -> Step[P, T]:
         earlier = work if isinstance(work, Step) else None
@@ -203,14 +253,21 @@ class Saga(Adds[None]):
         name = name or work.__name__
         has_items, is_after_abort = options.get("for_each") is not None, kind == "aborted"
         sources = self._sources(has_items, is_after_abort, "only_if" in options or "if" in options)
-        step = Step(work, name, sources, is_external=kind == "external", database=database)
+        is_external, in_workers = kind == "external", self._in_workers
+        step = Step(
+            work, name, sources, is_external=is_external, database=database, in_workers=in_workers
+        )
+        if timeout is not None:
+            options["retry"] = _with_timeout(options.get("retry") or {}, timeout, name, in_workers)
+            step._timeout = timeout
         body = step._functions["do"].body(has_items=has_items, is_after_abort=is_after_abort)
-        call = {"call": f"POST {self.prefix}/{self.name}/{self.version}/{name}", "body": body}
+        call = {"call": f"{self._call_of(self.name, self.version)}/{name}", "body": body}
         if kind in ("committed", "aborted"):
             when: wire.When | None = "aborted" if is_after_abort else None
             self.deliver(self.resource, call, name=name, when=when, **options)
         else:
-            options["retry"] = self._retry(options.get("retry") or {})
+            if not in_workers:
+                options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
         step._branch, self._steps[name] = self._branches[-1], step
         step._functions["do"].output_for_nothing = lambda: nothing.output_for(
@@ -221,6 +278,11 @@ class Saga(Adds[None]):
         if earlier and "undo" in earlier._functions:
             step.undo(earlier._functions["undo"].work)
         return step
+
+    def _call_of(self, name: str, version: int) -> str:
+        """How the calls of a version begin if it is served in the same place as this one."""
+        start = "RUN " if self._in_workers else f"POST {self.prefix}"
+        return f"{start}/{name}/{version}"
 
     def _follows_a_function(self, branch: dict[str, Any]) -> bool:
         """Whether a function has accepted the input in every run that reaches this branch."""
@@ -262,7 +324,7 @@ class Saga(Adds[None]):
 
     def _headers(self) -> dict[str, str]:
         """Tells the node that only responses with `Handfast-Answer` are those of its functions."""
-        return {"handfast-marked-route": self.prefix}
+        return {} if self._in_workers else {"handfast-marked-route": self.prefix}
 
     def _write_input(self, value: Any) -> values.Input:
         try:
@@ -271,6 +333,22 @@ class Saga(Adds[None]):
             title = "The input does not fit the saga's type"
             problem = {"status": 400, "code": "bad_input", "title": title, "detail": str(misfit)}
             raise BadRequest(cast(wire.Problem, problem), 400) from misfit
+
+
+def _with_timeout(
+    retry: dict[str, Any], timeout: Duration, name: str, in_workers: bool
+) -> dict[str, Any]:
+    seconds, place = durations.to_seconds(timeout, "timeout"), f"`timeout` of `{name}`"
+    if retry.keys() & {"call", "call_ms"}:
+        raise ValueError(f"{place} means the same as the `call` of its retries: remove one")
+    if not 0.001 <= seconds <= _WORKER_TIMEOUT_SECONDS_MAX:
+        raise ValueError(f"{place} is 1 ms to 1 day: for a longer job, `wait` for a signal")
+    if not in_workers and seconds > _ROUTE_TIMEOUT_SECONDS_MAX:
+        raise ValueError(
+            f"{place} is longer than the {_ROUTE_TIMEOUT_SECONDS_MAX} s that a request to a route "
+            "may take: declare a new version without `resource`, and run it in a worker"
+        )
+    return {**retry, "call_ms": round(seconds * 1000)}
 
 
 def _null_if(branch: dict[str, Any]) -> str | None:

@@ -220,14 +220,14 @@ def test_a_type_that_cannot_travel_is_refused_when_it_is_declared():
             Saga("a", version=1, resource="shop", input=make_dataclass("Input", [("it", hint)]))
 
 
-def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve):
+def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve, tmp_path):
     stored, saga = (Saga("card", version=1, resource="shop", input=Card) for _ in range(2))
     for one in (stored, saga):
         one.transaction(lambda: None, name="a")
     stored._fields["input"] = schema_of(Card)
     assert stored.definition() != saga.definition()
     test = serve(stored)
-    steps = Steps(test._steps._database, secret=None)
+    steps = Steps(Sqlite(tmp_path / "db").connect, secret=None)
     steps.mount(flask.Flask(__name__), saga)
     assert steps.register(test.hf) == []
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from .. import outcome, wire
 from .._blocks.called_service import Called
@@ -24,10 +24,15 @@ from ..flows import AsyncFlows
 from ..groups import AsyncGroup
 from ..joining import AsyncJoined
 from ..lock import AsyncLock
-from ..outcome import Committed, Started
+from ..outcome import Committed
+from ..run import AsyncRun
 from ..saga import Saga
 from ..transaction import AsyncOutbox, AsyncTransaction
+from ..worker import AsyncWorker, Options
 from . import waiting_runs
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
@@ -137,14 +142,13 @@ class AsyncHandfast(AsyncClient):
         input: Any = None,
         gid: str | None = None,
         *,
-        within: float = 60,
+        within: float | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """As `Handfast.run_saga`."""
         fields = {"gid": gid, "input": input, **fields}
-        flow = outcome.run_saga(self._link, name, within, traceparent, **fields)
-        return outcome.committed(self._link, await flow)
+        return await outcome.run_to_commit(self._link, name, within, traceparent, **fields)
 
     async def start(
         self,
@@ -154,10 +158,11 @@ class AsyncHandfast(AsyncClient):
         input: Any = None,
         traceparent: str | None = None,
         **fields: Any,
-    ) -> Started:
+    ) -> AsyncRun:
         """As `Handfast.start`."""
         fields = {"gid": gid, "input": input, **fields, "wait": "none"}
-        return outcome.started(await outcome.submit(self._link, branches, traceparent, **fields))
+        seen = await outcome.submit(self._link, branches, traceparent, **fields)
+        return AsyncRun(self._link, outcome.unless_aborted(seen))
 
     async def start_saga(
         self,
@@ -167,10 +172,19 @@ class AsyncHandfast(AsyncClient):
         *,
         traceparent: str | None = None,
         **fields: Any,
-    ) -> Started:
+    ) -> AsyncRun:
         """As `Handfast.start_saga`."""
         fields = {"gid": gid, "input": input, **fields, "wait": "none"}
-        return outcome.started(await outcome.run_saga(self._link, name, 0, traceparent, **fields))
+        seen = await outcome.run_saga(self._link, name, 0, traceparent, **fields)
+        return AsyncRun(self._link, outcome.unless_aborted(seen))
+
+    async def get_run(self, gid: str) -> AsyncRun:
+        """As `Handfast.get_run`."""
+        return AsyncRun(self._link, await self.get(gid))
+
+    def worker(self, *sagas: Saga, **options: Unpack[Options]) -> AsyncWorker:
+        """As `Handfast.worker`."""
+        return AsyncWorker(self._link, sagas, **options)
 
     async def signal(self, gid: str, name: str, data: Any = None) -> wire.Receipt:
         """As `Handfast.signal`."""

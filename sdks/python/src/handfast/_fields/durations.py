@@ -44,6 +44,17 @@ def seconds_of(fields: Mapping[str, Any], name: str, default_ms: float) -> float
     return float(default_ms if ms is None else ms) / 1000
 
 
+def to_seconds(time: float | timedelta | str, name: str) -> float:
+    """Reads a duration that the SDK itself must know. `name` is its option."""
+    if isinstance(time, timedelta):
+        time = time.total_seconds()
+    elif isinstance(time, str) and (ms := parsed_ms(time.strip())) is not None:
+        time = ms / 1000
+    if not isinstance(time, SupportsFloat) or not float(time) >= 0:
+        raise ValueError(f"`{name}` is no duration: use seconds, a timedelta, or a text like 1h30m")
+    return float(time)
+
+
 def parsed_ms(text: str) -> float | None:
     if not text or _PART.sub("", text):
         return None

@@ -5,7 +5,9 @@ A call never forgets that an earlier attempt may have arrived, at whichever addr
 
 from __future__ import annotations
 
+import copy
 import enum
+import functools
 import os
 import ssl
 import time
@@ -19,7 +21,7 @@ from urllib.parse import quote
 import httpx
 
 from .. import json
-from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse
+from .._io import LEAN, AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
 from .bearer_token import Token
 
@@ -28,6 +30,8 @@ SLOW = 0.5
 PROBE_WITHIN = 1.5
 # The least time between two probes of an address, however many calls wait for it.
 PROBE_EVERY = 1.0
+
+_parsed_url = functools.lru_cache(maxsize=64)(httpx.URL)
 
 
 def escape(text: str) -> str:
@@ -126,6 +130,16 @@ class Link:
         self._probed = [float("-inf")] * len(bases)
         self._silences = [0] * len(bases)
 
+    @property
+    def has_token(self) -> bool:
+        return self._token is not None
+
+    def blocking_copy(self) -> Link:
+        """The same way, with connections of its own that any thread can use."""
+        link = copy.copy(self)
+        link.io = BlockingIo(self.io.tls)
+        return link
+
     async def json(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
         """Makes a `call`, and returns the JSON of its success."""
         return self.parsed(await self.call(method, path, body, **options), method)
@@ -170,20 +184,25 @@ class Link:
         attempt: float | None = None,
         once: bool = False,
         reads: bool = False,
+        lean: bool = False,
     ) -> Call:
         """Attempts a request until it is answered, or `patience` is over (0: one round).
 
         Up to `own` seconds, which the node itself may need, do not count. With `once`, the request
         is sent again only while it is certain that no node has acted on it. With `reads`, it
-        changes nothing, so that a lost answer leaves nothing unknown.
+        changes nothing, so that a lost answer leaves nothing unknown. A `body` that is a function
+        is called for each attempt. With `lean`, it goes through `_lean_http`.
         """
         patience = self.timeout if patience is None else patience
         attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
-        content = self.encoded(body)
+        fixed = None if callable(body) else self.encoded(body)
         backoff = Backoff(0.05, 1, patience)
         at, within, arrived, failed = self.at, attempt, False, list[str]()
         while True:
+            content = self.encoded(body()) if callable(body) else fixed
             request = self.request(at, method, path, content, query=query, headers=headers)
+            if lean:
+                request.extensions[LEAN] = True
             sent = time.monotonic()
             last = await self._unless_silent(at, request, within)
             own -= backoff.extend(min(own, time.monotonic() - sent) if patience else 0)
@@ -235,7 +254,7 @@ class Link:
         if content is not None:
             sent.setdefault("content-type", "application/json")
         params = present(**query) if query else None
-        url = self.bases[at] + path
+        url = _parsed_url(self.bases[at] + path)
         return httpx.Request(method, url, params=params, headers=sent, content=content)
 
     def leave(self, at: int) -> int:

@@ -73,6 +73,10 @@ class Function:
     def takes_db(self) -> bool:
         return "db" in self._hints
 
+    @property
+    def takes_output(self) -> bool:
+        return "output" in self._hints
+
     def _parameter_hint(self, parameter: inspect.Parameter, source: Source) -> Any:
         if parameter.name in _UNTYPED:
             return Any
@@ -149,7 +153,9 @@ class Function:
 
     def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
         body = call.json
-        outputs = {**body.get("outputs", {}), "output": output and json.loads(output)}
+        # Without a barrier, the output of an undo's do comes in the body.
+        own_output = json.loads(output) if output else body.pop("output", None)
+        outputs = {**body.get("outputs", {}), "output": own_output}
         given = {name: nothing.unmarked(one) for name, one in outputs.items()} | body
         given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
         # A run with input that only Python refuses ends at its first function.

@@ -15,6 +15,9 @@ from . import defaults, losses
 # The node's strict formats refuse a time without a zone, and a duration with a fraction or sign.
 _NARROW_FORMATS = ("time", "duration")
 
+OMITTED = "handfast.omitted"
+"""The field that marks an output of which a part, or all, was too long to be kept."""
+
 
 class Reader(NamedTuple):
     """A parameter that takes a step's output, or the list of its items' outputs."""
@@ -115,6 +118,13 @@ def write_output(hint: Any, value: Any, readers: Iterable[Reader], place: str) -
             continue
         losses.check(reader.hint, [value] if reader.is_list else value, got, place)
     return json.dumps(tree)
+
+
+def is_omitted(output: Any) -> bool:
+    """Whether the output, or that of one of a list's items, is not complete."""
+    if isinstance(output, list):
+        return any(map(is_omitted, output))
+    return isinstance(output, dict) and output.get(OMITTED) is True
 
 
 def _write(value: Any, place: str, schema: Schema | None = None) -> Any:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
+from .. import wire
 from .._link.node_calls import Link, escape, present
 from ..errors import BadRequest, MissingHandlers, NotFound, OpenRuns
 from ..saga import Saga
@@ -20,25 +21,48 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         raise RuntimeError("no saga is mounted: call `mount` first")
     lines = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
+    known = {resource["name"] for resource in await link.json("GET", "/v1/resources")}
     for saga in sagas:
-        if (saga.name, saga.version) in stored:
+        is_stored = (saga.name, saga.version) in stored
+        # A token may run a stored saga without seeing its resources.
+        _check_resources(saga, known, is_certain=not (is_stored and link.has_token))
+        if is_stored:
             await _compare(link, saga)
     missing: list[OpenRuns] = []
-    newer: list[OpenRuns] = []
+    elsewhere: list[OpenRuns] = []
     for name, version in sorted(stored - {(saga.name, saga.version) for saga in sagas}):
-        if name in ignore or f"{name}@{version}" in ignore:
+        own = [saga.version for saga in sagas if saga.name == name]
+        # The workers of several applications can share a resource, each with its own sagas.
+        if name in ignore or f"{name}@{version}" in ignore or (sagas[0]._in_workers and not own):
             continue
         if runs := await _open_runs(link, name, version, sagas):
-            own = [saga.version for saga in sagas if saga.name == name]
-            (newer if own and version > max(own) else missing).append(runs)
+            # A worker gets only the calls of its own versions.
+            may_lack = own and (sagas[0]._in_workers or version > max(own))
+            (elsewhere if may_lack else missing).append(runs)
     if missing:
         raise MissingHandlers(missing)
-    for runs in newer:
+    for runs in elsewhere:
         _log.warning("%s; other instances must serve them", runs)
     for saga in sagas:
         if (saga.name, saga.version) not in stored:
             await _store(link, saga)
-    return newer
+    return elsewhere
+
+
+def _check_resources(saga: Saga, known: set[str], *, is_certain: bool) -> None:
+    for branch in saga._branches:
+        if "resource" not in branch or (resource := branch["resource"]) in known:
+            continue
+        detail = (
+            f"`{branch['name']}` of `{saga}` needs the resource `{resource}`, which the node "
+            "lacks, or which is outside the token's scope"
+        )
+        if not is_certain:
+            _log.warning("%s", detail)
+            return
+        problem = {"status": 422, "code": "unknown_resource", "title": "No such resource."}
+        cure = f"Add `[resources.{resource}]` to the node's settings, or correct the name."
+        raise BadRequest(cast(wire.Problem, {**problem, "detail": detail, "cure": cure}), 422)
 
 
 async def _compare(link: Link, saga: Saga) -> None:
@@ -79,7 +103,7 @@ async def _open_runs(link: Link, name: str, version: int, own: Sequence[Saga]) -
         branches = (await _stored(link, name, version))["branches"]
     except NotFound:
         return None
-    routes = {(saga.resource, f"POST {saga.prefix}/{name}/{version}") for saga in own}
+    routes = {(saga.resource, saga._call_of(name, version)) for saga in own}
     steps = [branch["name"] for branch in branches if _route(branch) in routes]
     return OpenRuns(name, version, steps, gids) if steps else None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -14,19 +15,16 @@ from .._call import BadCall, Call, Kind
 from .._client.waiting_runs import reply_of
 from .._db.connection import (
     USE_ASYNC,
-    adapt,
     blocking,
-    connection_async,
     finish,
     is_async_source,
-    resolved,
-    transaction_async,
 )
 from .._http import Request, Response
 from .._io import block
 from .._sagas.functions import Function
 from .._serving import deployment
-from .._serving.guards import guarded, is_unused, watch_other_connections
+from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
+from .._serving.guards import watch_other_connections
 from ..errors import OpenRuns, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
@@ -38,10 +36,10 @@ if TYPE_CHECKING:
     from ..client import AsyncHandfast, Handfast
 
 Work = Callable[[Call, Any], Any]
-GuardedWork = Callable[[Any, bytes | None], object]
-"""Takes `db`, and the output of the branch's do."""
 
 BODY_BYTES_MAX = 2 << 20
+
+_log = logging.getLogger("handfast")
 
 
 class BaseSteps:
@@ -132,6 +130,11 @@ class BaseSteps:
             raise TypeError("the database needs asyncio, and this framework's views block")
         wanted = "`async def`" if is_async else "`def`"
         for saga in sagas:
+            if saga._in_workers:
+                raise ValueError(
+                    f"`{saga}` has no `resource`, so its functions run in workers: "
+                    "pass it to `hf.worker`, or give it the `resource` of this application"
+                )
             for step in saga._steps.values():
                 kinds = {function.is_async for function in step._functions.values()}
                 if kinds | {is_async_source(step._database or self._database)} != {is_async}:
@@ -144,11 +147,26 @@ class BaseSteps:
                 is not saga
             ):
                 raise ValueError(f"two sagas are called `{saga}`: raise the version of one")
+            saga._before_waiting = functools.partial(self._warn_of_waiting, saga)
         # Flask allows no dot in the name of a route.
         names = {saga.prefix: f"handfast{saga.prefix.replace('.', '~')}" for saga in sagas}
         if taken := [prefix for prefix, name in names.items() if name in routes]:
             raise ValueError(f"`{taken[0]}` is mounted already: mount all its sagas in one call")
         return names
+
+    def _is_only_request(self) -> bool:
+        """Whether the caller is a request, beside which this process serves no other."""
+        return False
+
+    def _warn_of_waiting(self, saga: Saga) -> None:
+        if self._is_only_request():
+            saga._before_waiting = lambda: None
+            _log.warning(
+                "a request waits for `%s`, and so keeps this process from serving its steps: when "
+                "all processes do that, the runs stall. Use `start_saga`, or declare a new version "
+                "without `resource`, and run it in a worker",
+                saga,
+            )
 
     async def _respond_saga(self, request: Request, path: str) -> Response:
         """With a blocking database, this never suspends."""
@@ -187,11 +205,9 @@ class BaseSteps:
             function = step._functions[kind]
             # A provider would take an undo with the key of its do for a repeated request.
             own = call if kind == call.kind else replace(call, kind=kind, key="")
-            # Functions use a scoped session without asking for `db`, and leave the commit to us.
-            if not (function.takes_db or hasattr(source, "session_factory")):
-                return await self._run_function(function, own, None, output)
-            async with connection_async(source) as db:
-                return await self._run_function(function, own, db, output)
+            return await run_outside_barrier(
+                function, source, lambda db: self._run_function(function, own, db, output)
+            )
 
         undo = functools.partial(run, "undo") if "undo" in step._functions else None
         lease = RowLease(call, source, self._new_scope)
@@ -216,15 +232,7 @@ class BaseSteps:
         return await self._run_guarded(call, self._database, lambda db, _: work and work(call, db))
 
     async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
-        async def run(output: bytes | None, reopen: barrier._Reopen) -> object:
-            async with guarded(db, reopen, is_first=is_first):
-                return await resolved(work(connection, output))
-
-        watch_other_connections(source)
-        async with transaction_async(source) as connection:
-            db = adapt(connection)
-            is_first = await is_unused(db, source)
-            return await barrier._run_step(call, db, run, marks=True)
+        return await run_behind_barrier(call, source, work)
 
     def _too_long(self) -> Response:
         detail = f"it has more than {self._body_bytes_max} bytes, or than the framework allows"
@@ -236,7 +244,7 @@ class BaseSteps:
             return self._too_long()
         try:
             if self._verifier:
-                self._verifier.verify(request.method, request.target, request.headers, request.body)
+                _verify(self._verifier, request)
             call = Call.from_headers(request.headers, request.body)
             if only_ask and call.kind != "ask":
                 raise BadCall(f"the call is `{call.kind}`, and this route answers only `ask`")
@@ -248,3 +256,11 @@ class BaseSteps:
             cure = "Let Handfast make the call; docs/reference/services.md lists its headers."
             return responses.rejected(400, "bad_call", "The headers are no call.", str(bad), cure)
         return call
+
+
+def _verify(verifier: Verifier, request: Request) -> None:
+    *others, last = request.sent_targets
+    for target in others:
+        with contextlib.suppress(BadSignature):
+            return verifier.verify(request.method, target, request.headers, request.body)
+    return verifier.verify(request.method, last, request.headers, request.body)

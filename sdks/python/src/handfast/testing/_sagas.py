@@ -7,12 +7,12 @@ import copy
 import math
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .. import wire
 from .._call import Call
@@ -22,8 +22,12 @@ from .._http import Request, Response
 from .._sagas.functions import Function
 from .._steps.handlers import BaseSteps
 from ..client import Handfast
-from ..saga import Step
+from ..saga import Saga, Step
+from ..worker import Options
 from ._node import Node
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 @dataclass
@@ -49,30 +53,66 @@ class _FailingFunctions:
         raise failure.error
 
 
+class _Route:
+    def __init__(self, steps: BaseSteps, functions: _FailingFunctions) -> None:
+        # A copy responds as the framework's own class does.
+        self.steps = copy.copy(steps)
+        vars(self.steps).update(_verifier=None, _run_function=functions.run)
+        self.is_async = is_async_source(steps._database)
+
+    def serve(self, stack: ExitStack, loop: asyncio.AbstractEventLoop | None) -> dict[str, str]:
+        """Returns the node's resources for it."""
+
+        def respond(request: Request) -> Response:
+            flow = self.steps._respond_saga(request, request.path)
+            if loop and self.is_async:
+                return asyncio.run_coroutine_threadsafe(flow, loop).result()
+            try:
+                with self.steps._new_scope():
+                    return finish(flow)
+            finally:
+                release(self.steps._database)
+
+        address = f"service+{_start_server(stack, respond)}"
+        return {saga.resource: address for saga in self.steps._sagas.values()}
+
+
 class SagaTest:
-    """Serves the sagas that are mounted with `steps`, on a node of its own.
+    """Serves sagas on a node of its own: in workers, or as they are mounted with `Steps`.
 
     `hf` is a client of that node, and `calls` has the names of the functions that were called.
-    `resources` and `settings` are those of `Node`.
+    `resources` and `settings` are those of `Node`, and further keywords those of `hf.worker`.
     """
 
     def __init__(
         self,
-        steps: BaseSteps,
+        steps: BaseSteps | Saga | Sequence[BaseSteps | Saga],
         resources: Mapping[str, str] | None = None,
         settings: Mapping[str, object] | None = None,
+        **options: Unpack[Options],
     ) -> None:
-        # A copy responds as the framework's own class does.
-        self._steps, self._functions = copy.copy(steps), _FailingFunctions()
-        vars(self._steps).update(_verifier=None, _run_function=self._functions.run)
+        served = steps if isinstance(steps, Sequence) else [steps]
+        in_workers = [one for one in served if isinstance(one, Saga)]
+        self._functions = _FailingFunctions()
         self.calls = self._functions.calls
+        routes = [_Route(one, self._functions) for one in served if not isinstance(one, Saga)]
+        self._sagas = [*in_workers, *(saga for one in routes for saga in one.steps._sagas.values())]
+        teams = sorted({saga.resource for saga in in_workers})
+        addresses = {**(resources or {}), **dict.fromkeys(teams, "worker:")}
         with ExitStack() as stack:
-            self._loop = _start_loop(stack) if is_async_source(steps._database) else None
-            address = f"service+{_start_server(stack, self._respond)}"
-            own = {saga.resource: address for saga in steps._sagas.values()}
-            self.node: Node = stack.enter_context(Node({**(resources or {}), **own}, settings))
+            loop = _start_loop(stack) if any(route.is_async for route in routes) else None
+            for route in routes:
+                addresses |= route.serve(stack, loop)
+            self.node: Node = stack.enter_context(Node(addresses, settings))
             self.hf = stack.enter_context(Handfast(self.node.url, literal_strings=True))
-            self._steps.register(self.hf)
+            for route in routes:
+                route.steps.register(self.hf)
+            options.setdefault("grace", 0)
+            for team in teams:
+                own = [saga for saga in in_workers if saga.resource == team]
+                worker = self.hf.worker(*own, **options)
+                worker._functions.run_function = self._functions.run
+                stack.enter_context(worker)
             self._stack = stack.pop_all()
 
     def fail(
@@ -89,10 +129,10 @@ class SagaTest:
         runs first, so that its outside effects happen.
         """
         work = function._functions["do"].work if isinstance(function, Step) else function
-        steps = [step for saga in self._steps._sagas.values() for step in saga._steps.values()]
+        steps = [step for saga in self._sagas for step in saga._steps.values()]
         found = [one for step in steps for one in step._functions.values() if one.work is work]
         if not found:
-            raise ValueError(f"{function!r} is no function of a mounted saga")
+            raise ValueError(f"{function!r} is no function of a served saga")
         failure = _Failure(error, math.inf if times is None else times, after_work)
         self._functions.failures.update(dict.fromkeys(found, failure))
 
@@ -126,18 +166,8 @@ class SagaTest:
             by = ms / 1000
         self.node.advance(by)
 
-    def _respond(self, request: Request) -> Response:
-        flow = self._steps._respond_saga(request, request.path)
-        if self._loop:
-            return asyncio.run_coroutine_threadsafe(flow, self._loop).result()
-        try:
-            with self._steps._new_scope():
-                return finish(flow)
-        finally:
-            release(self._steps._database)
-
     def close(self) -> None:
-        """Stops the node and the server."""
+        """Stops the node, the workers and the server."""
         self._stack.close()
 
     def __enter__(self) -> SagaTest:

@@ -1,0 +1,1 @@
+"""Runs the functions of sagas in a worker. docs/internals/workers.md has the protocol."""

@@ -1,0 +1,95 @@
+"""Where functions run: blocking ones in threads, and `async def` ones in an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import queue
+import threading
+from collections.abc import Callable
+
+from .._db.connection import finish, is_async_source, release
+from . import results
+from .attempt import Attempt
+from .functions import Functions
+from .results import Result
+
+
+def start_thread(work: Callable[[], object]) -> None:
+    """A daemon, so that a function which ignores its cancellation cannot keep the process."""
+    threading.Thread(target=work, name="handfast-worker", daemon=True).start()
+
+
+class Executor:
+    """Without the application's `loop`, it starts one. `on_end` gets each attempt's result."""
+
+    def __init__(
+        self,
+        functions: Functions,
+        loop: asyncio.AbstractEventLoop | None,
+        on_end: Callable[[Attempt, Result], None],
+    ) -> None:
+        self._functions, self._loop, self._on_end = functions, loop, on_end
+        self._queue: queue.SimpleQueue[Attempt | None] = queue.SimpleQueue()
+        self._threads = 0
+        self._idle_threads = threading.Semaphore(0)
+        self._end_own_loop: Callable[[], object] = lambda: None
+        if loop is None and functions.has_async:
+            self._start_own_loop()
+
+    def _start_own_loop(self) -> None:
+        has_started = threading.Event()
+
+        async def serve() -> None:
+            loop, closed = asyncio.get_running_loop(), asyncio.Event()
+            self._loop, self._end_own_loop = loop, lambda: loop.call_soon_threadsafe(closed.set)
+            has_started.set()
+            await closed.wait()
+
+        start_thread(lambda: asyncio.run(serve()))
+        has_started.wait()
+
+    def install_barriers(self) -> None:
+        for source in self._functions.barrier_sources:
+            flow = self._functions.install_barrier(source)
+            if is_async_source(source):
+                assert self._loop
+                asyncio.run_coroutine_threadsafe(flow, self._loop).result()
+            else:
+                contextvars.Context().run(finish, flow)
+                release(source)
+
+    def start(self, attempt: Attempt) -> None:
+        if self._functions.is_async(attempt):
+            assert self._loop
+            self._loop.call_soon_threadsafe(
+                self._start_task, attempt, context=contextvars.Context()
+            )
+            return
+        if not self._idle_threads.acquire(blocking=False):
+            start_thread(self._run_queued)
+            self._threads += 1
+        self._queue.put(attempt)
+
+    def close(self) -> None:
+        for _ in range(self._threads):
+            self._queue.put(None)
+        self._end_own_loop()
+
+    def _run_queued(self) -> None:
+        while attempt := self._queue.get():
+            try:
+                result = contextvars.Context().run(finish, self._functions.run(attempt))
+            except BaseException as error:
+                # A `def` has returned something that must be awaited.
+                result = results.failed(error)
+            self._idle_threads.release()
+            self._on_end(attempt, result)
+
+    def _start_task(self, attempt: Attempt) -> None:
+        def report(task: asyncio.Task[Result]) -> None:
+            # `run` turns a cancellation into a result, unless it comes before the first step.
+            self._on_end(attempt, results.NOT_STARTED if task.cancelled() else task.result())
+
+        attempt.task = asyncio.create_task(self._functions.run(attempt))
+        attempt.task.add_done_callback(report)

@@ -1,0 +1,104 @@
+"""A worker's requests to the node, and which of their failures can pass."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from .._io import Fault, block
+from .._link.node_calls import Link, escape
+from ..errors import HandfastError, NotFound, NotHandfast, Unknown
+from ..saga import Saga
+
+_log = logging.getLogger("handfast")
+
+PAUSE_MAX = 0.5
+# The time for a response, beside the node's own wait, even if leases are very short.
+_RESPONSE_SECONDS_MIN = 5.0
+_REFUSALS = (400, 403, 404, 405, 413, 422)
+
+
+class ReportRefused(Exception):
+    """The node or a proxy does not read these results, and would not the next time."""
+
+
+class Polls:
+    """Each method returns `None` after a failure that may pass, and raises any other."""
+
+    def __init__(self, link: Link, sagas: Sequence[Saga], capacity: int) -> None:
+        host = re.sub(r"[^A-Za-z0-9._-]", "", socket.gethostname())[:40]
+        self._name = f"{host}-{os.getpid()}-{secrets.token_hex(4)}"
+        self._link, self._path = link, f"/v1/workers/{escape(sagas[0].resource)}:poll"
+        names = sorted({*map(str, sagas)})
+        self._identity = {"worker": self._name, "sagas": names, "capacity": capacity}
+        self._lease_ms = 10_000
+        self._renewed_at: float | None = None
+        self._is_away, self._away_lock = False, threading.Lock()
+        self.has_ended = False
+        """The worker does not wait for its last renewal, whose failure then means nothing."""
+
+    def check(self) -> None:
+        """Raises unless the node lets this worker take calls."""
+        body = self._body({"running": [], "take": 0, "wait_ms": 0})
+        try:
+            response = block(self._link.json("POST", self._path, body, reads=True))
+        except NotFound as error:
+            if error.code == "no_such_route":
+                cure = "Upgrade the node, or give the saga a `resource` and mount it."
+                problem = error.problem | {"detail": "this node has no workers", "cure": cure}
+                raise NotFound(problem, error.status) from None
+            raise
+        self._lease_ms = response["lease_ms"]
+
+    def take(self, running: list[str], count: int, *, is_stopping: bool) -> Any:
+        """Renews the leases, and waits for calls or for news of the leases."""
+        sent, wait_ms = time.monotonic(), self._lease_ms // 4
+        fields = {"running": running, "take": count, "wait_ms": wait_ms, "stopping": is_stopping}
+        if response := self._send(fields):
+            self._renewed_at, self._lease_ms = sent, response["lease_ms"]
+        return response
+
+    def report(self, results: list[dict[str, Any]], *, is_stopping: bool) -> Any:
+        return self._send({"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping})
+
+    def note_failure(self, error: Exception) -> None:
+        """Logs only the first failure of a series."""
+        with self._away_lock:
+            if not (self._is_away or self.has_ended):
+                _log.warning("the worker %s waits for the node: %s", self._name, error)
+            self._is_away = True
+
+    def _body(self, fields: dict[str, Any]) -> dict[str, Any]:
+        silent = 0 if self._renewed_at is None else time.monotonic() - self._renewed_at
+        return {**self._identity, **fields, "silent_ms": round(silent * 1000)}
+
+    def _send(self, fields: dict[str, Any]) -> Any:
+        within = fields["wait_ms"] / 1000 + max(self._lease_ms / 2000, _RESPONSE_SECONDS_MIN)
+        options: dict[str, Any] = {"patience": 0, "attempt": within, "reads": True, "lean": True}
+        # `silent_ms` grows while an address is silent, so each attempt gets a new body.
+        call = block(self._link.call("POST", self._path, lambda: self._body(fields), **options))
+        try:
+            response = self._link.parsed(call)
+            if not (isinstance(response, dict) and "lease_ms" in response):
+                raise NotHandfast("the response is not that of a Handfast node")
+        except (HandfastError, Unknown) as error:
+            status = 0 if isinstance(call.last, Fault) else call.last.status
+            if fields.get("results") and status in (400, 413, 422):
+                raise ReportRefused(str(error)) from error
+            # A proxy's refusal may pass, and so may a 401, when the token's file is replaced.
+            if status in _REFUSALS and not isinstance(error, NotHandfast):
+                raise
+            self.note_failure(error)
+            return None
+        with self._away_lock:
+            if self._is_away:
+                _log.info("the worker %s has reached the node", self._name)
+            self._is_away = False
+        return response

@@ -1,0 +1,173 @@
+"""Workers ask the node for the calls of their sagas, run the functions, and report the results."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import math
+import signal
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, TypedDict
+
+from ._fields import durations
+from ._link.node_calls import Link
+from ._workers.dispatcher import CONCURRENCY_MAX, Dispatcher
+from ._workers.functions import Functions
+from .saga import Duration, Saga
+
+__all__ = ["AsyncWorker", "Options", "Worker"]
+
+_THREADS = 32
+_TASKS = 64
+
+
+class Options(TypedDict, total=False):
+    """The keywords of `hf.worker`."""
+
+    database: Any
+    """As for `Steps`: for `transaction` steps, and for functions that take `db`."""
+    concurrency: int | None
+    """How many functions run at once: 32, or 64 if all are `async def`."""
+    grace: Duration | None
+    """How long functions may go on after a stop, before they are cancelled. No limit if `None`."""
+    context: Callable[[], Any] | None
+    """Makes a context manager for each call, as Flask's `app.app_context` does."""
+
+
+class _Base:
+    def __init__(
+        self,
+        link: Link,
+        sagas: Sequence[Saga],
+        *,
+        database: Any = None,
+        concurrency: int | None = None,
+        grace: Duration | None = None,
+        context: Callable[[], Any] | None = None,
+    ) -> None:
+        self._functions = Functions(sagas, database, context)
+        if concurrency is None:
+            concurrency = _THREADS if self._functions.has_blocking else _TASKS
+        if type(concurrency) is not int or not 1 <= concurrency <= CONCURRENCY_MAX:
+            raise ValueError(f"`concurrency` is a whole number from 1 to {CONCURRENCY_MAX}")
+        seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
+        self._dispatcher = Dispatcher(link.blocking_copy(), self._functions, concurrency, seconds)
+
+    def request_stop(self, *, cancel: bool = False) -> None:
+        """As `stop`, but returns at once. Any thread, function or signal handler may call it."""
+        self._dispatcher.stop(cancels=cancel)
+
+    @contextlib.contextmanager
+    def _stopped_by_signals(self) -> Iterator[None]:
+        received = []
+
+        def stop(number: int, _: object) -> None:
+            received.append(number)
+            self.request_stop(cancel=len(received) > 1)
+
+        with contextlib.ExitStack() as stack:
+            if threading.current_thread() is threading.main_thread():
+                for number in (signal.SIGTERM, signal.SIGINT):
+                    stack.callback(signal.signal, number, signal.signal(number, stop))
+            yield
+
+
+class Worker(_Base):
+    """Use it in `with`, or call `run`. A `def` runs in a thread, an `async def` in its own loop."""
+
+    def start(self) -> None:
+        """Installs the barrier, stores the definitions as `Steps.register` does, and begins.
+
+        Raises `Unreachable` if no node answers within the client's `timeout`.
+        """
+        self._dispatcher.start(None, waits_for_node=False)
+
+    def stop(self, *, cancel: bool = False) -> None:
+        """Takes no more calls, lets the functions finish or `cancel`s them, and reports them.
+
+        Raises the node's refusal if that has ended the worker before.
+        """
+        self.request_stop(cancel=cancel)
+        if self._dispatcher.was_started:
+            self._wait()
+
+    def run(self) -> None:
+        """Works until SIGTERM, SIGINT or `stop`. A second signal cancels the running functions.
+
+        It waits for a node that is down, also at the start, and raises a refusal that cannot pass.
+        """
+        with self._stopped_by_signals():
+            self._dispatcher.start(None, waits_for_node=True)
+            self._wait()
+
+    def _wait(self) -> None:
+        ended = self._dispatcher.ended
+        try:
+            # Without a timeout, a signal that another thread has received would not be handled.
+            while not concurrent.futures.wait([ended], 0.5).done:
+                pass
+        except BaseException:
+            self.request_stop(cancel=True)
+            concurrent.futures.wait([ended])
+            raise
+        ended.result()
+
+    def __enter__(self) -> Worker:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+
+class AsyncWorker(_Base):
+    """`Worker` for asyncio. `async def` functions run in the loop that starts it."""
+
+    async def start(self) -> None:
+        """As `Worker.start`."""
+        await self._start(waits_for_node=False)
+
+    async def stop(self, *, cancel: bool = False) -> None:
+        """As `Worker.stop`. Cancelling it cancels the functions."""
+        self.request_stop(cancel=cancel)
+        if not self._dispatcher.was_started:
+            return
+        try:
+            await self._wait()
+        except asyncio.CancelledError:
+            self.request_stop(cancel=True)
+            await self._wait()
+            raise
+
+    async def run(self) -> None:
+        """As `Worker.run`, whose handlers replace the application's meanwhile.
+
+        Cancelling it stops the worker as a signal does.
+        """
+        with self._stopped_by_signals():
+            await self._start(waits_for_node=True)
+            try:
+                await self._wait()
+            except asyncio.CancelledError:
+                await self.stop()
+                raise
+
+    async def _start(self, *, waits_for_node: bool) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            await asyncio.to_thread(self._dispatcher.start, loop, waits_for_node=waits_for_node)
+        except asyncio.CancelledError:
+            self.request_stop(cancel=True)
+            raise
+
+    async def _wait(self) -> None:
+        await asyncio.wrap_future(self._dispatcher.ended)
+
+    async def __aenter__(self) -> AsyncWorker:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()
