@@ -348,10 +348,11 @@ export class Handfast {
     options: RunOptions & { ownMs: number },
   ): Promise<Outcome> {
     const { transport } = this;
-    const headers = typeof saga === "string" ? undefined : saga.declaration.headers;
+    const declared = typeof saga === "string" ? undefined : saga.declaration;
+    const all = { ...options, headers: declared?.headers, direct: declared?.isInWorkers };
     const send = (name: string, run: wire.RunSaga) => {
       const path = `/v1/sagas/${escape(name)}:run`;
-      return submit(transport, path, exactRequest(run, transport.strings), { ...options, headers });
+      return submit(transport, path, exactRequest(run, transport.strings), all);
     };
     return typeof saga === "string" ? send(saga, given) : startInCode(transport, saga, given, send);
   }

@@ -4,7 +4,7 @@ import { msOf } from "./durations.js";
 import { Decimal, fitsNumber } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
 import type { Strings, TransactionRequest } from "./strings.js";
-import type { Call, Trace, Transport } from "./transport.js";
+import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 /** The node's defaults. */
@@ -118,7 +118,7 @@ export async function submit(
   transport: Transport,
   path: string,
   body: wire.BeginTransaction,
-  options: RunOptions & { ownMs: number; headers?: Record<string, string> },
+  options: RunOptions & Pick<CallOptions, "headers" | "direct"> & { ownMs: number },
 ): Promise<Outcome> {
   const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
   const { gid, call } = await sendNamed(transport, body.gid, (named) =>

@@ -14,11 +14,11 @@ import {
   messageOf,
 } from "./errors.js";
 import { parseJson, stringifyJson } from "./json.js";
+import { type PlainRequest, type WholeResponse, dispatch, readWhole } from "./responses.js";
 import { Strings } from "./strings.js";
 import type * as wire from "./wire.js";
 import { tokenOf } from "./token.js";
 
-const RESPONSE_BYTES_MAX = 8 << 20;
 /** A round is one attempt at each address, or at one that is busy. */
 const ROUNDS_MAX = 64;
 /** A last attempt with less time would turn a certain refusal into an unknown result. */
@@ -67,6 +67,8 @@ export interface CallOptions extends Trace {
   ownMs?: number;
   /** Replaces the client's timeout. Zero means one attempt at each address. */
   timeoutMs?: number;
+  /** Goes straight to the dispatcher of the global `fetch`, which takes far less processor time. */
+  direct?: boolean;
   /** Stops the call, which throws the signal's reason. The request may have arrived. */
   signal?: AbortSignal;
 }
@@ -113,25 +115,18 @@ function withQuery(path: string, query: CallOptions["query"] = {}): string {
   return fields.length === 0 ? path : `${path}?${fields.join("&")}`;
 }
 
-/** Reads a response to its end. */
-async function readAnswer(response: Response): Promise<Answer> {
-  const chunks: Uint8Array[] = [];
-  let [size, json]: [number, unknown] = [0, undefined];
-  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
-    size += chunk.length;
-    if (size > RESPONSE_BYTES_MAX) throw new Error("the response is longer than 8 MiB");
-    chunks.push(chunk);
-  }
-  const text = Buffer.concat(chunks).toString();
+function answerOf(response: WholeResponse): Answer {
+  const { status, text } = response;
+  let json: unknown;
   try {
     json = parseJson(text);
   } catch {
     // A proxy's page, or no body.
   }
   const { code, title } = (json ?? {}) as Partial<wire.Problem>;
-  const isProblem = !response.ok && typeof code === "string" && typeof title === "string";
+  const isProblem = status >= 300 && typeof code === "string" && typeof title === "string";
   const problem = isProblem ? (json as wire.Problem) : undefined;
-  return { status: response.status, headers: response.headers, text, json, problem };
+  return Object.assign(response, { json, problem });
 }
 
 function nextAfter(method: string, { status, problem }: Answer): Next {
@@ -175,8 +170,8 @@ export class Transport {
     this.timeoutMs = options.timeoutMs ?? 10_000;
     this.strings = new Strings(options.literalStrings ?? false);
     if (!(this.timeoutMs >= 0)) throw new TypeError("`timeoutMs` must be zero or more");
-    this.addresses = new Addresses(urls, async (base, signal) =>
-      readAnswer(await this.#fetch(`${base}/healthz`, { signal })),
+    this.addresses = new Addresses(urls, (base, signal) =>
+      this.#fetch(`${base}/healthz`, { signal }),
     );
   }
 
@@ -211,13 +206,14 @@ export class Transport {
     const { ownMs = 0, timeoutMs = this.timeoutMs, signal } = options;
     const body = options.body === undefined ? undefined : stringifyJson(options.body);
     const init = { method, body, headers: this.#headers(options), signal };
+    const isDirect = options.direct === true && !this.hasOwnFetch;
     const target = withQuery(path, options.query);
     const attemptMs = ownMs + Math.min(Math.max(timeoutMs, ATTEMPT_MS_LEAST), 10_000);
     const backoff = new Backoff(50, 1000, timeoutMs === 0 ? 0 : ownMs + timeoutMs);
     let [at, within, rounds, mayHaveArrived] = [this.addresses.current, attemptMs, 1, false];
     let faults: string[] = [];
     for (;;) {
-      const { answer, why, next } = await this.#attempt(at, target, init, within);
+      const { answer, why, next } = await this.#attempt(at, target, init, within, isDirect);
       faults.push(`${this.addresses.base(at)}: ${why}`);
       mayHaveArrived ||= next === "lost";
       const call = { answer, why: faults.join("; "), mayHaveArrived };
@@ -254,8 +250,8 @@ export class Transport {
     return this.#options.fetch !== undefined;
   }
 
-  #fetch(url: string, init: RequestInit): Promise<Response> {
-    return (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" });
+  async #fetch(url: string, init: RequestInit): Promise<WholeResponse> {
+    return readWhole(await (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" }));
   }
 
   #headers(options: CallOptions): Headers {
@@ -270,8 +266,9 @@ export class Transport {
   async #attempt(
     at: number,
     target: string,
-    init: RequestInit & { method: string },
+    init: PlainRequest,
     withinMs: number,
+    isDirect: boolean,
   ): Promise<Attempt> {
     init.signal?.throwIfAborted();
     const attempt = new AbortController();
@@ -282,7 +279,10 @@ export class Transport {
     init.signal?.addEventListener("abort", late);
     try {
       const url = this.addresses.base(at) + target;
-      const answer = await readAnswer(await this.#fetch(url, { ...init, signal: attempt.signal }));
+      const { signal } = attempt;
+      const sent =
+        (isDirect && dispatch(url, init, signal)) || this.#fetch(url, { ...init, signal });
+      const answer = answerOf(await sent);
       const why = answer.problem?.detail ?? `HTTP status ${answer.status}`;
       return { answer, why, next: nextAfter(init.method, answer) };
     } catch (error) {

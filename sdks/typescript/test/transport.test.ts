@@ -45,6 +45,28 @@ test("a request that must not be repeated is repeated only after a refusal", asy
   await assert.rejects(transport.request("POST", "/x", { once: true }), UnknownError);
 });
 
+test("a direct request ends as one through `fetch` does", async () => {
+  const gone = await serve(committed);
+  await gone.close();
+  const long: RequestListener = (_, response) => response.end(Buffer.alloc(9 << 20));
+  const echo: RequestListener = ({ headers, url }, response) =>
+    response.setHeader("retry-after", "7").end(JSON.stringify([headers.authorization, url, "é"]));
+  const ended = async (url: string, direct: boolean, signal?: AbortSignal) => {
+    const { transport } = new Handfast(url, { token: "t", timeoutMs: 0 });
+    const options = { body: {}, query: { a: "b c" }, ownMs: 60_000, direct, signal };
+    const { answer, why, mayHaveArrived } = await transport.call("POST", "/x", options);
+    return [answer?.json, answer?.headers.get("retry-after"), why, mayHaveArrived];
+  };
+  assert.deepEqual(await ended(gone.url, true), await ended(gone.url, false));
+  for (const way of [echo, problem(409, "no"), long, lost]) {
+    await using server = await serve(way);
+    assert.deepEqual(await ended(server.url, true), await ended(server.url, false));
+  }
+  const stop = new AbortController();
+  await using silent = await serve(() => stop.abort(new Error("enough")));
+  await assert.rejects(ended(silent.url, true, stop.signal), /enough/);
+});
+
 test("token and trace are sent, and a call's own trace wins", async () => {
   const seen: unknown[] = [];
   await using server = await serve((incoming, response) => {

@@ -60,6 +60,7 @@ export class WorkerLink {
       body,
       ownMs,
       timeoutMs: 0,
+      direct: true,
       signal,
     });
     const response = responseIn(call);

@@ -8,7 +8,7 @@ import { Backoff, TIMER_MS_MAX } from "../backoff.js";
 import { messageOf } from "../errors.js";
 import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
-import { withoutScope } from "../session/scope.js";
+import { outsideTransaction } from "../session/scope.js";
 import type { Transport } from "../transport.js";
 import { runAttempt } from "./attempt.js";
 import { PAUSE_MS_MAX, WorkerLink } from "./link.js";
@@ -48,7 +48,7 @@ export class Worker implements AsyncDisposable {
   /** Ends all requests and pauses. */
   readonly #end = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
-  #started: Promise<void> | undefined;
+  #hasStarted = false;
   #ended: Promise<void> = Promise.resolve();
   /** While a request may bring calls, it must not be abandoned. */
   #isTaking = false;
@@ -95,17 +95,16 @@ export class Worker implements AsyncDisposable {
    * @throws ProblemError if the node refuses the token, the resource or a definition.
    */
   async start(): Promise<this> {
-    if (this.#started) throw new TypeError("a worker runs only once: make another");
+    if (this.#hasStarted) throw new TypeError("a worker runs only once: make another");
+    this.#hasStarted = true;
     // A worker that is started inside a block must not work in its transaction.
-    withoutScope(() => {
-      this.#started = this.#prepare();
+    const prepared = outsideTransaction(() => this.#prepare());
+    this.#ended = prepared.then(
+      () => outsideTransaction(() => this.#work()),
       // The caller of `start` gets that error.
-      this.#ended = this.#started.then(
-        () => this.#work(),
-        () => this.#close(),
-      );
-    });
-    await this.#started;
+      () => this.#close(),
+    );
+    await prepared;
     return this;
   }
 

@@ -3,6 +3,9 @@
 import assert from "node:assert/strict";
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { type TestContext, after, before, suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -181,6 +184,14 @@ suite("with a node", () => {
     );
   });
 
+  test("an input that only the SDK refuses needs no undo", async () => {
+    const input = z.object({ n: z.int().refine((n) => n > 0) });
+    const picky = saga("picky", { ...V1, input }).external("a", { do: () => 1, undo: () => 1 });
+    await node.worker(picky);
+    await assert.rejects(hf.saga("picky", { gid: "picky", input: { n: 0 } }), /bad_input/);
+    assert.equal((await node.settle("picky")).state, "aborted");
+  });
+
   test("an output that is too long never becomes a value", async () => {
     const undone: string[] = [];
     const work = () => "x".repeat(300_000);
@@ -318,7 +329,8 @@ suite("with a node", () => {
     const sized = saga("sized", V1)
       .external("long", { do: () => "xxxx" })
       .external("short", { do: () => "x", after: [] });
-    await using _ = await limited.worker(sized).start();
+    const worker = await limited.worker(sized).start();
+    t.after(() => worker.stop());
     const run = await hf.saga(sized, { input: {} });
     assert.equal(run.output("short"), "x");
     assert.throws(() => run.output("long"), /too long/);
@@ -437,4 +449,40 @@ test("a step and its caller outlive the node, without a second attempt", async (
   assert.deepEqual([(await result).output("a"), calls], [1, 1]);
   const lines = warned.mock.calls.map((call) => call.arguments[0]).join("\n");
   assert.match(lines, /^.*cannot reach the node.*\n.*reaches the node again$/);
+});
+
+test("a worker outlives a changed token, and ends when it loses its rights", async (t) => {
+  const warned = t.mock.method(process, "emitWarning", () => undefined);
+  const printed = t.mock.method(console, "error", () => undefined);
+  const directory = await mkdtemp(join(tmpdir(), "handfast-token-"));
+  t.after(() => rm(directory, { recursive: true }));
+  const tokenFile = join(directory, "token");
+  const env = { ADMIN: `admin-${SECRET}${SECRET}`, TEAM: `old-${SECRET}${SECRET}` };
+  const settings = {
+    ...{ "auth.tokens.admin.role": "operate", "auth.tokens.admin.token_env": "ADMIN" },
+    ...{ "auth.tokens.team.role": "write", "auth.tokens.team.token_env": "TEAM" },
+  };
+  await using node = await startNode({ settings, env, token: env.ADMIN });
+  const owned = saga("owned", { ...V1, deadline: "1h" })
+    .external("a", { do: () => 1 })
+    .wait("rest", { delay: "1m", if: "input.rests" });
+  await (await node.worker(owned)).stop();
+  const stranger = new Handfast(node.url, { token: "wrong" });
+  await assert.rejects(stranger.worker(owned).start(), { status: 401 });
+
+  await writeFile(tokenFile, env.TEAM);
+  const hf = new Handfast(node.url, { tokenFile });
+  const worker = await hf.worker(owned).start();
+  const ended = assert.rejects(worker.ended, { status: 403 });
+  t.after(() => worker.stop({ graceMs: 0 }).catch(() => undefined));
+  await (await hf.startSaga(owned, { input: { rests: true } })).cancel();
+  env.TEAM = `new-${SECRET}${SECRET}`;
+  await node.restart();
+  await until(() => warned.mock.callCount() > 0);
+  await writeFile(tokenFile, env.TEAM);
+  assert.equal((await hf.saga(owned, { input: { rests: false } })).output("a"), 1);
+  settings["auth.tokens.team.role"] = "read";
+  await node.restart();
+  await ended;
+  assert.match(String(printed.mock.calls[0]?.arguments), /the worker .* ends: /);
 });
