@@ -334,6 +334,9 @@ impl Turn<'_> {
         if verb == Verb::Undo || verb != Verb::Ask && is_on_abort || item.is_some() {
             filling = filling.at(self.known(&gid), branch, item);
         }
+        if verb == Verb::Do {
+            filling.spread_retries(self.partition, &gid, branch);
+        }
         let within = Duration::from_millis(within_ms);
         let request = CallRequest { gid, run, branch, verb, within, filling };
         match self.execution.resources.get(resource) {

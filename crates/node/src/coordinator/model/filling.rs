@@ -3,6 +3,7 @@
 mod fallbacks;
 mod later_calls;
 mod responses;
+mod retry_waits;
 
 use std::{sync::Arc, time::Duration};
 
@@ -52,6 +53,8 @@ pub(crate) struct Filling {
     /// The item that is called, if the branch has a list.
     item: Option<ItemIndex>,
     attempt: u32,
+    /// The least wait after this try, if it fails.
+    least_wait_ms: u32,
     is_early: bool,
     is_repeated: bool,
 }
@@ -117,6 +120,7 @@ impl Filling {
             is_known_done: false,
             item: None,
             attempt,
+            least_wait_ms: 0,
             is_early,
             is_repeated,
         }
