@@ -123,7 +123,7 @@ groups:
           runbook: docs/how-to/runbook.md#records-are-damaged
 
       - alert: HandfastResourceDown
-        expr: handfast_concerns{kind="down"}
+        expr: handfast_concerns{kind="down", saga=""}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -164,12 +164,28 @@ groups:
           runbook: docs/how-to/runbook.md#runs-keep-failing
 
       - alert: HandfastOverloaded
-        expr: handfast_concerns{kind="overloaded"}
+        expr: handfast_concerns{kind="overloaded", saga=""}
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Transactions keep being refused while they wait for a row or a connection"
           runbook: docs/how-to/runbook.md#transactions-are-refused-as-busy
+
+      - alert: HandfastNoWorker
+        expr: handfast_concerns{kind="down", saga!=""}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No worker has {{ $labels.saga }}, and its calls wait"
+          runbook: docs/how-to/runbook.md#calls-wait-for-workers
+
+      - alert: HandfastWorkersBehind
+        expr: handfast_concerns{kind="overloaded", saga!=""}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls of {{ $labels.saga }} wait for more than a minute"
+          runbook: docs/how-to/runbook.md#calls-wait-for-workers
 
       - alert: HandfastKeyUnknown
         expr: handfast_concerns{kind="unknown_keys"}

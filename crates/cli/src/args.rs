@@ -119,6 +119,8 @@ pub enum Command {
     ///
     /// Exits with 1 unless everything is well.
     Status(Node),
+    /// List the workers, and the calls that wait for them.
+    Workers(Node),
     /// Begin and inspect transactions, and resolve those that are stuck.
     Tx(Tx),
     /// Run a command, such as pg_dump, on one consistent cut of several databases.

@@ -39,6 +39,7 @@ pub mod stream;
 pub mod subject;
 mod ticker;
 pub mod tx;
+pub mod workers;
 
 use std::{ffi::OsString, path::Path, time::Duration};
 

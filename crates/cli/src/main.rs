@@ -54,6 +54,7 @@ fn run(command: Command, output: &Output) -> Result<Exit, Failure> {
             #[cfg(feature = "demo")]
             Command::Demo(args) => cmd::demo::run(args, output).await,
             Command::Status(args) => cmd::status::run(args, output).await,
+            Command::Workers(args) => cmd::workers::run(args, output).await,
             Command::Tx(args) => cmd::tx::run(args, output).await,
             Command::Cut(args) => cmd::cut::run(args, output).await,
             Command::Audit(args) => cmd::audit::run(args, output).await,

@@ -38,6 +38,7 @@ const COMMANDS: &[&[&str]] = &[
     &["lock", "waits"],
     &["lock", "release"],
     &["lock", "guard"],
+    &["workers"],
     &["resource", "ls"],
     &["resource", "check"],
     &["resource", "reconcile"],

@@ -48,8 +48,9 @@ pub use self::{
 use self::{lifecycle::Lifecycle, model::checks::trace::Trace};
 pub(crate) use self::{
     model::{
-        CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault, messages_of,
-        other_values, reply_input, require_marks, unfilled, verdict,
+        CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
+        functions::{quote_without_stack, runs_function},
+        messages_of, other_values, reply_input, require_marks, unfilled, verdict,
         view::{abort_reason, reason_in_brief, value as param_value},
     },
     role::holder_response::{HolderResponse, encode_response},

@@ -274,7 +274,8 @@ async fn a_resource_says_how_many_are_stuck_there() {
 
 /// Waits until so many are counted.
 async fn counts(world: &World, stuck: [(&str, u64); 5]) {
-    let wanted: Vec<_> = stuck.map(|(name, stuck)| (json!(name), json!(stuck))).into();
+    let all = stuck.into_iter().chain([("workers", 0)]);
+    let wanted: Vec<_> = all.map(|(name, stuck)| (json!(name), json!(stuck))).collect();
     let counted = async {
         let pauses = Pauses::start();
         loop {

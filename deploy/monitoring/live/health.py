@@ -49,9 +49,12 @@ class Health:
         until_none(self.unequal_shares)
         # First, because they count only after 10 s.
         self.work.transaction("doubt", ADD, hold=True, timeout_ms=300_000)
+        function = STEP | {"kind": "deliver", "resource": "workers", "do": "RUN /mail/2/send"}
+        self.work.send("POST", "transactions", {"gid": "unserved", "branches": [function]})
         self.cause_faults()
         self.restore()
         lines = ["STUCK at shop: 30", "group mail, with a lag of 5000", "runs of saga pay: 4"]
+        lines += ["NO WORKER has mail@2; calls waiting: 1"]
         kinds = {"stuck", "retrying", "down", "unknown_keys", "parked_keys", "overdue_runs"}
         kinds |= {"in_doubt", "failing_runs", "group_behind", "projection_failing"}
         until_none(lambda: self.disagreements(servers.standby, kinds, lines))

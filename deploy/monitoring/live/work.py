@@ -68,6 +68,7 @@ class Work:
         self.contend("row", ADD)
         self.contend("table", ["UPDATE account SET balance = 0"], isolation="serializable")
         self.send("POST", "sagas/trip:run", {"gid": name})
+        self.send("POST", "workers/workers:poll", {"worker": "idle", "sagas": ["idle@1"]})
         call("GET", f"http://{self.servers.standby}/v1/locks", token="unknown")
         cut = self.send("POST", "cuts", {"resources": ["bank"]})
         self.send("DELETE", f"cuts/{cut['id']}", None)

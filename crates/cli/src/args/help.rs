@@ -10,7 +10,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Run servers", &["serve", "config", "shard", "proxy", "cluster", "store"]),
     ("Run transactions", &["tx", "saga", "lock", "key", "cut"]),
     ("Work with events", &["stream", "group", "flow", "schema", "projection", "subject"]),
-    ("See what is happening", &["status", "search", "resource", "audit"]),
+    ("See what is happening", &["status", "search", "resource", "workers", "audit"]),
     ("Back up and recover", &["backup", "restore", "loss"]),
     ("Build and test services", &["barrier", "check"]),
     ("Study the protocols", &["sim", "lab"]),

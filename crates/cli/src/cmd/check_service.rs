@@ -31,6 +31,14 @@ use crate::{
 const SERVICE: &str = "service";
 
 pub async fn run(args: CheckService, output: &Output) -> Result<Exit, Failure> {
+    let is_function = |call: &String| call.starts_with("RUN ");
+    if args.url.starts_with("worker:") || args.act.iter().chain(&args.undo).any(is_function) {
+        return Err(Failure::new(
+            Exit::Usage,
+            "this calls a service over HTTP, and only a worker can run a function: test it with \
+             the fixtures of its SDK, and see `handfast workers`",
+        ));
+    }
     let tested = match &args.key {
         Some(line) => Tested::Key(keyed(line, &args)?),
         None => Tested::Branch(branch(&args)?.into()),

@@ -5,8 +5,9 @@ use std::{fmt::Write as _, time::Duration};
 use handfast_client::wire::{
     Concern, ConcernKind, Health, ListFilter, Overview, ResourceLoad, StateCounts, Verdict,
 };
+use handfast_node::overview::OverviewWithWorkers;
 
-use super::client;
+use super::{client, workers::queue_table};
 use crate::{
     args::Node,
     exit::{Exit, Failure},
@@ -21,11 +22,14 @@ const SHOWN_MAX: usize = 8;
 
 pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?.with_timeout(PATIENCE);
-    let (overview, caller) = tokio::join!(hf.overview(0), hf.identity());
+    let shown = hf.read_json::<OverviewWithWorkers>("/v1/overview?after_ms=0");
+    let (shown, caller) = tokio::join!(shown, hf.identity());
     // Rates exist only for the whole node, so a scoped token gets zeros.
-    let (overview, has_rates) = (overview?, !caller.is_ok_and(|caller| caller.scope.is_some()));
-    output.data(&overview, |overview| page(overview, has_rates));
-    Ok(if overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
+    let (shown, has_rates) = (shown?, !caller.is_ok_and(|caller| caller.scope.is_some()));
+    output.data(&shown, |shown| {
+        page(&shown.overview, has_rates) + "\n" + &queue_table(&shown.workers).unwrap_or_default()
+    });
+    Ok(if shown.overview.verdict == Verdict::Well { Exit::Ok } else { Exit::No })
 }
 
 fn page(overview: &Overview, has_rates: bool) -> String {
@@ -49,6 +53,9 @@ fn page(overview: &Overview, has_rates: bool) -> String {
             let _ = write!(page, ", such as {}", clean(&example));
         }
         let see = match concern.kind {
+            ConcernKind::Down | ConcernKind::Overloaded if concern.saga.is_some() => {
+                "handfast workers".into()
+            }
             ConcernKind::Damaged => "docs/how-to/runbook.md#records-are-damaged".into(),
             ConcernKind::Overloaded => {
                 "docs/how-to/runbook.md#transactions-are-refused-as-busy".into()
@@ -90,6 +97,9 @@ fn title(concern: &Concern) -> String {
         ConcernKind::Mixed => format!("MIXED at {at}: {count}"),
         ConcernKind::Stuck => format!("STUCK at {at}: {count}"),
         ConcernKind::Retrying => format!("RETRYING at {at}: {count}"),
+        ConcernKind::Down if saga.is_some() => {
+            format!("NO WORKER has {at}; calls waiting: {count}")
+        }
         ConcernKind::Down => format!("DOWN: {at}"),
         ConcernKind::Unfit => format!("CANNOT TAKE PART: {at}"),
         ConcernKind::Loss => format!("DATA WAS LOST; transactions held: {count}"),
@@ -111,6 +121,9 @@ fn title(concern: &Concern) -> String {
             (None, Some(resource)) => format!("FAILING transactions at {resource}: {count}"),
             (None, None) => format!("FAILING transactions: {count}"),
         },
+        ConcernKind::Overloaded if saga.is_some() => {
+            format!("BEHIND: the workers of {at}; calls waiting: {count}")
+        }
         ConcernKind::Overloaded => format!("OVERLOADED; transactions refused: {count}"),
         ConcernKind::FailingRequests => format!("FAILING requests: {count}"),
         ConcernKind::GroupBehind => format!("BEHIND: group {at}, with a lag of {count}"),

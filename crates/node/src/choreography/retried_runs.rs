@@ -7,7 +7,7 @@
 use handfast_wire::{self as wire, BranchKind, BranchState, Outcome, State};
 
 use crate::{
-    coordinator::Transactions,
+    coordinator::{Transactions, quote_without_stack},
     platform::{
         backoff::Backoff,
         retry_gids::{TRIES_MAX, gid_of},
@@ -132,7 +132,8 @@ pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     let is_wrong = |code: &str| codes::find(code).is_some_and(|code| code.status == 422);
     let reason = run.reason.as_ref().filter(|it| it.retryable || is_wrong(&it.code));
     let Some(reason) = reason.filter(|_| !has_waited) else { return Fate::Aborted };
-    let (gid, why) = (&run.gid, format!("{}: {}", reason.code, reason.message));
+    let message = quote_without_stack(&run.branches, &reason.message);
+    let (gid, why) = (&run.gid, format!("{}: {message}", reason.code));
     match run.state {
         _ if has(SIGNAL) => Fate::Blocked(format!("{gid} took a signal, and aborted: {why}")),
         State::Aborted if run.branches.iter().any(may_remain) => {

@@ -4,6 +4,7 @@ pub(super) mod brokers;
 mod event_store;
 mod pace;
 mod resource;
+pub(super) mod worker_findings;
 pub(super) mod workers;
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Duration};

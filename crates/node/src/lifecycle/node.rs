@@ -263,7 +263,7 @@ impl Features {
         let held = (locks.clone(), keys.clone(), groups.clone(), flows.clone());
         let losses = Losses::open(context, coordinator.clone(), held, restored);
         let watched = (keys.clone(), groups.clone(), projections.clone(), losses.clone());
-        let overview = Overview::open(context, coordinator.clone(), watched, flows.clone());
+        let overview = Overview::open(context, transactions.clone(), watched, flows.clone());
         let subscriptions = Subscriptions::open(context, config, used);
         opened.subscriptions = Some(subscriptions.clone());
         test_clock::warn_of(config);

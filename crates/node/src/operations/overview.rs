@@ -10,6 +10,7 @@ mod reading;
 mod reloads;
 mod shares;
 mod unknown_keys;
+mod workers;
 
 use std::{
     sync::Arc,
@@ -22,7 +23,6 @@ use prometheus_client::registry::Registry;
 
 #[doc(hidden)]
 pub use self::concerns::{FAILURES_MIN, add_concerns};
-pub use self::reloads::LastReload;
 pub(crate) use self::shares::Measure;
 use self::{
     concerns::{CONCERNS_MAX, EXAMPLES},
@@ -31,10 +31,11 @@ use self::{
     shares::{Measured, Meter},
     unknown_keys::UnknownKeys,
 };
+pub use self::{reloads::LastReload, workers::OverviewWithWorkers};
 use crate::{
     choreography::flows::Flows,
     config::subscription_store::SubscriptionStore,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, Transactions, workers::WorkerList},
     events::{groups::Groups, projections::Projections},
     keys::Keys,
     operations::loss_report::Losses,
@@ -58,6 +59,7 @@ pub struct Overview(Arc<Shared>);
 
 struct Shared {
     coordinator: Coordinator,
+    transactions: Transactions,
     groups: Groups,
     projections: Projections,
     losses: Losses,
@@ -69,17 +71,18 @@ struct Shared {
     last_reload: Mutex<LastReload>,
     history: Arc<Mutex<History>>,
     /// The last overview of each scope, without samples. The lock is held while one is made.
-    last: tokio::sync::Mutex<Vec<(Scope, Instant, wire::Overview)>>,
+    last: tokio::sync::Mutex<Vec<(Scope, Instant, OverviewWithWorkers)>>,
 }
 
 impl Overview {
     /// Starts to take samples.
     pub(crate) fn open(
         context: &Context,
-        coordinator: Coordinator,
+        transactions: Transactions,
         (keys, groups, projections, losses): (Keys, Groups, Projections, Losses),
         flows: Flows,
     ) -> Self {
+        let coordinator = transactions.coordinator().clone();
         let history = Arc::new(Mutex::new(History::new()));
         let meter = Arc::new(Meter::new(coordinator.clone(), keys.clone()));
         let samples =
@@ -88,6 +91,7 @@ impl Overview {
         Self(Arc::new(Shared {
             started_at_ms: coordinator.role().time_of_day_ms(),
             coordinator,
+            transactions,
             groups,
             projections,
             losses,
@@ -106,22 +110,23 @@ impl Overview {
         *self.0.last_reload.lock() = last;
     }
 
-    /// Adds the concerns of the whole node, and the last reload, to the metrics.
+    /// Adds the concerns and the workers of the whole node, and the last reload, to the metrics.
     pub(crate) async fn register(&self, registry: &mut Registry) {
         let shared = Arc::clone(&self.0);
         let checked = self.0.scrapes.check(async move {
             shared.coordinator.ownership().check().await.ok()?;
             // Without optimisation, every frame that passes this future on has copies of it.
-            let overview = Box::pin(shared.check(&Scope::ALL)).await.ok()?;
-            Some((overview.concerns, overview.unchecked.len()))
+            let (overview, workers) = Box::pin(shared.check(&Scope::ALL)).await.ok()?;
+            Some((overview.concerns, overview.unchecked.len(), Arc::new(workers)))
         });
         // Rows stay locked also while the store is down, so the resources are reported then too.
-        let (concerns, unchecked) = checked.await.unwrap_or_else(|| {
+        let (concerns, unchecked, workers) = checked.await.unwrap_or_else(|| {
             let resources = self.0.coordinator.local_resources();
-            (concerns::of_resources(&resources, handfast_runtime::now_ms()), 1)
+            (concerns::of_resources(&resources, handfast_runtime::now_ms()), 1, Arc::default())
         });
         let is_subscription = |group: &str| self.0.groups.is_reserved(group);
         metrics::register(&concerns, unchecked, is_subscription, registry);
+        workers::register(&workers, registry);
         self.0.last_reload.lock().register(registry);
     }
 
@@ -142,10 +147,22 @@ impl Overview {
         filter: wire::OverviewFilter,
         scope: &Scope,
     ) -> Result<wire::Overview, Problem> {
+        Ok(self.show_with_workers(filter, scope).await?.overview)
+    }
+
+    /// As [`Overview::show_within`], with the workers and the calls that wait for them.
+    ///
+    /// # Errors
+    /// The node must not answer, or cannot look now.
+    pub async fn show_with_workers(
+        &self,
+        filter: wire::OverviewFilter,
+        scope: &Scope,
+    ) -> Result<OverviewWithWorkers, Problem> {
         self.0.coordinator.ownership().check().await?;
         let mut last = self.0.last.lock().await;
         last.retain(|(_, made, _)| made.elapsed() < FRESH);
-        let overview = match last.iter().find(|(of, ..)| of == scope) {
+        let mut shown = match last.iter().find(|(of, ..)| of == scope) {
             Some((.., overview)) => overview.clone(),
             None => {
                 let overview = self.0.make(scope).await?;
@@ -153,18 +170,17 @@ impl Overview {
                 overview
             }
         };
-        if !scope.is_all() {
-            return Ok(overview);
+        if scope.is_all() {
+            shown.overview.samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
         }
-        let samples = self.0.history.lock().after(filter.after_ms.unwrap_or(0));
-        Ok(wire::Overview { samples, ..overview })
+        Ok(shown)
     }
 }
 
 impl Shared {
     /// The overview as it is shown.
-    async fn make(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
-        let mut overview = Box::pin(self.check(scope)).await?;
+    async fn make(&self, scope: &Scope) -> Result<OverviewWithWorkers, Problem> {
+        let (mut overview, workers) = Box::pin(self.check(scope)).await?;
         let wire::Overview { verdict, concerns, concerns_omitted, unchecked, .. } = &mut overview;
         // Reloads have metrics of their own, which a standby has too.
         unchecked.extend(self.last_reload.lock().line());
@@ -173,17 +189,18 @@ impl Shared {
         for concern in concerns.iter_mut().filter(|it| it.kind == ConcernKind::ParkedKeys) {
             self.add_parked(concern).await;
         }
-        Ok(overview)
+        Ok(OverviewWithWorkers::new(overview, workers))
     }
 
-    /// An overview with all concerns, in no order.
-    async fn check(&self, scope: &Scope) -> Result<wire::Overview, Problem> {
+    /// An overview with all concerns, in no order, and the workers.
+    async fn check(&self, scope: &Scope) -> Result<(wire::Overview, WorkerList), Problem> {
         let Self { coordinator, meter, .. } = self;
         let at_ms = coordinator.role().time_of_day_ms();
-        let (census, mut resources, measured) = tokio::join!(
+        let (census, mut resources, measured, workers) = tokio::join!(
             coordinator.api().census_within(scope),
             coordinator.cluster_resources(),
-            meter.measure(Some(scope))
+            meter.measure(Some(scope)),
+            self.transactions.within(scope).workers()
         );
         let Measured { reading, damaged, refused, outcomes, .. } = measured;
         let ((mut counts, mut concerns), uncounted) = census?;
@@ -191,7 +208,8 @@ impl Shared {
         resources.retain(|resource| scope.has_resource(&resource.name));
         resources.iter_mut().for_each(|resource| resource.hide(scope));
         let mut unchecked = concerns::silent_resources(&resources);
-        unchecked.extend(uncounted);
+        let workers = workers::known(workers, uncounted, &mut unchecked);
+        concerns.extend(workers::concerns(&workers, coordinator, at_ms));
         concerns.extend(concerns::of_resources(&resources, at_ms));
         concerns.extend(concerns::of_damaged(damaged));
         concerns.extend(concerns::of_overload(refused).filter(|_| scope.is_all()));
@@ -218,7 +236,7 @@ impl Shared {
             true => history.load(resource, &reading),
             false => wire::ResourceLoad { resource, calls_per_second: 0.0, latency: None },
         };
-        Ok(wire::Overview {
+        let overview = wire::Overview {
             at_ms,
             started_at_ms: self.started_at_ms,
             verdict: concerns::verdict(&concerns, &unchecked),
@@ -231,7 +249,8 @@ impl Shared {
             subscriptions,
             sample_ms: SAMPLE_EVERY.as_secs() * 1_000,
             samples: Vec::new(),
-        })
+        };
+        Ok((overview, workers))
     }
 
     async fn of_projections(

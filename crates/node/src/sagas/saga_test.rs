@@ -35,6 +35,7 @@ use crate::{
     coordinator::{
         Begin,
         checks::{Rules, Trace, check_times},
+        runs_function,
     },
     events::EVENTS,
 };
@@ -180,5 +181,5 @@ fn publishes(branch: &Branch) -> bool {
 /// Whether the calls of a branch are HTTP requests.
 fn calls_service(branch: &Branch) -> bool {
     let is_service = content_of(branch) == BranchContent::Service && branch.resource != EVENTS;
-    is_service && !branch.wait && !publishes(branch)
+    is_service && !branch.wait && !publishes(branch) && !runs_function(branch)
 }

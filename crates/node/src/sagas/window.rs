@@ -155,7 +155,7 @@ fn cause(reader: &dyn LogReader, gid: &str) -> Result<wire::RunFailure, LogError
         _ => None,
     });
     let failure = |reason: Reason| wire::RunFailure {
-        message: reason_in_brief(&reason),
+        message: reason_in_brief(&reason, &entries),
         branch: reason.branch,
         code: reason.refusal.code,
         ..Default::default()

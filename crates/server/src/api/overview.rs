@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderMap, Method, header::USER_AGENT},
 };
 use handfast_client::wire::{self, ConcernKind};
-use handfast_node::overview::add_concerns;
+use handfast_node::overview::{OverviewWithWorkers, add_concerns};
 
 use crate::{
     api::Api,
@@ -53,7 +53,7 @@ pub(crate) struct Document;
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/overview", tag = "node",
     params(wire::OverviewFilter),
-    responses((status = 200, description = "Also with problems.", body = wire::Overview))
+    responses((status = 200, description = "Also with problems.", body = OverviewWithWorkers))
 ))]
 async fn overview(
     State(api): State<Api>,
@@ -61,18 +61,18 @@ async fn overview(
     errors: Shown,
     headers: HeaderMap,
     Asked(filter): Asked<wire::OverviewFilter>,
-) -> Result<Json<wire::Overview>, Problem> {
+) -> Result<Json<OverviewWithWorkers>, Problem> {
     // Only the Rust client of 0.3.0 asks like this, and it fails on a kind that it does not know.
     let is_old_client = filter.after_ms.is_some() && !headers.contains_key(USER_AGENT);
-    let mut overview = api.overview().show_within(filter, &scope).await?;
+    let mut shown = api.overview().show_with_workers(filter, &scope).await?;
     // Only the server knows of requests that never reach the node, and not whose they were.
     if let Some(errors) = errors.filter(|_| scope.is_all()) {
-        add_concerns(&mut overview, errors.concerns());
+        add_concerns(&mut shown.overview, errors.concerns());
     }
     if is_old_client {
-        move_new_kinds_to_unchecked(&mut overview);
+        move_new_kinds_to_unchecked(&mut shown.overview);
     }
-    Ok(Json(overview))
+    Ok(Json(shown))
 }
 
 /// The verdict stays, and each concern that 0.3.0 did not have becomes a line of text.

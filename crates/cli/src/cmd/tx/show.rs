@@ -1,9 +1,11 @@
 //! The page of one transaction, written for somebody who was just woken up. First it says what the
 //! state means, then what happens next and which commands apply, then it shows the details.
 
+mod functions;
 mod items;
 mod next;
 mod rows;
+mod tries;
 mod values;
 mod waits;
 
@@ -62,7 +64,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
     text.push_str(&values::lines(t));
     text.push_str(&rows::tables(t));
     if !t.timeline.is_empty() {
-        let _ = write!(text, "\n{}", timeline(&t.timeline, now_ms));
+        let _ = write!(text, "\n{}", timeline(t, now_ms));
     }
     text
 }
@@ -83,7 +85,9 @@ fn because(t: &Transaction) -> String {
     let mut text = String::new();
     if let Some(reason) = &t.reason {
         let branch = reason.branch.as_ref().map(|b| format!("branch {b}: ")).unwrap_or_default();
-        let _ = writeln!(text, "  Because: {branch}{} [{}]", clean(&reason.message), reason.code);
+        let (message, stack) = functions::split_reason(t, &reason.message);
+        let _ = writeln!(text, "  Because: {branch}{} [{}]", clean(message), reason.code);
+        text.push_str(&functions::stack_lines(stack));
         if let Some(cure) = &reason.cure {
             let _ = writeln!(text, "  Cure: {}", clean(cure));
         }
@@ -224,6 +228,13 @@ fn stays(b: &BranchView) -> bool {
         && matches!(b.state, BranchState::Done | BranchState::InDoubt)
 }
 
+/// After an abort: whether this is a step that may be done, and has no undo.
+fn stays_in_doubt(t: &Transaction, b: &BranchView) -> bool {
+    let lacks_undo = !b.calls.is_empty() && b.calls.iter().all(|call| call.verb != "undo");
+    let is_open = b.kind == BranchKind::Step && b.state == BranchState::InDoubt;
+    is_open && t.reason.is_some() && (t.state == State::Aborted || lacks_undo)
+}
+
 /// For an abort: which steps were undone, and which were not.
 fn undone(t: &Transaction) -> String {
     let is_over = t.state == State::Aborted;
@@ -262,10 +273,10 @@ fn branches(t: &Transaction, now_ms: u64) -> String {
                     .unwrap_or_default(),
             right_before(b, branches).join(", "),
             b.resource.clone(),
-            waits::state(t, b, now_ms).unwrap_or_else(|| branch_word(b.state).into()),
-            if b.attempts == 0 { "-".into() } else { b.attempts.to_string() },
+            waits::state(t, b, now_ms).unwrap_or_else(|| branch_word(t, b).into()),
+            tries::cell(t, b),
             b.next_attempt_at_ms.map_or("-".into(), |at| soon(at, now_ms)),
-            b.last_answer.clone().unwrap_or_default(),
+            functions::split_answer(b, b.last_answer.as_deref().unwrap_or_default()).0.into(),
         ]
     };
     let head = ["BRANCH", "KIND", "AFTER", "RESOURCE", "STATE", "TRIES", "NEXT TRY", "LAST ANSWER"];
@@ -305,8 +316,8 @@ pub fn shortened(text: String) -> String {
     }
 }
 
-fn branch_word(state: BranchState) -> &'static str {
-    match state {
+fn branch_word(t: &Transaction, b: &BranchView) -> &'static str {
+    match b.state {
         BranchState::Waiting => "waiting",
         BranchState::Working => "working",
         BranchState::Done => "done",
@@ -316,7 +327,13 @@ fn branch_word(state: BranchState) -> &'static str {
         BranchState::Prepared => "prepared",
         BranchState::ReadOnly => "read only",
         BranchState::Refused => "refused",
-        BranchState::InDoubt => "in doubt",
+        // The API has one word for all that is not known to be finished.
+        BranchState::InDoubt => match b.kind {
+            BranchKind::Step if t.reason.is_none() || stays_in_doubt(t, b) => "may be done",
+            BranchKind::Step => "to be undone",
+            BranchKind::Deliver => "to be delivered",
+            BranchKind::Prepare => "in doubt",
+        },
         BranchState::Stuck => "STUCK",
         BranchState::Finished => "finished",
         BranchState::Heuristic => "AGAINST DECISION",
@@ -324,7 +341,8 @@ fn branch_word(state: BranchState) -> &'static str {
     }
 }
 
-fn timeline(entries: &[TimelineEntry], now_ms: u64) -> String {
+fn timeline(t: &Transaction, now_ms: u64) -> String {
+    let entries = &t.timeline;
     // Only transactions with a plan, and those of Paxos commit, record that they begin.
     let begun = entries.iter().find(|entry| entry.what == "begun");
     let first = begun.or(entries.first()).map_or(now_ms, |entry| entry.at_ms);
@@ -335,7 +353,7 @@ fn timeline(entries: &[TimelineEntry], now_ms: u64) -> String {
         for (at, entry) in alike.iter().enumerate() {
             let is_edge = at == 0 || at + 1 == alike.len();
             if is_edge || between == 1 {
-                rows.push(row(entry, before));
+                rows.push(row(t, entry, before));
                 before = Some(entry.at_ms);
             } else if at == 1 {
                 let branch = entry.branch.clone().unwrap_or_default();
@@ -359,15 +377,17 @@ fn timeline(entries: &[TimelineEntry], now_ms: u64) -> String {
 }
 
 /// `before_ms` is the time of the entry before, if it is known.
-fn row(entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
+fn row(t: &Transaction, entry: &TimelineEntry, before_ms: Option<u64>) -> Vec<String> {
     let passed = before_ms.map(|before_ms| span(entry.at_ms.saturating_sub(before_ms)));
+    let detail = detail(entry);
+    let branch = t.branches.iter().find(|b| entry.branch.as_ref() == Some(&b.name));
     vec![
         time_of_day(entry.at_ms),
         passed.map_or("-".into(), |passed| format!("+{passed}")),
         entry.position.map_or("-".into(), |position| format!("#{position}")),
         entry.what.clone(),
         entry.branch.clone().unwrap_or_default(),
-        detail(entry),
+        branch.map_or(&*detail, |b| functions::split_answer(b, &detail).0).into(),
     ]
 }
 

@@ -183,7 +183,7 @@ async fn each_node_of_a_cluster_reloads_itself_and_a_standby_takes_over_with_tha
     of_standby.write(&next);
     at_standby.reload_config().await.unwrap();
     assert!(client(&standby.url, "old").resources().await.is_err());
-    assert_eq!(client(&owner.url, "old").resources().await.unwrap().len(), 2);
+    assert_eq!(client(&owner.url, "old").resources().await.unwrap().len(), 3);
     of_owner.write(&next);
     at_owner.reload_config().await.unwrap();
     let hf = client(&standby.url, "new");

@@ -20,7 +20,7 @@ use crate::{
         retried_runs::{Fate, NextStep, RetriedRuns},
         subscriptions::exact,
     },
-    coordinator::checks::Trace,
+    coordinator::{checks::Trace, quote_without_stack},
     platform::{
         backoff::Backoff, context::Unlimited, partition_host::Partition, refusal_after_restore,
         retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
@@ -189,7 +189,10 @@ impl Flows {
             _ => return,
         };
         let reason = last.reason.filter(|_| last.outcome == wire::Outcome::Aborted);
-        let why = reason.map(|it| format!("{} aborted: {}: {}", last.gid, it.code, it.message));
+        let why = reason.map(|it| {
+            let message = quote_without_stack(&last.branches, &it.message);
+            format!("{} aborted: {}: {message}", last.gid, it.code)
+        });
         action.error = action.error.take().or(why);
         action.gid = last.gid;
     }

@@ -18,6 +18,7 @@ use crate::{
         checks::{self, trace::Trace},
         is_keyless, is_wanted, publishes,
     },
+    coordinator::resources::worker_findings::findings_of_workers,
     platform::{
         cluster::node_calls::To,
         context::Permit,
@@ -265,7 +266,11 @@ impl Scoped<'_> {
     pub async fn check_resource(self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
         self.scope.check_resource("name", name)?;
         self.api.role.ownership().check().await?;
-        Ok(self.api.recovery.check_resource(name).await?)
+        let mut findings = self.api.recovery.check_resource(name).await?;
+        if self.api.resources.get(name).is_some_and(|it| it.workers.is_some()) {
+            findings.extend(findings_of_workers(name, &self.workers().await?));
+        }
+        Ok(findings)
     }
 
     /// The machine's command, and its reason.

@@ -24,7 +24,10 @@ use handfast_runtime::stop_point;
 
 use super::{Execution, call_queue::CallQueue, ordered};
 use crate::coordinator::{
-    model::{CallKind, Filling, Received, fault, needs_mark, reply_input, unfilled},
+    model::{
+        CallKind, Filling, Received, fault, functions::first_line, needs_mark, reply_input,
+        unfilled,
+    },
     resources::Resource,
     telemetry::AttemptSpan,
 };
@@ -340,7 +343,9 @@ impl ReplyOnce<'_> {
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
         if let Some(fault) = fault(&reply) {
             let (gid, name) = (&**gid, verb.name());
-            tracing::debug!(gid, branch, verb = name, fault = &*fault, "a call was not done");
+            let has_workers = self.resource.is_some_and(|it| it.workers.is_some());
+            let said = if has_workers { first_line(&fault) } else { &fault };
+            tracing::debug!(gid, branch, verb = name, fault = said, "a call was not done");
             if let (Verb::Ask, Reply::Broken(_)) = (verb, &reply) {
                 let answer = &*fault;
                 tracing::warn!(
@@ -355,7 +360,7 @@ impl ReplyOnce<'_> {
         let reply = match (verb, reply) {
             (Verb::Ask, Reply::Refused(refusal)) => Reply::Refused(filling.asked_back(refusal)),
             (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
-            (_, reply) => reply,
+            (_, reply) => filling.with_least_wait(reply),
         };
         let input = reply_input(*verb, run, (branch, filling.item()), reply, took_ms);
         let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });

@@ -37,7 +37,13 @@ impl Execution {
             view::add_calls(&mut view, plan);
         }
         let run = view::run(saved, live);
-        let attempts = run.map(|run| self.runs.table().attempts(run)).unwrap_or_default();
+        let mut attempts = run.map(|run| self.runs.table().attempts(run)).unwrap_or_default();
+        // A call that only waits for a worker is no attempt yet.
+        attempts.retain(|attempt| {
+            let branch = view.branches.get(usize::from(attempt.branch));
+            let waiting = branch.filter(|it| it.waits_for.is_some() && attempt.took_ms().is_none());
+            waiting.and_then(|it| self.awaited_worker(gid, &it.resource, attempt.branch)).is_none()
+        });
         Some(ViewWithAttempts { view, attempts })
     }
 

@@ -37,16 +37,15 @@ impl Execution {
                     .or_else(|| {
                         self.isolation.database_locks().waits_for(&view.gid, &branch.resource)
                     }),
-                _ => {
-                    known.and_then(|known| self.waits_in_lane(&view.gid, known, at)).or_else(|| {
-                        self.resources
-                            .get(&branch.resource)?
-                            .workers
-                            .as_ref()?
-                            .waits_for(&view.gid, at)
-                    })
-                }
+                _ => known.and_then(|known| self.waits_in_lane(&view.gid, known, at)),
             };
+            if let Some(worker) = self.awaited_worker(&view.gid, &branch.resource, at) {
+                branch.waits_for = Some(worker);
+                // To the machine its retry is under way, but that may wait for ever.
+                if known.is_some_and(|known| known.needs_operator(live, at).is_some()) {
+                    (branch.state, view.stuck) = (Stuck, true);
+                }
+            }
         }
         if live.voting.is_some() {
             view::add_turn(
@@ -63,6 +62,11 @@ impl Execution {
             }
             None => {}
         }
+    }
+
+    /// What the call of a branch waits for, if it is for a worker and none has it.
+    pub(super) fn awaited_worker(&self, gid: &str, resource: &str, at: Index) -> Option<String> {
+        self.resources.get(resource)?.workers.as_ref()?.waits_for(gid, at)
     }
 
     /// What an ordered delivery waits for, if it is not the first of its queue.

@@ -1,6 +1,10 @@
 //! Calls of functions in workers: `RUN /SAGA/VERSION/STEP`.
 
-use handfast_core::id::check_name;
+use handfast_core::{
+    id::check_name,
+    transaction::{Index, Known},
+    work::Work,
+};
 use handfast_wire as wire;
 
 /// The method of a call that a worker takes.
@@ -30,4 +34,28 @@ pub(crate) fn runs_function(branch: &wire::Branch) -> bool {
 
 pub(crate) fn is_function(call: &wire::Call) -> bool {
     call.call.split_once(' ').is_some_and(|(method, _)| method == RUN)
+}
+
+/// Whether workers take the calls of a branch.
+pub(crate) fn is_in_workers(known: &Known, at: Index) -> bool {
+    let planned = known.plan.as_ref().and_then(|plan| plan.branches.get(usize::from(at)));
+    planned.is_some_and(|it| matches!(&it.work, Work::Calls(calls) if calls.act.method == RUN))
+}
+
+/// The answer of a branch, as lists and logs show it. The answer of a service keeps its further
+/// lines, because its first may be only a `{`.
+pub(crate) fn without_stack<'a>(known: &Known, at: Index, answer: &'a str) -> &'a str {
+    if is_in_workers(known, at) { first_line(answer) } else { answer }
+}
+
+/// The same for a text that may quote the answer of one of these branches.
+pub(crate) fn quote_without_stack<'a>(branches: &[wire::BranchView], text: &'a str) -> &'a str {
+    let mut calls = branches.iter().flat_map(|branch| &branch.calls);
+    let has_function = calls.any(|it| it.call.split(' ').next() == Some(RUN));
+    if has_function { first_line(text) } else { text }
+}
+
+/// Of an exception: its type and the beginning of its message.
+pub(crate) fn first_line(text: &str) -> &str {
+    text.lines().next().unwrap_or_default()
 }

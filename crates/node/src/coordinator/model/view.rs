@@ -18,10 +18,11 @@ use handfast_core::{
     },
     work::{Param, Rows},
 };
+use handfast_log::Entry;
 use handfast_wire as wire;
 
-use super::functions::EXCEPTION_BYTES_MAX;
 use super::{
+    functions::{EXCEPTION_BYTES_MAX, first_line, is_in_workers},
     replies::{SERVICE_REFUSED, refusal_text},
     requests::Rejected,
 };
@@ -161,9 +162,12 @@ fn message(reason: &Reason) -> String {
     shortened(refusal_text(&reason.refusal.code, &reason.refusal.message), bytes_max)
 }
 
-/// The beginning of the reason of an abort, for a list.
-pub(crate) fn reason_in_brief(reason: &Reason) -> String {
-    shortened(message(reason), 256)
+/// The beginning of the reason of an abort, for a list. `entries` are the records of its run.
+pub(crate) fn reason_in_brief(reason: &Reason, entries: &[Entry]) -> String {
+    let has_function = |it: Known| (0..).take(it.branches.len()).any(|at| is_in_workers(&it, at));
+    let whole = message(reason);
+    let has_stack = whole.contains('\n') && stuck::saved(entries).known.is_some_and(has_function);
+    shortened(if has_stack { first_line(&whole).into() } else { whole }, 256)
 }
 
 /// Cuts a text to `bytes_max` bytes. An ellipsis at its end shows the cut.

@@ -9,6 +9,7 @@ use handfast_core::{
 };
 
 use super::troubles::pattern::pattern;
+use crate::coordinator::model::functions::without_stack;
 
 /// The stuck branches that were logged. There are no more of them than branches of open runs.
 #[derive(Default)]
@@ -21,7 +22,8 @@ impl StuckLog {
         let Some(at) = known.branches.get(usize::from(branch)) else { return };
         let Some(answer) = self.news(known.run, branch, &at.fate) else { return };
         // It may repeat the input, such as a card number, and many people read a log.
-        let (branch, resource, answer) = (&*at.name, &*at.resource, pattern(answer));
+        let answer = pattern(without_stack(known, branch, answer));
+        let (branch, resource) = (&*at.name, &*at.resource);
         tracing::warn!(
             gid,
             branch,

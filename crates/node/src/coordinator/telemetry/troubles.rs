@@ -30,7 +30,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::{pattern::pattern, waiting::WaitCounts};
 use super::positions::Positions;
-use crate::{coordinator::model::view, platform::partition_host::Partition};
+use crate::{
+    coordinator::model::{functions::without_stack, view},
+    platform::partition_host::Partition,
+};
 pub(crate) use waiting::WaitingRuns;
 
 /// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
@@ -233,7 +236,7 @@ fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingC
             (ConcernKind::Retrying, progress.last_answer.as_deref().filter(|_| fails)?)
         }
     };
-    Some((kind, &branch.resource, answer))
+    Some((kind, &branch.resource, without_stack(known, at, answer)))
 }
 
 /// The service that is asked whether its caller's local transaction has committed.

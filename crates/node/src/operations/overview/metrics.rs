@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -16,17 +17,17 @@ use prometheus_client::{
 };
 use tokio::sync::watch;
 
-use crate::platform::tasks::Tasks;
+use crate::{coordinator::workers::WorkerList, platform::tasks::Tasks};
 
 /// How long a scrape waits for its check. One that waits for a silent share serves the next scrape.
 const WAIT: Duration = Duration::from_secs(1);
 /// An older check tells nothing.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// Most series of one kind. Further concerns are summed in one that has only the kind.
-const SERIES_MAX: usize = 100;
+pub(super) const SERIES_MAX: usize = 100;
 
-/// All concerns, and how many parts could not be checked.
-type Findings = (Vec<Concern>, usize);
+/// All concerns, how many parts could not be checked, and the workers.
+type Findings = (Vec<Concern>, usize, Arc<WorkerList>);
 
 /// Runs one check at a time for the scrapes.
 pub(super) struct Scrapes {
@@ -65,6 +66,11 @@ impl Scrapes {
     }
 }
 
+/// Whether it is a name, or one with a version. The library does not escape labels.
+pub(super) fn is_label(name: &str) -> bool {
+    name.splitn(2, '@').all(|part| check_name(part).is_ok())
+}
+
 pub(super) fn register(
     concerns: &[Concern],
     unchecked: usize,
@@ -82,9 +88,8 @@ pub(super) fn register(
             ("saga", saga.as_ref()),
             ("projection", projection.as_ref()),
         ];
-        // The library does not escape labels.
         let label = |(label, name): (_, Option<&String>)| {
-            Some((label, name.filter(|name| check_name(name).is_ok())?.clone()))
+            Some((label, name.filter(|name| is_label(name))?.clone()))
         };
         let mut labels: Vec<_> = names.into_iter().filter_map(label).collect();
         let series = by_kind.entry(*kind).or_default();

@@ -6,7 +6,11 @@ use handfast_client::wire::{
     BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction, When,
 };
 
-use super::{against, call_lines, clean, is_rerun, soon, waiting, waits, was};
+use super::{
+    against, call_lines, clean,
+    functions::{is_function, last_exception, split_answer, stack_lines},
+    is_rerun, soon, waiting, waits, was,
+};
 use crate::{
     legacy::{failed_rule, not_called},
     output::relative,
@@ -24,6 +28,7 @@ pub fn lines(t: &Transaction, now_ms: u64) -> String {
     text.extend(next.map(|line| format!("  Next: {line}\n")));
     for b in t.branches.iter().filter(|b| b.state != BranchState::Stuck) {
         let _ = b.cure.iter().try_for_each(|cure| writeln!(text, "  {}: {}", b.name, clean(cure)));
+        text.extend(last_exception(b));
     }
     let stuck: Vec<_> = t.branches.iter().filter(|b| b.state == BranchState::Stuck).collect();
     for b in &stuck {
@@ -125,6 +130,10 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
     }
     Some(match (first, &b.waits_for, again) {
         (Some(first), ..) => format!("branch {name} is {doing} after {}.", first.name),
+        (None, Some(worker), _) if is_function(b) => {
+            let whose = if doing == "undone" { "the undo of " } else { "" };
+            format!("{whose}branch {name} waits for {}.", clean(worker))
+        }
         (None, Some(first), _) => format!("branch {name} is {doing} after {}.", clean(first)),
         (None, None, Some(at)) => format!("branch {name} is tried again {}.", relative(at, now_ms)),
         (None, None, None) => format!("branch {name} is being {doing} at {resource}."),
@@ -165,7 +174,10 @@ fn is_known_done(t: &Transaction, b: &BranchView) -> bool {
 fn last_answer(b: &BranchView) -> String {
     match (not_called(b), &b.last_answer) {
         (Some(why), _) => format!("  It cannot be called: {}\n", clean(why)),
-        (None, Some(answer)) => format!("  Its last answer: {}\n", clean(answer)),
+        (None, Some(answer)) => {
+            let (answer, stack) = split_answer(b, answer);
+            format!("  Its last answer: {}\n{}", clean(answer), stack_lines(stack))
+        }
         (None, None) => String::new(),
     }
 }
@@ -183,6 +195,8 @@ fn why_stuck(b: &BranchView, now_ms: u64) -> String {
     let mut text = format!("  Branch {} is STUCK and waits for a person", b.name);
     if let Some(at) = b.next_attempt_at_ms {
         let _ = write!(text, "; the next attempt comes {}", soon(at, now_ms));
+    } else if let Some(worker) = b.waits_for.as_ref().filter(|_| is_function(b)) {
+        let _ = write!(text, "; its next attempt waits for {}", clean(worker));
     }
     text.push_str(".\n");
     text.push_str(&last_answer(b));
@@ -216,9 +230,16 @@ fn may_retry_help(t: &Transaction, b: &BranchView) -> bool {
     not_called(b).is_none() && !is_forgotten && !b.wait
 }
 
+fn when_to_retry(b: &BranchView) -> String {
+    match is_function(b) {
+        true => "its function is corrected".into(),
+        false => format!("{} works again", b.resource),
+    }
+}
+
 /// A stuck branch, and the commands that apply, ready to copy.
 fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
-    let (gid, BranchView { name, resource, id, .. }) = (&t.gid, b);
+    let (gid, BranchView { name, id, .. }) = (&t.gid, b);
     let is_decided = !matches!(t.state, State::Running | State::Preparing | State::Held);
     let resolve = |seen: &str| format!("resolve {gid} {name} {seen} --reason '…'");
     let whole = format!("edit {gid} --branch-file FILE --reason '…'");
@@ -228,7 +249,7 @@ fn stuck_branch(t: &Transaction, b: &BranchView, now_ms: u64) -> String {
         let when = if rule == "until" { "give another time" } else { "give another condition" };
         word(when, format!("edit {gid} {name} --{rule} '…' --reason '…'"));
     } else if may_retry_help(t, b) {
-        word(&format!("{resource} works again"), format!("retry {gid} {name}"));
+        word(&when_to_retry(b), format!("retry {gid} {name}"));
     }
     match b.kind {
         BranchKind::Step if b.wait => word("go on without it", resolve("--done")),
@@ -307,6 +328,7 @@ fn edits_of_step(
         _ if b.calls.iter().any(|call| call.call.starts_with("PUBLISH ")) => {
             ("send other commands", whole)
         }
+        _ if is_function(b) => ("run other functions", whole),
         true => (when, edit(calls)),
         false => ("run other statements", whole),
     };

@@ -9,7 +9,7 @@ use handfast_core::{
 use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
 use crate::{
-    coordinator::model::checks::described_responses,
+    coordinator::model::{checks::described_responses, functions::is_in_workers},
     platform::stored_texts::{self, FailureKind},
 };
 
@@ -22,7 +22,9 @@ pub(super) fn voting(voter: &Voter, id: String) -> BranchView {
 pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> BranchView {
     let branch = &known.branches[usize::from(at)];
     let mut view = bare(&branch.name, &branch.resource, id, known.branch_state(live, at));
-    view.attempts = live.progress.get(usize::from(at)).map_or(0, Progress::calls);
+    // The only unsent call of a function is one that has waited for a worker.
+    let attempts = |it: &Progress| if is_in_workers(known, at) { it.tries } else { it.calls() };
+    view.attempts = live.progress.get(usize::from(at)).map_or(0, attempts);
     let answer = known.last_answer(live, at);
     view.last_answer = answer.map(String::from);
     view.not_called = answer.and_then(|it| FailureKind::NotCalled.read(it)).map(String::from);

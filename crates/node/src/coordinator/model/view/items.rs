@@ -5,6 +5,7 @@ use handfast_participants::service::item_id;
 use handfast_wire::{FailedItem, ItemsView, RawJson};
 
 use super::stuck::short_answer;
+use crate::coordinator::model::functions::without_stack;
 
 /// The most failed items that a view lists.
 const FAILURES_MAX: usize = 100;
@@ -41,6 +42,7 @@ pub(super) fn view(known: &Known, live: &Live, at: Index, id: &str) -> Option<It
     let is_open = known.decision.is_none() || known.is_pending(at);
     for (index, progress) in calls.filter(|_| is_open).into_iter().flat_map(|it| it.open()) {
         let Some(answer) = &progress.last_answer else { continue };
+        let answer = without_stack(known, at, answer);
         add(&mut view, &|| {
             let mut failed = failure(index);
             (failed.attempts, failed.last_answer) = (progress.calls(), Some(short_answer(answer)));

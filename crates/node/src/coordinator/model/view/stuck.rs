@@ -5,6 +5,7 @@ use handfast_log::Entry;
 use handfast_wire::StuckAt;
 
 use super::shortened;
+use crate::coordinator::model::functions::without_stack;
 
 /// Longest answer in a list, which may have hundreds of lines on a page.
 const ANSWER_BYTES_MAX: usize = 256;
@@ -27,7 +28,7 @@ pub(crate) fn stuck_at(known: &Known, live: &Live) -> Vec<StuckAt> {
         Some(StuckAt {
             branch: Some(branch.name.clone()),
             resource: branch.resource.clone(),
-            last_answer: short_answer(answer),
+            last_answer: short_answer(without_stack(known, at, answer)),
         })
     };
     let branches = (0..).zip(&known.branches).filter_map(branch);

@@ -14,7 +14,10 @@ use handfast_wire::{self as wire, BranchKind, BranchState};
 
 use super::message;
 use crate::{
-    coordinator::model::attempts::{Attempt, CallKind},
+    coordinator::model::{
+        attempts::{Attempt, CallKind},
+        functions::quote_without_stack,
+    },
     platform::stored_texts::IN_PROGRESS,
 };
 
@@ -241,7 +244,8 @@ fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -
     match decision {
         Decision::Commit => Line::of("decided to commit", None, all),
         Decision::Abort(reason) => {
-            let detail = format!("{}; {all}", message(reason));
+            let detail =
+                format!("{}; {all}", quote_without_stack(&view.branches, &message(reason)));
             Line::of("decided to abort", None, detail.trim_end_matches("; "))
         }
     }
@@ -389,12 +393,14 @@ fn asked_then(view: &wire::Transaction, attempt: &Attempt) -> wire::TimelineEntr
         Some(ms) => format!(", took {ms} ms"),
         None => ", not answered yet".into(),
     };
-    if let Some(fault) = &attempt.answer {
+    let own = branch.map(std::slice::from_ref).unwrap_or_default();
+    let answer = attempt.answer.as_deref().map(|answer| quote_without_stack(own, answer));
+    if let Some(fault) = answer {
         detail += &format!(": {fault}");
     }
     let mut fields = wire::CallAttempt::default();
     (fields.call, fields.took_ms) = (attempt.call.name().into(), attempt.took_ms());
-    fields.answer = attempt.answer.as_deref().map(String::from);
+    fields.answer = answer.map(String::from);
     fields.in_progress = attempt.answer.as_deref() == Some(IN_PROGRESS);
     wire::TimelineEntry {
         at_ms: attempt.at_ms,
