@@ -30,6 +30,7 @@ mod proof;
 mod reference;
 mod released;
 mod restore;
+mod route_retries;
 mod saga;
 mod saga_test;
 mod schema;
@@ -42,6 +43,7 @@ mod status;
 mod stream;
 mod tx;
 mod usage;
+mod workers;
 
 use std::process::{Command, Output};
 
