@@ -2030,6 +2030,15 @@ export type Overview = {
   verdict: Verdict;
 };
 
+/** The state of a node at a glance, with its workers. */
+export type OverviewWithWorkers = (Overview) & ({
+  /**
+   * The workers and calls of each version of a saga that has any, the longest wait first. At
+   * most 100.
+   */
+  workers?: Array<WorkerQueue>;
+});
+
 /** An earlier holder of a lock. */
 export type PastHolder = {
   /** `released`, `lost` or `taken_away`. */
@@ -2440,7 +2449,7 @@ export type ResourceLoad = {
 /** Selects responses of a service. */
 export type ResponseRule = number | string;
 
-/** What the responses to a call mean. A response that no rule matches has its usual meaning. */
+/** What the responses to a call mean. A response that no rule matches has its usual meaning, but a 2xx is unknown if a condition of `done` is about such responses. */
 export type Responses = {
   /** The call has succeeded. */
   done?: Array<ResponseRule>;
@@ -3367,6 +3376,146 @@ export type When = "committed" | "aborted";
 
 /** What happens if the undo of a step needs the step's output, and that never came. */
 export type WithoutOutput = "wait" | "continue";
+
+/** A function to run. */
+export type WorkerCall = {
+  /** Which try it is since the node started, from 1. */
+  attempt: number;
+  /** The function's arguments, as JSON. */
+  body: string;
+  /** The id of the branch or item. */
+  branch: string;
+  /** The run. */
+  gid: string;
+  /** The other headers that a service would get, such as `traceparent`. */
+  headers: Record<string, string>;
+  /** Names this attempt in renewals and in its result. */
+  lease: string;
+  /** The saga's name. */
+  saga: string;
+  /** The function's name. */
+  step: string;
+  /** How long the function may run. */
+  timeout_ms: number;
+  /** `do` or `undo`. */
+  verb: string;
+  /** Its version. */
+  version: number;
+};
+
+/** What a function has raised. */
+export type WorkerException = {
+  /** Its message. */
+  message?: string;
+  /** Its stack, as the language prints it. */
+  stack?: string;
+  /** Its class or type. */
+  type?: string;
+};
+
+/** One worker. */
+export type WorkerLine = {
+  /** How many functions it can run at once. */
+  capacity: number;
+  /** Its name. */
+  name: string;
+  /** Its resource. */
+  resource: string;
+  /** How many calls it has now. */
+  running: number;
+  /** The sagas that it has, such as `order@1`. */
+  sagas: Array<string>;
+  /** It takes no more calls. */
+  stopping: boolean;
+};
+
+/** The workers, and the calls that wait for them. */
+export type WorkerList = {
+  /** The versions of sagas that have workers or calls, by resource and name. */
+  queues: Array<WorkerQueue>;
+  /** What is missing, because a node did not answer. */
+  unchecked?: string;
+  /** Those that have sent a request within a lease's time, by resource and name. */
+  workers: Array<WorkerLine>;
+};
+
+/** The response to a worker. */
+export type WorkerOrders = {
+  /** The functions to run. */
+  calls: Array<WorkerCall>;
+  /** A lease ends so long after its last renewal. */
+  lease_ms: number;
+  /** The leases of results that could not be taken now. All other results are settled. */
+  send_again: Array<string>;
+  /** The running functions that should stop. */
+  stop: Array<WorkerStop>;
+};
+
+/** What has happened to a call in a worker. */
+export type WorkerOutcome = "done" | "refused" | "failed" | "not_started";
+
+/** A worker's request: it reports results, renews leases, and takes calls. */
+export type WorkerPoll = {
+  /** How many functions it can run at once. */
+  capacity?: number;
+  /** The results of functions that have ended. */
+  results?: Array<WorkerResult>;
+  /** The leases of the functions that run. */
+  running?: Array<string>;
+  /** The sagas whose functions it has, such as `order@1`. */
+  sagas?: Array<string>;
+  /** The time since it sent the last request with `running` that got a response. */
+  silent_ms?: number;
+  /** It takes no more calls. */
+  stopping?: boolean;
+  /** How many calls it wants now. */
+  take?: number;
+  /** How long to wait if there is nothing to tell. The node waits a quarter of a lease at most. */
+  wait_ms?: number;
+  /** A name that is new for each start of the worker: 1 to 64 letters, digits and `. _ - :`. */
+  worker: string;
+};
+
+/** The calls of one version of a saga. */
+export type WorkerQueue = {
+  /** For how long the oldest of these has waited, on this node; 0 if there is none. */
+  oldest_waiting_ms: number;
+  /** Its resource. */
+  resource: string;
+  /** How many calls workers have now. */
+  running: number;
+  /** Such as `order@1`. */
+  saga: string;
+  /** How many calls wait. */
+  waiting: number;
+  /** How many workers take its calls. */
+  workers: number;
+};
+
+/** How a function has ended. */
+export type WorkerResult = {
+  /** The output or the refusal, as JSON. */
+  body?: string;
+  /** Why it has failed. */
+  exception?: WorkerException;
+  /** The lease of its call. */
+  lease: string;
+  /** Whether a function that refuses may have had an effect. */
+  needs_undo?: boolean;
+  /** What has happened. */
+  outcome: WorkerOutcome;
+};
+
+/** A running function that should stop. */
+export type WorkerStop = {
+  /** The lease of its call. */
+  lease: string;
+  /** Why. */
+  reason: WorkerStopReason;
+};
+
+/** Why a function should stop. */
+export type WorkerStopReason = "aborted" | "timeout" | "lost";
 
 /** What a branch does before and after the decision, as requests and definitions write it. */
 export type WrittenKind = "prepare" | "step" | "deliver" | "wait";
