@@ -27,7 +27,7 @@ it("every page works, and shows nothing outside the scope", { role: null }, asyn
   });
   const lists = ["sagas", "locks", "keys", "streams", "groups", "flows", "projections"];
   const others = ["transactions", "transactions/order-2001", "streams?view=events", "search?q=e"];
-  for (const route of [...lists, ...others, "", "sagas/order"]) {
+  for (const route of [...lists, ...others, "", "workers", "sagas/order"]) {
     await tab.open(`/${route}`);
     await tab.settled();
   }

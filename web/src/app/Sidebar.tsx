@@ -8,6 +8,7 @@ const SECTIONS: { section: string; label: string; icon: IconName; under?: string
   { section: "", label: "Overview", icon: "pulse" },
   { section: "transactions", label: "Transactions", icon: "exchange", under: "Coordination" },
   { section: "sagas", label: "Sagas", icon: "steps" },
+  { section: "workers", label: "Workers", icon: "inbox" },
   { section: "locks", label: "Locks", icon: "lock" },
   { section: "keys", label: "Keys", icon: "key" },
   { section: "streams", label: "Streams", icon: "layers", under: "Events" },

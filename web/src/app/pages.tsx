@@ -14,6 +14,7 @@ import { StreamPage } from "../pages/stream";
 import { StreamsPage } from "../pages/streams";
 import { TransactionPage } from "../pages/transaction";
 import { TransactionsPage } from "../pages/transactions";
+import { WorkersPage } from "../pages/workers";
 import { href, type Route } from "../router";
 import { Card, Empty, PageHeader } from "../ui";
 
@@ -27,6 +28,8 @@ export function pageOf({ section, name }: Route): ComponentChildren {
       return name ? <TransactionPage gid={name} /> : <TransactionsPage />;
     case "sagas":
       return name ? <SagaPage name={name} /> : <SagasPage />;
+    case "workers":
+      return <WorkersPage />;
     case "locks":
       return <LocksPage />;
     case "keys":

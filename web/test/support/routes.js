@@ -6,6 +6,7 @@ export const PAGES = {
   "/transactions/transfer-held": "debit",
   "/sagas": "refund",
   "/sagas/order": "reserve",
+  "/workers": "No worker is running",
   "/locks": "jobs/nightly-report",
   "/keys": "51c7d2aa-unknown",
   "/streams": "order-1003",

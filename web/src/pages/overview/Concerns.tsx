@@ -34,6 +34,15 @@ const KINDS: Record<Concern["kind"], [string, Tone, IconName, string]> = {
   projection_behind: ["Behind", "warn", "clock", "is behind"],
 };
 
+/** Whether the calls of a saga wait, because it has no workers or too few. */
+const isOfWorkers = ({ kind, saga }: Concern) =>
+  saga != null && (kind === "down" || kind === "overloaded");
+
+function WorkersTitle({ concern: { kind, saga, count: calls } }: { concern: Concern }) {
+  const what = kind === "down" ? `No worker has ${saga}` : `The workers of ${saga} are behind`;
+  return <a href={href("workers")}>{`${what}: ${plural(calls, "call waits", "calls wait")}`}</a>;
+}
+
 function Title({ concern }: { concern: Concern }) {
   const { kind, filter, resource, group, flow, saga, projection } = concern;
   const says = KINDS[kind][3];
@@ -108,7 +117,7 @@ function Row({ concern, onDone }: { concern: Concern; onDone: () => void }) {
       </Badge>
       <div class="overview-what">
         <strong>
-          <Title concern={concern} />
+          {isOfWorkers(concern) ? <WorkersTitle concern={concern} /> : <Title concern={concern} />}
         </strong>
         {kind === "loss" || kind === "unknown_keys" ? (
           <span>{concern.error}</span>
@@ -130,7 +139,7 @@ function Row({ concern, onDone }: { concern: Concern; onDone: () => void }) {
             {more > 0 && examples.length > 0 && <span>and {count(more)} more</span>}
           </div>
         )}
-        {(kind === "down" || kind === "unfit") && resource && (
+        {(kind === "down" || kind === "unfit") && resource && !concern.saga && (
           <CommandLine words={["resource", "check", resource]} />
         )}
         {kind === "loss" && <CommandLine words={["loss", "status"]} />}

@@ -3,7 +3,7 @@ import { href } from "../../router";
 import { Badge, Card, type Column, count, duration, StateBadge, Table } from "../../ui";
 
 /** Nothing is ever prepared at resources of these kinds. */
-const UNPREPARED = ["service", ...BROKERS];
+const UNPREPARED = ["service", "worker", ...BROKERS];
 
 const NONE = <span class="muted">–</span>;
 

@@ -12,6 +12,7 @@ function summary({ counts, concerns, resources, unchecked }: Overview): string {
   const total = (...kinds: string[]) =>
     concerns.filter(({ kind }) => kinds.includes(kind)).reduce((sum, one) => sum + one.count, 0);
   const many = (wanted: string) => concerns.filter(({ kind }) => kind === wanted).length;
+  const withoutWorker = concerns.filter(({ kind, saga }) => kind === "down" && saga);
   const up = resources.filter(({ resource }) => resource.health === "up").length;
   const part = (value: number, one: string, many: string) =>
     value > 0 ? [plural(value, one, many)] : [];
@@ -25,6 +26,7 @@ function summary({ counts, concerns, resources, unchecked }: Overview): string {
     ...part(total("failing_runs"), "transaction has failed", "transactions have failed"),
     ...part(total("failing_requests"), "request has failed", "requests have failed"),
     ...part(many("group_behind"), "group is behind", "groups are behind"),
+    ...part(withoutWorker.length, "saga has no worker", "sagas have no worker"),
     ...(concerns.some(({ kind }) => kind === "loss") ? ["a loss holds work back"] : []),
     ...(concerns.length + unchecked.length === 0 ? ["Nothing is stuck or keeps failing"] : []),
     `${up} of ${plural(resources.length, "resource")} up`,

@@ -2,6 +2,7 @@
 import { type ClusterStatus, useLive } from "../../api";
 import { useScope } from "../../api/login";
 import { Loaded, PageHeader } from "../../ui";
+import { Queues } from "../workers/Queues";
 import { Charts } from "./Charts";
 import { Concerns } from "./Concerns";
 import { useOverview } from "./history";
@@ -29,6 +30,7 @@ export function OverviewPage() {
             <Concerns overview={overview} onDone={live.refresh} />
             <Stages overview={overview} />
             <Resources resources={overview.resources} />
+            {overview.workers && <Queues all={overview.workers} />}
             {overview.subscriptions && <Subscriptions all={overview.subscriptions} />}
             {!scope && <Charts overview={overview} />}
           </>

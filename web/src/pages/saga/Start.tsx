@@ -4,6 +4,7 @@ import { CommandLine, words } from "../../actions";
 import { path, type SagaDefinition, stringifyJson, type Transaction, useLive } from "../../api";
 import { href } from "../../router";
 import { Button, Card, ErrorState, Field, Notice, Segments, StateBadge } from "../../ui";
+import { splitStack } from "../transaction/facts";
 import { faultsOf } from "./draft";
 import { Control, Members } from "./Fields";
 import { type Input, useInput } from "./useInput";
@@ -25,7 +26,7 @@ function Started({ gid }: { gid: string }) {
         {run && <StateBadge state={run.state} />}
         {run?.stuck && <StateBadge state="stuck" />}
       </span>
-      {run?.reason && <p>{run.reason.message}</p>}
+      {run?.reason && <p>{splitStack(run.branches ?? [], run.reason.message)[0]}</p>}
     </Notice>
   );
 }

@@ -7,14 +7,14 @@ import { directPredecessors } from "../../ui/graphLayout";
 import { clock, Code, duration, Json, KeyValues, timestamp } from "../../ui";
 import { type Attempt, isSameAnswer, runsOf } from "./attempts";
 import { Calls } from "./Calls";
-import { bareAnswer, branchesOf, isOnAbort, signalsOf } from "./facts";
+import { attemptCounts, bareAnswer, branchesOf, isFunction, isOnAbort, signalsOf } from "./facts";
 import { FailedItems, sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
 import { Sentence } from "./Sentence";
 
-function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
+function Attempts({ branch, attempts }: Pick<Props, "branch" | "attempts">) {
   const runs = runsOf(attempts, (one) => JSON.stringify([one.verb, one.result, one.answer]));
   return (
     <ol class="tx-attempts">
@@ -39,7 +39,13 @@ function Attempts({ attempts }: { attempts: readonly Attempt[] }) {
                 <MarkBadge mark={mark}>{result}</MarkBadge>
                 <span class="muted small">{notes.filter(Boolean).join(" · ")}</span>
               </div>
-              {answer && !isRepeated && <LongText text={bareAnswer(answer)} />}
+              {answer &&
+                !isRepeated &&
+                (isFunction(branch) && answer.includes("\n") ? (
+                  <Code block text={answer} />
+                ) : (
+                  <LongText text={bareAnswer(answer)} />
+                ))}
             </div>
           </li>
         );
@@ -52,6 +58,7 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
   const { resource, id, output, output_json: exact, last_answer: answer } = branch;
   const first = waitsFor(tx, branch);
+  const attempts = attemptCounts(tx, branch)?.replace(" attempts", "") ?? branch.attempts;
   const refusal = branch.refusal ?? (tx.reason?.branch === branch.name ? tx.reason : undefined);
   return (
     <KeyValues
@@ -74,10 +81,7 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
         ["Waits for", first && <Sentence text={first} />],
         ["Since", branch.waiting && timestamp(branch.waiting.since_ms)],
         ["Until", branch.waiting?.until_ms && timestamp(branch.waiting.until_ms)],
-        [
-          "Attempts",
-          branch.attempts ? `${branch.attempts} (a restart of the node counts anew)` : undefined,
-        ],
+        ["Attempts", attempts ? `${attempts} (a restart of the node counts anew)` : undefined],
         ["Last answer", answer && <Code block text={bareAnswer(answer)} />],
         ["Cure", branch.cure && <Sentence text={branch.cure} />],
         ["Warning", branch.warning && <Sentence text={branch.warning} />],
@@ -117,7 +121,7 @@ export function BranchDetails({ tx, branch, attempts, onDone }: Props) {
         <div class="stack">
           <TransactionActions transaction={tx} branch={branch.name} onDone={onDone} />
           <Facts tx={tx} branch={branch} />
-          {attempts.length > 0 && <Attempts attempts={attempts} />}
+          {attempts.length > 0 && <Attempts branch={branch} attempts={attempts} />}
         </div>
         <Calls tx={tx} branch={branch} />
       </div>

@@ -2,12 +2,21 @@
 
 import { useEffect, useState } from "preact/hooks";
 import type { BranchView, Transaction } from "../../api";
-import { Button, Card, Empty, Icon, plural } from "../../ui";
+import { Button, Card, Empty, Icon } from "../../ui";
 import { type Attempt, attemptsOf } from "./attempts";
 import { BranchDetails } from "./BranchDetails";
 import { BranchGraph } from "./BranchGraph";
 import { Countdown } from "./Countdown";
-import { branchesOf, dueVerb, isAgainst, isOver, kindOf, placeOf, stays } from "./facts";
+import {
+  attemptCounts,
+  branchesOf,
+  dueVerb,
+  isAgainst,
+  isOver,
+  kindOf,
+  placeOf,
+  stays,
+} from "./facts";
 import { sumOf } from "./Items";
 import { MarkBadge } from "./Mark";
 import { waitsFor } from "./next";
@@ -62,7 +71,8 @@ function Note({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   }
   const sum = sumOf(tx, branch);
   if (sum) return <span title={sum}>{sum}</span>;
-  return (branch.attempts ?? 0) > 1 ? <span>{plural(branch.attempts ?? 0, "attempt")}</span> : null;
+  const attempts = attemptCounts(tx, branch);
+  return attempts ? <span>{attempts}</span> : null;
 }
 
 interface LineProps {

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import type { TimelineEntry, Transaction } from "../../api";
 import { Button, Card, clock, type Column, duration, Empty, Table, timestamp } from "../../ui";
 import { askedIn, type Attempt, markOf, runsOf, timelineOf } from "./attempts";
-import { bareAnswer } from "./facts";
+import { bareAnswer, branchesOf, splitStack } from "./facts";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
 
@@ -83,7 +83,11 @@ const COLUMNS: Column<Line>[] = [
 
 export function History({ tx }: { tx: Transaction }) {
   const [isAll, setAll] = useState(false);
-  const lines = linesOf(timelineOf(tx));
+  const withoutStack = (entry: TimelineEntry) => {
+    const own = branchesOf(tx).filter(({ name }) => name === entry.branch);
+    return entry.detail ? { ...entry, detail: splitStack(own, entry.detail)[0] } : entry;
+  };
+  const lines = linesOf(timelineOf(tx).map(withoutStack));
   const earlier = isAll ? 0 : Math.max(0, lines.length - LINES);
   const isInMemory = lines.some(({ entry }) => entry.position === undefined);
   return (

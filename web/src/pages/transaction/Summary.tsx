@@ -2,10 +2,10 @@
 
 import type { AbortReason, BranchView, Transaction } from "../../api";
 import { href } from "../../router";
-import { Icon, lookOf } from "../../ui";
+import { Code, Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
-import { bareAnswer, branchesOf, dueVerb, named, nameList, stays } from "./facts";
+import { bareAnswer, branchesOf, dueVerb, named, nameList, splitStack, stays } from "./facts";
 import { sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
@@ -23,16 +23,18 @@ function Cure({ text }: { text: string }) {
   );
 }
 
-function Reason({ reason }: { reason: AbortReason }) {
+function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
+  const [message, stack] = splitStack(branchesOf(tx), reason.message);
   return (
     <>
       <p>
         <Sentence
           text={reason.branch ? `Aborted because of ${named(reason.branch)}: ` : "Aborted: "}
         />
-        <LongText text={bareAnswer(reason.message)} />
+        <LongText text={bareAnswer(message)} />
         <span class="muted mono small">[{reason.code}]</span>
       </p>
+      {stack && <Code block text={stack} />}
       {reason.cure && <Cure text={reason.cure} />}
       {reason.retryable && <p class="muted">The same work may succeed under a new gid.</p>}
     </>
@@ -47,6 +49,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
   const repeated = dueVerb(tx, first) === "poll" ? "being polled" : "being retried";
   const stands = `${verb} ${how ?? repeated}`;
   const notCalled = first.not_called;
+  const [answer, stack] = splitStack([first], first.last_answer ?? "");
   const lead = first.state === "heuristic" ? "Found" : "Last answer";
   return (
     <>
@@ -57,7 +60,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
           />
         </strong>{" "}
         {notCalled ? "It cannot be called" : lead}:{" "}
-        <LongText text={notCalled ?? bareAnswer(first.last_answer ?? "")} />
+        <LongText text={notCalled ?? bareAnswer(answer)} />
         {first.state === "stuck" && (
           <a
             class="small nowrap"
@@ -67,6 +70,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
           </a>
         )}
       </p>
+      {stack && <Code block text={stack} />}
       {branches.length === 1 && first.items && <p class="muted">It has {sumOf(tx, first)}.</p>}
       {first.cure && <Cure text={first.cure} />}
     </>
@@ -109,7 +113,7 @@ function Why({ tx }: { tx: Transaction }) {
             <LongText text={bareAnswer(asked)} />
           </p>
         )}
-        {tx.reason && <Reason reason={tx.reason} />}
+        {tx.reason && <Reason tx={tx} reason={tx.reason} />}
       </dd>
     </div>
   );

@@ -55,6 +55,26 @@ export const isAgainst = (tx: Transaction, branch: BranchView): boolean =>
     tx.state === "mixed" &&
     declaredDone(tx, branch) === (decisionOf(tx) === (isOnAbort(branch) ? "commit" : "abort")));
 
+/** Whether the calls of a branch are functions in workers. */
+export const isFunction = (branch: BranchView): boolean =>
+  branch.calls?.some(({ call }) => call.startsWith("RUN ")) ?? false;
+
+/** A text without the stack that it has if it quotes a function of these branches; and the stack. */
+export function splitStack(branches: readonly BranchView[], text: string): [string, string] {
+  const end = branches.some(isFunction) ? text.indexOf("\n") : -1;
+  return end < 0 ? [text, ""] : [text.slice(0, end), text.slice(end + 1)];
+}
+
+/** The attempts of a branch. For an undone step, `attempts` has those of its undo. */
+export function attemptCounts(tx: Transaction, branch: BranchView): string | undefined {
+  const { attempts = 0, name } = branch;
+  const ofDo =
+    tx.timeline?.filter((it) => it.branch === name && it.call === "do").pop()?.tries ?? 0;
+  if (!tx.reason || ofDo < 2) return attempts > 1 ? `${attempts} attempts` : undefined;
+  const isOfUndo = dueVerb(tx, branch) === "undo" || was(tx, branch, "undone");
+  return `${ofDo} attempts${isOfUndo && attempts > 1 ? `, and ${attempts} of its undo` : ""}`;
+}
+
 /** An answer without the words that a label beside it already says. */
 export const bareAnswer = (answer: string): string => answer.replace(/^it answered /, "");
 

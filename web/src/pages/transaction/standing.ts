@@ -6,6 +6,7 @@ import {
   decisionOf,
   declaredDone,
   isAgainst,
+  isFunction,
   isOnAbort,
   isPolled,
   isRerun,
@@ -19,7 +20,8 @@ export type Standing = readonly [label: string, mark: Mark];
 
 function working(tx: Transaction, branch: BranchView): Standing {
   if (branch.session) return ["Not checked yet", "working"];
-  if (branch.waits_for) return ["Waits its turn", "working"];
+  if (branch.waits_for)
+    return [isFunction(branch) ? "Waits for a worker" : "Waits its turn", "working"];
   if (isPolled(tx, branch)) return ["Being polled", "working"];
   if (branch.last_answer) return ["Retrying", "working"];
   return [branch.kind === "step" ? "Being done" : "No vote yet", "working"];
