@@ -193,17 +193,17 @@ suite("with a node", () => {
   });
 
   test("an output that is too long never becomes a value", async () => {
-    const undone: string[] = [];
+    const undone: unknown[] = [];
     const work = () => "x".repeat(300_000);
     const long = saga("long", V1)
-      .external("read", { do: work, undo: ({ output }) => void undone.push(typeof output) })
+      .external("read", { do: work, undo: ({ output }) => void undone.push(output) })
       .external("unread", { do: work, undo: () => void undone.push("unread") })
       .wait("check", { require: "!input.refuses" });
     await node.worker(long, QUIET);
     const run = await hf.saga(long, { input: { refuses: false } });
     assert.throws(() => run.output("read"), /too long to keep/);
     await assert.rejects(hf.saga(long, { gid: "long", input: { refuses: true } }));
-    assert.deepEqual([(await node.settle("long")).stuck, undone], [true, ["unread"]]);
+    assert.deepEqual([(await node.settle("long")).state, undone], ["aborted", ["unread", null]]);
   });
 
   test("a timeout cancels a function, which is done if it returns all the same", async () => {
