@@ -42,7 +42,8 @@ const ROLE_TESTS: [&str; 3] = ["ClusterRole::", ".members()", ".spread.share()"]
 
 /// The files that may do that. Others let `Role` route for them, or get their implementation from
 /// `lifecycle/roles.rs`.
-const KNOW_THE_ROLE: [&str; 12] = [
+const KNOW_THE_ROLE: [&str; 13] = [
+    "coordinator/api/workers.rs",
     "coordinator/lifecycle/roles.rs",
     "coordinator/recovery/ended.rs",
     "coordinator/recovery/inquiries.rs",

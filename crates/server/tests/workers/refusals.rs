@@ -4,7 +4,7 @@ use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{POLL, World, step};
+use super::{POLL, World, shows, step};
 use crate::{
     pauses::Pauses,
     requests::{Answer, nowhere},
@@ -35,6 +35,24 @@ async fn what_does_not_fit_is_refused() {
     ] {
         assert_eq!(world.post(path, &body).await.code(), code, "{path} {body}");
     }
+}
+
+#[tokio::test]
+async fn runs_that_no_worker_takes_leave_room_for_others() {
+    let world = World::new(&[("open_max", "4")]);
+    let mut code = String::new();
+    for number in 0..40 {
+        let gid = format!("g{number}");
+        let run = json!({ "gid": gid, "wait": "none", "input": {},
+            "branches": [step("a", json!({}))] });
+        let answer = world.post("/v1/transactions", run).await;
+        if answer.status.as_u16() != 202 {
+            code = format!("{}: {}", answer.code(), answer.body["detail"]);
+            break;
+        }
+        shows(&world, &gid, |it| it["branches"][0]["waits_for"].is_string()).await;
+    }
+    assert!(code.starts_with("busy: \"`workers` is down or behind"), "{code}");
 }
 
 #[tokio::test]

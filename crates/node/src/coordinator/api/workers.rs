@@ -1,7 +1,7 @@
 //! The requests of workers, and the list of them.
 //!
-//! A call waits at the holder of its run. In a spread cluster, the node that gets a worker's request
-//! therefore brings a part of it to each share: see [`shares`].
+//! A call waits at the holder of its run. In a spread cluster, the node that gets a worker's
+//! request therefore brings a part of it to each share: see [`shares`].
 
 pub(super) mod shares;
 
@@ -55,10 +55,10 @@ impl Scoped<'_> {
         permit: &dyn Permit,
     ) -> Result<WorkerOrders, Problem> {
         self.scope.check_resource("resource", resource)?;
+        self.api.role.ownership().check_for_open_work().await?;
         let (api, workers) = (self.api, self.api.workers(resource)?);
         let lease = workers.lease();
         check(&poll)?;
-        api.role.ownership().check_for_open_work().await?;
         let over_at = Instant::now() + Duration::from_millis(poll.wait_ms).min(lease / 4);
         let (at, mut share, mut is_waiting) = ((resource, self.scope), None, false);
         let mut rounds = 0..ROUNDS_MAX;

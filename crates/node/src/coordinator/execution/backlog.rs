@@ -53,6 +53,11 @@ impl Execution {
         if resource.is_down() || self.queues(resource).calls.is_full() {
             return true;
         }
+        if let Some(workers) = &resource.workers
+            && workers.queued() > self.runs.table().backlog_min()
+        {
+            return true;
+        }
         // A service that answers with errors is not down, and its calls wait in timers.
         let mut counted = resource.backlog.lock();
         let recent = counted.filter(|(at, _)| at.elapsed() < COUNT_EVERY);

@@ -250,7 +250,7 @@ fn start_of(log: &dyn NodeLog) -> Start {
     Start { number: log.epoch(), log: log.id(), after_loss }
 }
 
-/// Opens the configured resources, and adds the event store, the caller's participants and `workers`.
+/// Opens the configured resources, and adds the node's own and the caller's participants.
 fn open_resources(
     store: Option<NewResource>,
     (configured, mut brokers): (Vec<Settings>, Brokers),

@@ -37,6 +37,7 @@ use self::{
 use crate::{
     config::Scope,
     coordinator::role::Role,
+    platform::cluster::ownership::Ownership,
     problem::{Problem, codes},
 };
 
@@ -137,15 +138,19 @@ impl Workers {
         let ownership = role.ownership().clone();
         role.tasks().spawn(async move {
             ownership.until_active().await;
-            self.keep_time().await;
+            self.keep_time(&ownership).await;
         });
     }
 
-    /// It counts its own sleeps, so a node that was paused ends no lease for that.
-    async fn keep_time(&self) {
+    /// It counts only time in which a worker could renew its leases: none while the node is paused,
+    /// or while its store is away.
+    async fn keep_time(&self, ownership: &Ownership) {
         let (tick, lease_ms) = (self.lease / TICKS, self.lease.as_millis() as u64);
         loop {
             tokio::time::sleep(tick).await;
+            if ownership.check_for_open_work().await.is_err() {
+                continue;
+            }
             self.change(None, |State { table, workers, polls }| {
                 table.pass(tick.as_millis() as u64);
                 workers.retain(|_, worker| table.now() <= worker.seen_at + lease_ms);
@@ -162,6 +167,15 @@ impl Workers {
     pub(crate) fn keep(&self, gid: &Arc<str>, branch: Arc<str>, reply: Reply) {
         let returned = Returned { reply, needs_undo: false };
         self.change(None, |state| state.table.keep(gid, branch, returned));
+    }
+
+    pub(crate) fn has_kept(&self, gid: &str, branch: &str) -> bool {
+        self.state.lock().table.has_kept(gid, branch)
+    }
+
+    /// How many calls lack only a worker.
+    pub(crate) fn queued(&self) -> usize {
+        self.state.lock().table.queued()
     }
 
     pub(crate) fn recall(&self, gid: &Arc<str>) {

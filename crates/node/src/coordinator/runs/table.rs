@@ -361,7 +361,12 @@ impl RunTable {
     /// Whether so many runs wait to call a resource again that they are a backlog.
     pub(crate) fn is_backlog(&self, resource: ResourceIndex) -> bool {
         let waits = |open: &&OpenRun| open.timers.iter().any(|kept| kept.awaited == Some(resource));
-        self.lock().awake.values().filter(waits).nth(self.open_max / 64).is_some()
+        self.lock().awake.values().filter(waits).nth(self.backlog_min()).is_some()
+    }
+
+    /// More calls than these, which wait for one resource, are a backlog.
+    pub(crate) fn backlog_min(&self) -> usize {
+        self.open_max / 64
     }
 
     /// The latest calls, oldest first; empty if the run is not open.

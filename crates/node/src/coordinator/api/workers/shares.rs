@@ -91,8 +91,8 @@ impl ListWorkers {
     }
 }
 
-/// One round with all shares, or only with the one of this epoch. It takes the results out of `poll`.
-/// A share that is silent for `patience` must not keep the others from renewing their leases.
+/// One round with all shares, or only with the one of this epoch. It takes the results out of
+/// `poll`. A share that is silent for `patience` must not keep the worker from the others.
 pub(super) async fn exchange(
     members: &Members,
     (resource, scope): (&str, &Scope),

@@ -105,6 +105,12 @@ impl ReplyOnce<'_> {
                 return Some(Ended { ending, took: Duration::ZERO, receipt: None });
             }
         };
+        if verb == Verb::Do && workers.has_kept(gid, &call.branch) {
+            // No function runs for it, so it is no attempt to show or to count.
+            workers.add(gid, call);
+            drop(pin);
+            return end.await.ok();
+        }
         table.asked(run, branch, kind);
         let _calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));

@@ -59,8 +59,8 @@ pub(super) fn patience(
     }
 }
 
-/// The defaults of a function in a worker. What ends after some time has no limit of attempts, which
-/// would end it much earlier.
+/// The defaults of a function in a worker. What ends after some time has no limit of attempts,
+/// which would end it much earlier.
 fn of_function(usual: Patience, asked: Option<&Retry>) -> Patience {
     let call_ms = asked.and_then(|retry| retry.call_ms).unwrap_or(FUNCTION_MS);
     let within_ms = usual.within_ms.map(|_| FUNCTION_RETRIES_MS.saturating_add(call_ms));

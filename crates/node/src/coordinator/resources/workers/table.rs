@@ -17,6 +17,8 @@ pub(crate) use self::run::{Call, Ending, Purpose, Serial, StopReason};
 
 /// Most attempts of one branch that attach after a start.
 const ATTACHED_MAX: usize = 16;
+/// The time in the serial of a kept result, which is so the newest of its call.
+const KEPT: u64 = u64::MAX;
 
 /// Names an attempt, and its call, so that a later node can find both.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +140,7 @@ impl<C, R> Table<C, R> {
 
     /// Keeps a result for the next do of a branch, for one lease's time.
     pub(crate) fn keep(&mut self, gid: &Arc<str>, branch: Arc<str>, result: R) {
-        let serial = self.next_serial(gid, u64::MAX);
+        let serial = self.next_serial(gid, KEPT);
         let mut attempt = Attempt::new(branch, false, serial, Arc::default(), self.time(gid));
         attempt.result = Some(result);
         self.runs.entry(Arc::clone(gid)).or_default().attempts.push(attempt);
@@ -170,6 +172,17 @@ impl<C, R> Table<C, R> {
         }
     }
 
+    /// How many calls lack only a worker.
+    pub(crate) fn queued(&self) -> usize {
+        self.queues.values().map(BTreeMap::len).sum()
+    }
+
+    /// Whether a branch has a result that was [kept](Self::keep).
+    pub(crate) fn has_kept(&self, gid: &str, branch: &str) -> bool {
+        let mut attempts = self.runs.get(gid).into_iter().flat_map(|run| &run.attempts);
+        attempts.any(|it| it.serial.time_of_day_ms == KEPT && *it.branch == *branch)
+    }
+
     pub(crate) fn has_calls(&self, sagas: &[String], may_take: impl Fn(&str) -> bool) -> bool {
         let queues = sagas.iter().filter_map(|saga| self.queues.get(saga.as_str()));
         queues.flat_map(BTreeMap::values).any(|gid| may_take(gid))
@@ -188,7 +201,7 @@ impl<C, R> Table<C, R> {
         })
     }
 
-    /// Ends an attempt with its result, and whether that is a success. Without one, it has not begun.
+    /// Ends an attempt with its result, and whether that is a success; `None` if it has not begun.
     pub(crate) fn report(&mut self, lease: &Lease, claim: Claim<'_>, result: Option<(R, bool)>) {
         self.attach(lease, claim);
         let Some(attempt) = self.running(lease) else { return };
