@@ -54,6 +54,9 @@ pub enum BadSignature {
     /// The call was signed with another secret, or was changed after it was signed.
     #[error("the signature does not fit the request")]
     Wrong,
+    /// The service's secret is blank or a placeholder such as `${NAME}`, so anybody could sign.
+    #[error("the service has no signing secret: it is blank, or a placeholder of a variable")]
+    NoSecret,
 }
 
 /// Verifies the signature of a request. `path` includes the query, as it was received.
@@ -61,7 +64,8 @@ pub enum BadSignature {
 /// The comparison takes constant time.
 ///
 /// # Errors
-/// The request is not from Handfast, is too old, or was changed. Answer 401, and do nothing.
+/// The request is not from Handfast, is too old, or was changed; or `secret` is blank or a
+/// placeholder. Answer 401, and do nothing.
 pub fn verify(
     secret: &[u8],
     headers: &HeaderMap,
@@ -71,6 +75,9 @@ pub fn verify(
     now: SystemTime,
     tolerance: Duration,
 ) -> Result<(), BadSignature> {
+    if is_unset(secret) {
+        return Err(BadSignature::NoSecret);
+    }
     let signature = Signature::read(one(headers, SIGNATURE)?)?;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let apart = now.abs_diff(signature.seconds);
@@ -79,6 +86,26 @@ pub fn verify(
     }
     let code = code(secret, signature.seconds, headers, method, path, body)?;
     code.verify_slice(&signature.code).map_err(|_| BadSignature::Wrong)
+}
+
+/// Whether a secret is what a variable without a value leaves behind, which anybody can guess.
+fn is_unset(secret: &[u8]) -> bool {
+    let is_name = |text: &[u8]| {
+        let is_allowed = |byte: &u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_');
+        text.first().is_some_and(u8::is_ascii_uppercase) && text.iter().all(is_allowed)
+    };
+    let begins_with_variable = |text: &[u8]| {
+        let end = text.iter().position(|byte| *byte == b'}');
+        text.starts_with(b"{") && end.is_some_and(|end| is_name(&text[1..end]))
+    };
+    match secret.trim_ascii() {
+        b"None" | b"null" | b"undefined" => true,
+        [b'$', b'{', .., b'}'] | [b'$', b'(', .., b')'] | [b'{', b'{', .., b'}', b'}'] => true,
+        [b'$', name @ ..] | [b'%', name @ .., b'%'] if is_name(name) => true,
+        // HMAC pads a key with zeros, so a key of zeros is the empty key.
+        text if text.iter().all(|byte| *byte == 0) => true,
+        text => text.split(|byte| *byte == b'$').skip(1).any(begins_with_variable),
+    }
 }
 
 /// Signs a request that has the other headers of a call, as a node does.
@@ -115,6 +142,9 @@ fn code(
 }
 
 /// Verifies the calls that a service receives. Its secrets are never printed.
+///
+/// A secret that is blank or a placeholder such as `${NAME}` is left out, with a warning in the
+/// log. If no other secret remains, every call is refused.
 #[derive(Clone)]
 pub struct Verifier {
     secrets: Vec<Vec<u8>>,
@@ -124,12 +154,19 @@ pub struct Verifier {
 impl Verifier {
     /// Accepts calls that were signed with this secret, at most [`TOLERANCE`] from now.
     pub fn new(secret: impl Into<Vec<u8>>) -> Self {
-        Self { secrets: vec![secret.into()], tolerance: TOLERANCE }
+        Self { secrets: Vec::new(), tolerance: TOLERANCE }.or(secret)
     }
 
     /// Accepts calls with this secret too, for the time in which a new secret replaces an old one.
     pub fn or(mut self, secret: impl Into<Vec<u8>>) -> Self {
-        self.secrets.push(secret.into());
+        let secret = secret.into();
+        if is_unset(&secret) {
+            tracing::warn!(
+                "a signing secret is blank or a placeholder, and is left out: set its variable"
+            );
+        } else {
+            self.secrets.push(secret);
+        }
         self
     }
 
@@ -152,7 +189,7 @@ impl Verifier {
     ) -> Result<(), BadSignature> {
         let (now, tolerance) = (SystemTime::now(), self.tolerance);
         let verify = |secret: &Vec<u8>| verify(secret, headers, method, path, body, now, tolerance);
-        let mut found = Err(BadSignature::Wrong);
+        let mut found = Err(BadSignature::NoSecret);
         for secret in &self.secrets {
             found = verify(secret);
             if found != Err(BadSignature::Wrong) {

@@ -1,14 +1,19 @@
 //! Signatures, and what they keep out.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use axum::{Router, body::Body, routing::post};
 use handfast_client::{
     barrier::{BadCall, Call},
     signature::{BadSignature, Signed, TOLERANCE, Verifier, verify},
 };
+use hmac::{Hmac, KeyInit, Mac};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, Request};
+use sha2::{Digest, Sha256};
 use tower::ServiceExt;
 
 const SECRET: &[u8] = b"0123456789abcdef";
@@ -116,6 +121,29 @@ fn a_secret_can_be_replaced() {
     assert!(!found(Verifier::new(SECRET)), "it is years old");
 }
 
+#[test]
+fn a_blank_secret_or_a_placeholder_is_never_a_key() {
+    let table = include_str!("../../../sdks/conformance/secrets.json");
+    let table: HashMap<String, Vec<String>> = serde_json::from_str(table).unwrap();
+    let found = |verifier: Verifier, headers: &HeaderMap| {
+        verifier.tolerance(Duration::MAX).verify(headers, &Method::POST, PATH, BODY)
+    };
+    for unset in table["short"].iter().chain(&table["unset"]).map(String::as_str) {
+        let forged = signed_with(unset);
+        let now = UNIX_EPOCH + Duration::from_secs(SIGNED_AT);
+        let alone = verify(unset.as_bytes(), &forged, &Method::POST, PATH, BODY, now, TOLERANCE);
+        assert_eq!(alone, Err(BadSignature::NoSecret), "{unset:?}");
+        assert_eq!(found(Verifier::new(unset), &forged), Err(BadSignature::NoSecret));
+        for both in [Verifier::new(SECRET).or(unset), Verifier::new(unset).or(SECRET)] {
+            assert_eq!(found(both.clone(), &forged), Err(BadSignature::Wrong), "{unset:?}");
+            assert_eq!(found(both, &headers(&HEADERS)), Ok(()), "{unset:?}");
+        }
+    }
+    for secret in &table["valid"] {
+        assert_eq!(found(Verifier::new(secret.as_str()), &signed_with(secret)), Ok(()), "{secret}");
+    }
+}
+
 #[tokio::test]
 async fn a_handler_gets_signed_bodies_only() {
     let verifier = Verifier::new(SECRET).tolerance(Duration::MAX);
@@ -123,9 +151,11 @@ async fn a_handler_gets_signed_bodies_only() {
         format!("{} {}", call.kind().name(), body.len())
     };
     let app = Router::new().route("/shop/bookings", post(handler)).with_state(verifier);
-    for (body, status, said) in
-        [(BODY, 200, "do 10"), (b"{}", 401, "the signature does not fit the request")]
-    {
+    for (body, status, said) in [
+        (BODY, 200, "do 10"),
+        (b"{}", 401, "the signature does not fit the request"),
+        (vec![b' '; (2 << 20) + 1].leak(), 413, "length limit exceeded"),
+    ] {
         let mut request = Request::new(Body::from(body));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = PATH.parse().unwrap();
@@ -137,6 +167,18 @@ async fn a_handler_gets_signed_bodies_only() {
         assert!(body.contains(said), "{body}");
     }
     assert!(SystemTime::now() > UNIX_EPOCH + Duration::from_secs(SIGNED_AT) + TOLERANCE);
+}
+
+/// The headers of the vector, signed with another secret.
+fn signed_with(secret: &str) -> HeaderMap {
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>();
+    let digest = hex(&Sha256::digest(BODY)).concat();
+    let lines = format!("{SIGNED_AT}\nPOST\n{PATH}\norder-42\nhf1_bank_1_2s_0\ndo\n3\n{digest}");
+    let code = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).unwrap().chain_update(lines);
+    let signature = format!("t={SIGNED_AT},v1={}", hex(&code.finalize().into_bytes()).concat());
+    let mut signed = headers(&HEADERS);
+    signed.insert("handfast-signature", signature.parse().unwrap());
+    signed
 }
 
 fn headers(given: &[(&'static str, &str)]) -> HeaderMap {
