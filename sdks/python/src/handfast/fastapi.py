@@ -10,6 +10,7 @@ from typing import Any
 
 from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Response
 from fastapi.concurrency import run_in_threadpool
+from fastapi.routing import APIRoute
 from pydantic import BaseModel
 
 from . import _http
@@ -29,6 +30,9 @@ __all__ = ["Steps", "joins"]
 
 Endpoint = Callable[..., Awaitable[Response]]
 _Exchange = tuple[Request, Response, BackgroundTasks]
+
+# The attribute of a handler's endpoint that holds its `Steps`.
+_STEPS = "_handfast_steps"
 
 # The dependencies of an endpoint inherit it, also when they go on after their `yield`.
 _serving: ContextVar[object] = ContextVar("handfast_request", default=None)
@@ -60,6 +64,8 @@ class Steps(BaseSteps):
 
         endpoint.__name__, endpoint.__doc__ = work.__name__, work.__doc__
         vars(endpoint)["__signature__"] = _signature(work)
+        vars(endpoint)[_STEPS] = self
+        _limit_bodies_in_routes()
         return endpoint
 
     def mount(self, app: FastAPI | APIRouter, *sagas: Saga) -> None:
@@ -96,6 +102,32 @@ class Steps(BaseSteps):
         else:
             response = await run_in_threadpool(self.respond, read, work)
         return _response(response)
+
+
+@functools.cache
+def _limit_bodies_in_routes() -> None:
+    """For a body parameter, FastAPI reads the whole body before any dependency or endpoint runs.
+
+    Only the route can come before that, and an endpoint cannot choose its route's class.
+    The routes of other endpoints get the same handler as before.
+    """
+    original = APIRoute.get_route_handler
+
+    @functools.wraps(original)
+    def get_route_handler(route: APIRoute) -> Endpoint:
+        handler = original(route)
+        steps = getattr(route.endpoint, _STEPS, None)
+        if not isinstance(steps, Steps):
+            return handler
+
+        async def limited(request: Request) -> Response:
+            if await _body(request, steps._body_bytes_max) is None:
+                return _response(steps._too_long())
+            return await handler(request)
+
+        return limited
+
+    APIRoute.get_route_handler = get_route_handler  # type: ignore[method-assign, assignment]
 
 
 async def _body(request: Request, limit: int) -> bytes | None:
