@@ -1,10 +1,14 @@
 package handfast
 
 import (
+	"encoding/json"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +51,31 @@ func TestAServiceNeedsASecretOrAnExplicitWaiver(t *testing.T) {
 		if _, err := NewService(config); err == nil {
 			t.Errorf("%v is accepted", config)
 		}
+	}
+}
+
+func TestABlankSecretOrAPlaceholderIsNeverAKey(t *testing.T) {
+	var table struct{ Short, Unset, Valid []string }
+	text, _ := os.ReadFile("../conformance/secrets.json")
+	if err := json.Unmarshal(text, &table); err != nil {
+		t.Fatal(err)
+	}
+	for _, unset := range slices.Concat(table.Short, table.Unset) {
+		if _, err := NewService(ServiceConfig{Secrets: []string{unset}}); err == nil {
+			t.Errorf("%q is accepted", unset)
+		}
+	}
+	var log strings.Builder
+	service, err := NewService(ServiceConfig{
+		Secrets: slices.Concat(table.Unset, table.Valid),
+		Logger:  slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys := service.config.Secrets
+	if !slices.Equal(keys, table.Valid) || !strings.Contains(log.String(), "is left out") {
+		t.Errorf("the keys are %q, and the log is %q", keys, log.String())
 	}
 }
 

@@ -31,11 +31,15 @@ const (
 var (
 	validName       = regexp.MustCompile(`^[\w.:-]{1,64}$`)
 	signatureHeader = regexp.MustCompile(`^t=(\d{1,15}),v1=([\da-fA-F]{64})$`)
+	// What a variable without a value leaves behind. HMAC takes a key of zeros for the empty key.
+	unsetSecret = regexp.MustCompile(`(?s)^(\x00*|\$\{.*\}|\$\(.*\)|\{\{.*\}\}|` +
+		`\$[A-Z][A-Z\d_]*|%[A-Z][A-Z\d_]*%)$|\$\{[A-Z][A-Z\d_]*\}`)
 )
 
 // ServiceConfig says which calls of the node a [Service] accepts.
 type ServiceConfig struct {
 	// Secrets has the resource's signing secret; or two, while a new one replaces an old one.
+	// A secret that is blank or a placeholder, such as ${NAME}, is never used as a key.
 	Secrets []string
 	// Unsigned accepts calls without a signature, if only Handfast can reach the service.
 	Unsigned bool
@@ -58,7 +62,16 @@ func NewService(config ServiceConfig) (*Service, error) {
 	if hasSecrets == config.Unsigned || slices.ContainsFunc(config.Secrets, isShort) {
 		return nil, mistake("a service needs either Secrets of at least 16 bytes, or Unsigned")
 	}
-	config.Secrets = slices.Clone(config.Secrets)
+	usable := slices.DeleteFunc(slices.Clone(config.Secrets), func(secret string) bool {
+		return unsetSecret.MatchString(strings.TrimSpace(secret))
+	})
+	if hasSecrets && len(usable) == 0 {
+		return nil, mistake("each of Secrets is blank or a placeholder: set its variable")
+	} else if len(usable) < len(config.Secrets) {
+		cmp.Or(config.Logger, slog.Default()).Warn(
+			"handfast: one of Secrets is blank or a placeholder, and is left out: set its variable")
+	}
+	config.Secrets = usable
 	config.Tolerance = cmp.Or(config.Tolerance, 5*time.Minute)
 	config.BodyBytesMax = cmp.Or(config.BodyBytesMax, 2<<20)
 	return &Service{config}, nil

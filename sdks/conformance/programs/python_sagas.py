@@ -128,7 +128,7 @@ def mounted(command: Json) -> tuple[Any, Any]:
 
         app = Flask("conformance")
         app.register_error_handler(Exception, lambda error: (NOT_OK, getattr(error, "code", 200)))
-    steps = Steps(sessions(command["database"]), secret=command.get("secret"))
+    steps = Steps(sessions(command["database"]), secret=command.get("secret", False))
     steps.mount(app, *(declare(command, saga) for saga in command["sagas"]))
     return app, steps
 

@@ -2,8 +2,15 @@
 
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 
+import { warn } from "./log.js";
+
 const SIGNED = ["handfast-transaction", "handfast-branch", "handfast-call", "handfast-attempt"];
 const SECRET_BYTES_MIN = 16;
+// What a variable without a value leaves behind. HMAC takes a key of zeros for the empty key.
+const UNSET =
+  /^(\0*|\$\{.*\}|\$\(.*\)|\{\{.*\}\}|\$[A-Z][A-Z\d_]*|%[A-Z][A-Z\d_]*%)$|\$\{[A-Z][A-Z\d_]*\}/s;
+
+let hasWarned = false;
 
 /** The resource's signing secret, or several while a new one replaces an old one. */
 export type Secrets = string | Uint8Array | readonly (string | Uint8Array)[];
@@ -22,13 +29,34 @@ export class BadSignature extends Error {
   override readonly name = "BadSignature";
 }
 
-/** The secrets as a list. An empty one, as from an unset variable, would let anybody sign. */
+function isShort(secret: string | Uint8Array | undefined): boolean {
+  return Buffer.byteLength(secret ?? "") < SECRET_BYTES_MIN;
+}
+
+function isUnset(secret: string | Uint8Array): boolean {
+  return UNSET.test((typeof secret === "string" ? secret : Buffer.from(secret).toString()).trim());
+}
+
+/** The usable secrets as a list. A blank one or a placeholder would let anybody sign. */
 export function listSecrets(secrets: Secrets | undefined): readonly (string | Uint8Array)[] {
   const all = typeof secrets === "string" || secrets instanceof Uint8Array ? [secrets] : secrets;
-  if (!all?.length || all.some((secret) => Buffer.byteLength(secret) < SECRET_BYTES_MIN)) {
-    throw new TypeError("`secret` must have at least 16 bytes: use the resource's signing secret");
+  if (!all?.length || all.some(isShort)) {
+    throw new TypeError(
+      "each `secret` must have at least 16 bytes: use the resource's signing secret, and check " +
+        "that its variable is set",
+    );
   }
-  return all;
+  if (!all.some(isUnset)) return all;
+  const usable = all.filter((secret) => !isUnset(secret));
+  if (!usable.length) throw new TypeError("`secret` is blank or a placeholder: set its variable");
+  if (!hasWarned) {
+    warn(
+      "HANDFAST_SECRET",
+      "a `secret` is blank or a placeholder, and is left out: set its variable",
+    );
+  }
+  hasWarned = true;
+  return usable;
 }
 
 /**

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any
+from typing import Any, Literal
 
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig
@@ -39,12 +39,13 @@ class Steps(BaseSteps):
         self,
         database: str = "default",
         *,
-        secret: Secrets | Verifier | None,
+        secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
     ) -> None:
         """`database` is the alias of the database that the handlers change.
 
-        `secret` is the resource's signing secret. With `None`, anybody can call the handlers.
+        `secret` is the resource's signing secret, or `False` if only Handfast can reach the
+        service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
         """
         super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)

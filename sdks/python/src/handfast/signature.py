@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import logging
 import re
 import time
 from collections.abc import Sequence
@@ -15,7 +16,15 @@ __all__ = ["BadSignature", "Secrets", "Verifier"]
 Secrets = str | bytes | Sequence[str | bytes]
 """A signing secret, or several while a new one replaces an old one."""
 
+_log = logging.getLogger("handfast")
+
 _SECRET_BYTES_MIN = 16
+# What a variable without a value leaves behind. HMAC takes a key of zeros for the empty key.
+_UNSET = re.compile(
+    rb"^(\0*|\$\{.*\}|\$\(.*\)|\{\{.*\}\}|\$[A-Z][A-Z0-9_]*|%[A-Z][A-Z0-9_]*%)$"
+    rb"|\$\{[A-Z][A-Z0-9_]*\}",
+    re.DOTALL,
+)
 _SIGNED = ("handfast-transaction", "handfast-branch", "handfast-call", "handfast-attempt")
 _SIGNATURE = re.compile(r"t=([0-9]{1,19}),v1=([0-9a-fA-F]{64})")
 
@@ -28,12 +37,8 @@ class Verifier:
     """Accepts calls that were signed with a secret, at most `tolerance` seconds from now."""
 
     def __init__(self, secret: Secrets, *, tolerance: float = 300) -> None:
-        secrets = [secret] if isinstance(secret, str | bytes) else secret
-        self._secrets = [each.encode() if isinstance(each, str) else each for each in secrets]
-        self._tolerance = tolerance
-        # An empty variable must not become a secret that everybody knows.
-        if min(map(len, self._secrets), default=0) < _SECRET_BYTES_MIN:
-            raise ValueError("`secret` must have at least 16 bytes: use the resource's own")
+        """A secret that is blank or a placeholder, such as `${NAME}`, is never used as a key."""
+        self._secrets, self._tolerance = _usable_keys(secret), tolerance
 
     def verify(
         self, method: str, target: str, headers: Headers, body: bytes, *, now: float | None = None
@@ -56,3 +61,20 @@ class Verifier:
         codes = (hmac.digest(secret, text, "sha256") for secret in self._secrets)
         if not any(hmac.compare_digest(code, expected) for expected in codes):
             raise BadSignature("the signature does not fit the request")
+
+
+def _usable_keys(secret: Secrets) -> list[bytes]:
+    """An unset variable must not become a key that everybody knows."""
+    secrets = [secret] if isinstance(secret, str | bytes) else secret or []
+    keys = [each.encode() if isinstance(each, str) else each or b"" for each in secrets]
+    if min(map(len, keys), default=0) < _SECRET_BYTES_MIN:
+        raise ValueError(
+            "each `secret` must have at least 16 bytes: use the resource's own, "
+            "and check that its variable is set"
+        )
+    usable = [key for key in keys if not _UNSET.search(bytes(key).strip())]
+    if not usable:
+        raise ValueError("`secret` is blank or a placeholder: set its variable")
+    if len(usable) < len(keys):
+        _log.warning("a `secret` is blank or a placeholder, and is left out: set its variable")
+    return usable

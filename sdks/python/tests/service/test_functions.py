@@ -53,14 +53,14 @@ def served(bed, kind, **functions):
     getattr(saga, kind)(
         awaited if bed.is_async else lambda gid, db: finish(awaited(gid, db)), name="a"
     )
-    handfast.fastapi.Steps(bed.source, secret=None).mount(app, saga)
+    handfast.fastapi.Steps(bed.source, secret=False).mount(app, saga)
     http = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop")
     return lambda gid: http.post(PATH, json={}, headers=headers(gid))
 
 
 def in_flask(source, saga, app=None):
     app = app or flask.Flask(__name__)
-    handfast.flask.Steps(source, secret=None).mount(app, saga)
+    handfast.flask.Steps(source, secret=False).mount(app, saga)
     return lambda gid, kind="do": app.test_client().post(PATH, json={}, headers=headers(gid, kind))
 
 
@@ -158,7 +158,7 @@ def test_any_other_scoped_session_only_reads(shop, any_database, source):
 @pytest.mark.parametrize("any_database", ["sqlite"], indirect=True)
 def test_the_fixture_gives_functions_flask_s_context(shop, any_database, handfast_sagas):
     app, saga, session, _ = shop
-    steps = handfast.flask.Steps(session, secret=None)
+    steps = handfast.flask.Steps(session, secret=False)
     steps.mount(app, saga)
     handfast_sagas(steps).hf.run_saga(saga, {}, "changes")
     assert credit(any_database) == 999
@@ -172,7 +172,7 @@ async def in_django(database, monkeypatch):
 
     def mount(saga):
         patterns = []
-        handfast.django.Steps(database.name, secret=None).mount(patterns, saga)
+        handfast.django.Steps(database.name, secret=False).mount(patterns, saga)
 
         def post(gid, kind="do"):
             request = RequestFactory().post(
@@ -234,8 +234,9 @@ async def test_a_cancelled_request_keeps_its_lease_and_records_its_result(tmp_pa
         assert ((await post("slow")).json(), len(runs)) == (7, 1)
 
 
+@pytest.mark.parametrize("path", [PATH, "/ask", "/plain", "/model", "/included/model"])
 @pytest.mark.parametrize("is_chunked", [False, True])
-async def test_a_long_body_is_not_read(is_chunked):
+async def test_a_long_body_is_not_read(is_chunked, path):
     sent = []
 
     async def chunks():
@@ -243,10 +244,19 @@ async def test_a_long_body_is_not_read(is_chunked):
             sent.append(1)
             yield bytes(1 << 20)
 
+    def with_body(call, db, body: dict): ...
+
     app, saga = fastapi.FastAPI(), new_saga()
     saga.transaction(lambda: None, name="a")
-    handfast.fastapi.Steps(object(), secret="0123456789abcdef").mount(app, saga)
+    steps = handfast.fastapi.Steps(object(), secret="0123456789abcdef")
+    steps.mount(app, saga)
+    app.post("/ask")(steps.ask)
+    app.post("/plain")(steps.handler(lambda call, db: None))
+    router = fastapi.APIRouter()
+    for routes in app, router:
+        routes.post("/model")(steps.handler(with_body))
+    app.include_router(router, prefix="/included")
     length = {} if is_chunked else {"content-length": str(64 << 20)}
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
-        response = await http.post(f"http://shop{PATH}", content=chunks(), headers=length)
+        response = await http.post(f"http://shop{path}", content=chunks(), headers=length)
     assert (response.status_code, len(sent)) == (413, 3 * is_chunked)

@@ -1,7 +1,15 @@
+import hashlib
+import hmac
+import json
 import random
+import warnings
+from pathlib import Path
 
 import pytest
 
+import handfast.django
+import handfast.fastapi
+import handfast.flask
 from handfast import Call, Fence
 from handfast.barrier import BadCall
 from handfast.signature import BadSignature, Verifier
@@ -18,6 +26,7 @@ HEADERS = {
     "Idempotency-Key": '"a \\"b"',
 }
 CALL = {"method": "POST", "target": "/shop/bookings?room=7", "body": b'{"room":7}', "now": NOW}
+SECRETS = json.loads((Path(__file__).parents[3] / "conformance/secrets.json").read_text())
 
 
 def test_a_signature_covers_the_whole_call():
@@ -32,10 +41,45 @@ def test_a_signature_covers_the_whole_call():
             verifier.verify(**{**CALL, "headers": HEADERS, **change})
 
 
-@pytest.mark.parametrize("secret", ["", [], [SECRET, "short"]])
+@pytest.mark.parametrize("secret", ["", [], [SECRET, "short"], None, [SECRET, None]])
 def test_a_weak_secret_is_refused(secret):
     with pytest.raises(ValueError, match="16 bytes"):
         Verifier(secret)
+
+
+def signed_with(secret):
+    lines = [NOW, "POST", CALL["target"], *list(HEADERS.values())[:4]]
+    text = "\n".join(map(str, [*lines, hashlib.sha256(CALL["body"]).hexdigest()]))
+    code = hmac.digest(secret.encode(), text.encode(), "sha256").hex()
+    return {**HEADERS, "Handfast-Signature": f"t={NOW},v1={code}"}
+
+
+def test_a_blank_secret_or_a_placeholder_is_never_a_key(caplog):
+    for unset in SECRETS["short"] + SECRETS["unset"]:
+        for alone in unset, unset.encode(), [unset, unset]:
+            with pytest.raises(ValueError, match="variable"):
+                Verifier(alone)
+    for unset in SECRETS["unset"]:
+        caplog.clear()
+        verifier = Verifier([unset, SECRET])
+        assert "is left out" in caplog.text
+        verifier.verify(**CALL, headers=HEADERS)
+        with pytest.raises(BadSignature):
+            verifier.verify(**CALL, headers=signed_with(unset))
+    for secret in SECRETS["valid"]:
+        Verifier(secret).verify(**CALL, headers=signed_with(secret))
+
+
+@pytest.mark.parametrize("framework", [handfast.django, handfast.fastapi, handfast.flask])
+def test_steps_without_a_secret_warn_unless_it_is_waived(framework, caplog):
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        framework.Steps(object(), secret=False)
+    assert not caplog.text
+    with pytest.warns(RuntimeWarning, match="secret=False") as caught:
+        framework.Steps(object(), secret=None)
+    assert caught[0].filename == __file__
+    assert "no signature is checked" in caplog.text
 
 
 def test_a_call_is_read_from_its_headers():

@@ -42,7 +42,7 @@ def engine(database):
 
 def handled(source, work):
     """Calls a plain handler of Flask that runs `work(db)`."""
-    app, steps = flask.Flask(__name__), handfast.flask.Steps(source, secret=None)
+    app, steps = flask.Flask(__name__), handfast.flask.Steps(source, secret=False)
     app.post("/")(steps.handler(lambda _, db: work(db)))
     return app.test_client().post("/", headers=headers(work.__name__))
 

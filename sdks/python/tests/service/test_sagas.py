@@ -55,7 +55,7 @@ def new_saga(version=1, **fields):
 
 
 def mounted(database, *sagas):
-    steps = Steps(database.connect, secret=None)
+    steps = Steps(database.connect, secret=False)
     steps.mount(flask.Flask(__name__), *sagas)
     return steps
 
@@ -136,7 +136,7 @@ def test_the_manual_s_test_and_options(shop, tmp_path, postgres, handfast_sagas,
     assert postgres.run("SELECT free FROM item") == [(5,)]
 
     exec(options, names)
-    steps = Steps(names["engine"], secret=None)
+    steps = Steps(names["engine"], secret=False)
     steps.mount(flask.Flask(__name__), names["cart"])
     test = handfast_sagas(steps)
     lines = [names["Line"]("a", Decimal("0.10")), names["Line"]("b", Decimal("1000.20"))]
@@ -181,7 +181,7 @@ def test_asyncio_with_models_failures_and_a_second_database(database, tmp_path, 
         await add(db, 1)
         return "no number" if charge.amount == 7 else 1
 
-    steps = handfast.fastapi.Steps(source_of(database, "async_session"), secret=None)
+    steps = handfast.fastapi.Steps(source_of(database, "async_session"), secret=False)
     steps.mount(FastAPI(), saga)
     test = handfast_sagas(steps)
 
@@ -299,9 +299,9 @@ def test_mistakes_in_a_declaration_name_their_cause(database):
     with pytest.raises(ValueError, match="two sagas are called `order@1`"):
         mounted(database, saga, new_saga())
     app = flask.Flask(__name__)
-    Steps(database.connect, secret=None).mount(app, saga)
+    Steps(database.connect, secret=False).mount(app, saga)
     with pytest.raises(ValueError, match="mounted already"):
-        Steps(database.connect, secret=None).mount(app, new_saga(2))
+        Steps(database.connect, secret=False).mount(app, new_saga(2))
     saga.transaction(awaits)
     with pytest.raises(TypeError, match=r"`awaits` of `order@1` does not fit.*`def`"):
         mounted(database, saga)

@@ -117,7 +117,7 @@ def serve(tmp_path, handfast_sagas):
     def serve(*sagas):
         database = Sqlite(tmp_path / "db")
         install(database)
-        steps = Steps(database.connect, secret=None)
+        steps = Steps(database.connect, secret=False)
         steps.mount(flask.Flask(__name__), *sagas)
         return handfast_sagas(steps)
 
@@ -227,7 +227,7 @@ def test_a_version_that_is_stored_with_the_schema_of_pydantic_stays_valid(serve)
     stored._fields["input"] = schema_of(Card)
     assert stored.definition() != saga.definition()
     test = serve(stored)
-    steps = Steps(test._steps._database, secret=None)
+    steps = Steps(test._steps._database, secret=False)
     steps.mount(flask.Flask(__name__), saga)
     assert steps.register(test.hf) == []
 

@@ -1,4 +1,7 @@
 import assert from "node:assert/strict";
+import { createHash, createHmac } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { readKey } from "../../src/call.js";
@@ -35,6 +38,37 @@ test("the manual's signature fits, and no changed request does", () => {
   }
   assert.throws(() => verifySignature(secret, request, { nowMs: nowMs - 301_000 }), /301 s/);
   assert.throws(() => verifySignature("", request), /at least 16 bytes/);
+});
+
+test("a blank secret or a placeholder is never a key", async () => {
+  const file = new URL("../../../../conformance/secrets.json", import.meta.url);
+  type Table = Record<"short" | "unset" | "valid", string[]>;
+  const { short, unset, valid } = JSON.parse(readFileSync(file, "utf8")) as Table;
+  const verify = (secrets: unknown, signedWith: string): void => {
+    const text = `0\nPOST\n/\n1\n1\n1\n1\n${createHash("sha256").digest("hex")}`;
+    const code = createHmac("sha256", signedWith).update(text).digest("hex");
+    const headers = new Headers({ "handfast-signature": `t=0,v1=${code}` });
+    for (const name of ["transaction", "branch", "call", "attempt"]) {
+      headers.set(`handfast-${name}`, "1");
+    }
+    const request = { method: "POST", path: "/", headers, body: new Uint8Array() };
+    verifySignature(secrets as string, request, { nowMs: 0 });
+  };
+  const [good, warned] = ["0123456789abcdef", once(process, "warning")];
+  for (const missing of [undefined, null, [], [good, undefined], [good, null]]) {
+    assert.throws(() => verify(missing, good), /its variable/);
+  }
+  for (const text of [...short, ...unset]) {
+    for (const alone of [text, Buffer.from(text), [text, text]]) {
+      assert.throws(() => verify(alone, text), /its variable/);
+    }
+  }
+  for (const text of unset) {
+    verify([text, good], good);
+    assert.throws(() => verify([text, good], text), BadSignature);
+  }
+  for (const text of valid) verify(text, text);
+  assert.match(String(await warned), /is left out/);
 });
 
 test("any key and any lock come back from their headers", () => {

@@ -5,15 +5,13 @@ from __future__ import annotations
 import html
 import json
 import re
-import sys
-import warnings
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from types import FrameType
 from typing import Any, cast
 from urllib.parse import quote
 
 from .. import wire
+from .._warnings import warn
 from ..template import LiteralText, Template, TemplateWarning, escape, map_strings
 from . import durations
 
@@ -224,9 +222,5 @@ def _in_other_syntax(text: str) -> str:
 
 
 def _warn(message: str) -> None:
-    """Points at the application's line, and quotes nothing of a text that may be a user's."""
-    level = 1
-    frame: FrameType | None = sys._getframe()
-    while frame and frame.f_globals.get("__name__", "").startswith("handfast."):
-        level, frame = level + 1, frame.f_back
-    warnings.warn(message, TemplateWarning, stacklevel=level)
+    """The message must quote nothing of a text that may be a user's."""
+    warn(message, TemplateWarning)

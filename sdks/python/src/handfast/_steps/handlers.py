@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from .. import barrier
 from .._call import BadCall, Call, Kind
@@ -25,6 +26,7 @@ from .._db.connection import (
 from .._http import Request, Response
 from .._io import block
 from .._sagas.functions import Function
+from .._warnings import warn
 from ..errors import OpenRuns, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
@@ -42,6 +44,25 @@ GuardedWork = Callable[[Any, bytes | None], object]
 
 BODY_BYTES_MAX = 2 << 20
 
+_log = logging.getLogger("handfast")
+
+_NO_SECRET = (
+    "`secret` of Steps is None, so no signature is checked, and anybody who reaches this service "
+    "can run its steps: set the secret's variable, or pass `secret=False` if only Handfast can"
+    " reach it"
+)
+
+
+def _verifier_of(secret: Secrets | Verifier | Literal[False] | None) -> Verifier | None:
+    if secret is None:
+        # Developers see the warnings of their tests, and operators see the log.
+        warn(_NO_SECRET, RuntimeWarning)
+        _log.warning(_NO_SECRET)
+        return None
+    if secret is False:
+        return None
+    return secret if isinstance(secret, Verifier) else Verifier(secret)
+
 
 class BaseSteps:
     """Checks a call, runs its work behind the barrier in a new transaction, and commits."""
@@ -50,19 +71,18 @@ class BaseSteps:
         self,
         database: Any,
         *,
-        secret: Secrets | Verifier | None,
+        secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
     ) -> None:
         """`database` is an engine, session maker or scoped session of SQLAlchemy, the alias of a
         Django database, a pool of psycopg, or a function that opens a connection.
 
-        `secret` is the resource's signing secret. With `None`, anybody can call the handlers.
+        `secret` is the resource's signing secret, or `False` if only Handfast can reach the
+        service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
         """
         self._database, self._body_bytes_max = database, body_bytes_max
-        self._verifier = (
-            secret if secret is None or isinstance(secret, Verifier) else Verifier(secret)
-        )
+        self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
         # Adding a listener is not safe while other threads run queries.
         watch_other_connections(database)

@@ -73,10 +73,12 @@ public final class Service {
     return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20);
   }
 
-  /** Takes the resource's signing secret; and others, while a new one replaces an old one. */
+  /**
+   * Takes the resource's signing secret; and others, while a new one replaces an old one. A secret
+   * that is blank or a placeholder, such as {@code ${NAME}}, is never used as a key.
+   */
   public static Service signed(String secret, String... others) {
-    return withKeys(
-        Stream.concat(Stream.of(secret), Stream.of(others)).map(Signature::key).toList());
+    return withKeys(Signature.keys(Stream.concat(Stream.of(secret), Stream.of(others)).toList()));
   }
 
   /** Accepts calls without a signature, for a service that only Handfast can reach. */

@@ -21,14 +21,35 @@ final class Signature {
   private static final String ALGORITHM = "HmacSHA256";
   private static final Pattern HEADER = Pattern.compile("t=(\\d{1,15}),v1=(\\p{XDigit}{64})");
 
+  /** What a variable without a value leaves behind. HMAC takes a key of zeros for the empty key. */
+  private static final Pattern UNSET =
+      Pattern.compile(
+          "^(\\x00*|\\$\\{.*}|\\$\\(.*\\)|\\{\\{.*}}|\\$[A-Z][A-Z\\d_]*|%[A-Z][A-Z\\d_]*%)$"
+              + "|\\$\\{[A-Z][A-Z\\d_]*}",
+          Pattern.DOTALL);
+
   private Signature() {}
 
-  static SecretKeySpec key(String secret) {
-    // An empty secret, as from a variable that is not set, would let anybody sign.
-    if (secret == null || secret.getBytes(UTF_8).length < SECRET_BYTES_MIN) {
-      throw new IllegalArgumentException("a signing secret needs at least 16 bytes");
+  /** Returns at least one key. A blank secret or a placeholder would let anybody sign. */
+  static List<SecretKeySpec> keys(List<String> secrets) {
+    for (String secret : secrets) {
+      if (secret == null || secret.getBytes(UTF_8).length < SECRET_BYTES_MIN) {
+        throw new IllegalArgumentException(
+            "a signing secret needs at least 16 bytes: check that its variable is set");
+      }
     }
-    return new SecretKeySpec(secret.getBytes(UTF_8), ALGORITHM);
+    List<String> usable =
+        secrets.stream().filter(secret -> !UNSET.matcher(secret.strip()).find()).toList();
+    if (usable.isEmpty()) {
+      throw new IllegalArgumentException(
+          "the signing secret is blank or a placeholder: set its variable");
+    } else if (usable.size() < secrets.size()) {
+      System.getLogger("dev.handfast")
+          .log(
+              System.Logger.Level.WARNING,
+              "a signing secret is blank or a placeholder, and is left out: set its variable");
+    }
+    return usable.stream().map(one -> new SecretKeySpec(one.getBytes(UTF_8), ALGORITHM)).toList();
   }
 
   /** Returns what is wrong with the request's signature, or null. */

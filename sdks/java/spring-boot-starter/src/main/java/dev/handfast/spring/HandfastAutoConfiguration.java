@@ -167,7 +167,7 @@ public final class HandfastAutoConfiguration {
   @ConditionalOnProperty("handfast.signing-secret")
   static Service handfastService(HandfastProperties properties, JsonCodec codec) {
     String old = properties.oldSigningSecret();
-    String[] others = old == null ? new String[0] : new String[] {old};
+    String[] others = old == null || old.isBlank() ? new String[0] : new String[] {old};
     return Service.signed(properties.signingSecret(), others).withJson(codec);
   }
 

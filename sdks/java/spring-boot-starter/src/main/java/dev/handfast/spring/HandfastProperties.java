@@ -3,6 +3,7 @@ package dev.handfast.spring;
 import java.net.URI;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.jspecify.annotations.NullMarked;
 import org.jspecify.annotations.Nullable;
@@ -22,7 +23,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param ignoredDataSources the DataSource beans that take no part in any of these transactions
  * @param join the calls between services
  * @param signingSecret the secret with which the node signs its calls to this service
- * @param oldSigningSecret a second secret that is accepted during a change
+ * @param oldSigningSecret a second secret that is accepted during a change, unless it is blank
  * @param installTables the DataSource beans in which the tables for handlers are made at the start
  * @param localFirst the DataSource beans for MariaDB and MySQL that begin without the node, and so
  *     refuse a participant that comes after them
@@ -42,9 +43,16 @@ public record HandfastProperties(
     @DefaultValue List<String> installTables,
     @DefaultValue List<String> localFirst) {
 
-  /** Takes all properties. */
+  private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
+
+  /** Takes all properties, and refuses a token or secret with an unresolved placeholder. */
   @ConstructorBinding
-  public HandfastProperties {}
+  public HandfastProperties {
+    requireResolved("token", token);
+    requireResolved("token-file", tokenFile);
+    requireResolved("signing-secret", signingSecret);
+    requireResolved("old-signing-secret", oldSigningSecret);
+  }
 
   /** Leaves {@code localFirst} empty. */
   public HandfastProperties(
@@ -99,6 +107,15 @@ public record HandfastProperties(
                   .formatted(path));
         }
       }
+    }
+  }
+
+  /** Spring's binder keeps the text of a placeholder that it cannot resolve. */
+  private static void requireResolved(String property, @Nullable String value) {
+    if (value != null && PLACEHOLDER.matcher(value.strip()).find()) {
+      throw new IllegalArgumentException(
+          "`handfast.%s` has an unresolved placeholder: set its variable, or remove the property"
+              .formatted(property));
     }
   }
 

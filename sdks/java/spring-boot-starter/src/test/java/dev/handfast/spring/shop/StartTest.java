@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import dev.handfast.spring.HandfastAutoConfiguration;
 import dev.handfast.spring.stock.Entry;
 import jakarta.persistence.EntityManagerFactory;
+import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
@@ -157,6 +158,22 @@ class StartTest {
         String name, SessionFactoryImplementor factory) {
       throw new UnsupportedOperationException();
     }
+  }
+
+  @Test
+  void anUnresolvedPlaceholderIsNoSecretOrToken() {
+    for (String name : List.of("token", "token-file", "signing-secret", "old-signing-secret")) {
+      for (String value : List.of("${UNSET_SIGNING_SECRET}", "shop-${shop.unset-secret}")) {
+        assertNames("placeholder", failureOf(Map.of("handfast." + name, value), c -> {}));
+      }
+    }
+    String secret = "handfast.signing-secret";
+    String old = "handfast.old-signing-secret";
+    assertNames(
+        old, failureOf(Map.of(secret, "0123456789abcdef", old, "${UNSET_OLD_SECRET}"), c -> {}));
+    assertEquals(
+        "none",
+        failureOf(Map.of(secret, "0123456789abcdef", old, "${UNSET_OLD_SECRET:}"), c -> {}));
   }
 
   @Test

@@ -18,16 +18,22 @@ import dev.handfast.service.Refused;
 import dev.handfast.service.Service;
 import dev.handfast.tests.TestDatabase;
 import java.io.ByteArrayInputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.MessageDigest;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
+import javax.crypto.Mac;
+import javax.crypto.spec.SecretKeySpec;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -302,6 +308,36 @@ class HandlerTest {
             .toList());
     assertThrows(IllegalArgumentException.class, () -> Service.signed(""));
     assertThrows(IllegalArgumentException.class, () -> Service.signed(null));
+  }
+
+  private int statusOfCallSignedWith(String secret, Service service) throws Exception {
+    String digest = HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest());
+    String lines =
+        String.join("\n", "0", "POST", "/shop/bookings?room=7", gid, "a", "do", "1", digest);
+    Mac mac = Mac.getInstance("HmacSHA256");
+    mac.init(new SecretKeySpec(secret.getBytes(UTF_8), "HmacSHA256"));
+    String code = HexFormat.of().formatHex(mac.doFinal(lines.getBytes(UTF_8)));
+    headers.putAll(Map.of("Handfast-Signature", "t=0,v1=" + code, "Handfast-Attempt", "1"));
+    Service.Responder accept = call -> new Handler.Response(200, Map.of(), call.body());
+    Handler handler = service.withTolerance(Duration.ofDays(365_000)).withoutBarrier(accept);
+    return call(handler, "a", "do", "").status();
+  }
+
+  @Test
+  void aBlankSecretOrAPlaceholderIsNeverAKey() throws Exception {
+    var table = JsonObject.parse(Files.readString(Path.of("../../conformance/secrets.json")));
+    for (String tooShort : table.texts("short")) {
+      assertThrows(IllegalArgumentException.class, () -> Service.signed(Stage.SECRET, tooShort));
+    }
+    for (String unset : table.texts("unset")) {
+      assertThrows(IllegalArgumentException.class, () -> Service.signed(unset));
+      Service rotating = Service.signed(Stage.SECRET, unset);
+      assertEquals(401, statusOfCallSignedWith(unset, rotating), unset);
+      assertEquals(200, statusOfCallSignedWith(Stage.SECRET, rotating), unset);
+    }
+    for (String secret : table.texts("valid")) {
+      assertEquals(200, statusOfCallSignedWith(secret, Service.signed(secret)), secret);
+    }
   }
 
   @Test
