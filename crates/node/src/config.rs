@@ -39,7 +39,7 @@ pub use self::{
     cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,
     named::{BranchContent, BranchContent as Speaks, Resource, Token},
-    oidc::{Grant, Oidc},
+    oidc::{ClientAuth, Grant, Oidc},
     role::Role,
     scope::Scope,
     secrets::warn_if_open,
@@ -99,7 +99,7 @@ pub struct Config {
     pub scopes: BTreeMap<String, Scope>,
     /// The names of the tokens that see only states and names.
     pub without_payloads: BTreeSet<String>,
-    /// Single sign-on.
+    /// Single sign-on: the first issuer. [`Oidc::each`] gives all.
     pub oidc: Option<Oidc>,
     /// The resources.
     pub resources: Vec<Resource>,

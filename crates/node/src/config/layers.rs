@@ -29,13 +29,12 @@ const OTHERS: [&str; 10] = [
 const OTHERS_PREFIX: &str = "HANDFAST_TEST_";
 const PREFIX: &str = "HANDFAST_";
 /// The ends of the keys whose value may be a list.
-const LISTS: [&str; 10] = [
+const LISTS: [&str; 9] = [
     ".types",
     ".resources",
     ".sagas",
     ".prefixes",
     ".oidc_values",
-    ".oidc.audience",
     ".roles.metrics",
     ".roles.read",
     ".roles.write",
@@ -291,7 +290,8 @@ impl Layers {
     fn read_table(&mut self, prefix: &str, table: toml::Table, place: &str) {
         for (word, value) in table {
             let key = format!("{prefix}{word}");
-            let is_list = LISTS.iter().any(|it| key.ends_with(it));
+            let is_list = LISTS.iter().any(|it| key.ends_with(it))
+                || key.starts_with("auth.") && key.ends_with(".audience");
             let problem = match is_list && value.is_array() {
                 true => "an entry is empty, has a comma, or is not text",
                 false => "neither text, nor a whole number, nor true or false",

@@ -64,7 +64,7 @@ impl Kind {
 /// The prefixes of the keys of resources and tokens.
 pub const NAMED: [&str; 2] = ["resources.", "auth.tokens."];
 /// The prefixes of all keys that contain a name chosen by the user.
-pub(super) const PREFIXES: [&str; 3] = [NAMED[0], NAMED[1], "subscriptions."];
+pub(super) const PREFIXES: [&str; 4] = [NAMED[0], NAMED[1], "auth.issuers.", "subscriptions."];
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const TLS_MODES: &[&str] = &["auto", "off", "verify", "verify-ca"];
@@ -407,8 +407,8 @@ pub fn find(key: &str) -> Option<&'static Setting> {
 pub fn split_named(key: &str) -> Option<(&'static str, &str, &str)> {
     PREFIXES.iter().find_map(|prefix| {
         let rest = key.strip_prefix(prefix)?;
-        // A name may have dots, and so do the settings in a resource's tables.
-        let nested = resources::SETTINGS.iter().find_map(|setting| {
+        // A name may have dots, and so do the settings in the tables of a resource or issuer.
+        let nested = resources::SETTINGS.iter().chain(auth::SETTINGS).find_map(|setting| {
             let field = setting.key.strip_prefix(prefix)?.strip_prefix("<name>.")?;
             let name = rest.strip_suffix(field)?.strip_suffix('.')?;
             field.contains('.').then_some((name, field))

@@ -93,7 +93,7 @@ codes! {
          data, and the token has `payloads = false`."
         "Use a token with the role that the message names.";
     ISSUER_UNAVAILABLE "issuer_unavailable" 503 "The issuer of tokens does not answer"
-        "The node could not read the configuration or the keys of `auth.oidc.issuer`, so it \
+        "The node could not read the configuration or the keys of an issuer, so it \
          cannot check the JWT. Nothing has happened."
         "Send it again later. If it lasts, correct what the message names.";
     CROSS_ORIGIN "cross_origin" 403 "Cross-origin request refused"

@@ -13,15 +13,15 @@ use handfast_client::wire;
 use crate::http::{
     Problem,
     asked::NoQuery,
-    auth::{Auth, Rights, Role, cookie},
+    auth::{Auth, Rights, Role, cookie, jwt},
     body::{self, Bound, Json},
     codes,
     door::{Access, Routes},
 };
 
 const PATH: &str = "/v1/login";
-/// Anybody can send this much, outside of the memory budget.
-pub(super) const BODY_BYTES_MAX: usize = 8 << 10;
+/// Anybody can send this much, outside of the memory budget, as in headers.
+pub(super) const BODY_BYTES_MAX: usize = jwt::BYTES_MAX + (8 << 10);
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S> {
@@ -71,34 +71,33 @@ async fn log_in(
         Problem::new(&codes::MALFORMED_JSON, "the body must have one field, the string `token`")
             .cure(r#"Send {"token": "…"}."#)
     })?;
-    with_secret(&auth, &headers, &secret).await
+    let rights = auth.verify(secret.as_bytes()).await?;
+    let Some(token) = auth.token_of(secret.as_bytes()) else {
+        return signed_on(&auth, &headers, rights, Some(&secret));
+    };
+    rights.check(Role::Read)?;
+    if secret.len() > cookie::TOKEN_BYTES_MAX {
+        let limit = cookie::TOKEN_BYTES_MAX;
+        let detail = format!("`token` is longer than {limit} bytes, and does not fit a cookie");
+        return Err(Problem::new(&codes::UNAUTHORIZED, detail).cure("Use a shorter token."));
+    }
+    let cookie = cookie::set(&auth, &headers, token, secret.as_bytes());
+    Ok(([(header::SET_COOKIE, cookie)], answer(&auth, rights)).into_response())
 }
 
-/// Logs the browser that has sent `headers` in with a token or a JWT.
-pub(super) async fn with_secret(
+/// Logs in the browser that has sent `headers`, with rights from an issuer. `jwt` gives the same
+/// rights by itself. A node without tokens sets no cookie.
+pub(super) fn signed_on(
     auth: &Auth,
     headers: &HeaderMap,
-    secret: &str,
+    rights: Rights,
+    jwt: Option<&str>,
 ) -> Result<Response, Problem> {
-    let (rights, token) = (auth.verify(secret.as_bytes()).await?, auth.token_of(secret.as_bytes()));
     rights.check(Role::Read)?;
-    let fits = |bytes_max: usize, cure| {
-        let detail = format!("`token` is longer than {bytes_max} bytes, and does not fit a cookie");
-        let too_long = || Problem::new(&codes::UNAUTHORIZED, detail).cure(cure);
-        if secret.len() > bytes_max { Err(too_long()) } else { Ok(()) }
-    };
-    let cookie = match (token, rights.expires) {
-        (Some(token), _) => {
-            fits(cookie::TOKEN_BYTES_MAX, "Use a shorter token.")?;
-            cookie::set(auth, headers, token, secret.as_bytes())
-        }
-        (None, Some(expires)) => {
-            fits(cookie::JWT_BYTES_MAX, "Let the issuer put fewer groups or claims into it.")?;
-            cookie::set_jwt(auth, headers, secret, expires)
-        }
-        (None, None) => return Ok(answer(auth, rights)),
-    };
-    Ok(([(header::SET_COOKIE, cookie)], answer(auth, rights)).into_response())
+    let cookie = auth.signed_on_cookie(&rights, jwt).zip(rights.expires).map(|(value, expires)| {
+        [(header::SET_COOKIE, cookie::set_signed_on(auth, headers, &value, expires))]
+    });
+    Ok((cookie, answer(auth, rights)).into_response())
 }
 
 /// Logs a browser out: tells it to forget its cookie.

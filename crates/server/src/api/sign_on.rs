@@ -1,7 +1,7 @@
 //! Signs a browser in at the OpenID Connect issuer, by the authorization code flow with PKCE.
 //!
 //! The page keeps the verifier, so no node remembers anything, and any node can finish what another
-//! has begun. The ID token goes from the issuer to a cookie, and no script sees it.
+//! has begun. No script sees the issuer's tokens.
 
 use std::sync::Arc;
 
@@ -13,10 +13,8 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use handfast_client::wire;
-use jsonwebtoken::dangerous::insecure_decode_claims;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Deserialize;
-use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::login;
@@ -65,20 +63,18 @@ async fn begin(
 ) -> Result<Response, Problem> {
     auth.check_origin(&headers)?;
     let mut begun = wire::SignOn::default();
-    if let Some(issuer) = auth.issuer() {
-        let (state, verifier) = (random(), random());
-        let challenge = challenge(&verifier);
-        let query = [
-            ("redirect_uri", &*redirect_uri),
-            ("state", &state),
-            ("code_challenge", &challenge),
-            ("code_challenge_method", "S256"),
-            // This ties the token to the browser also where the issuer ignores the challenge.
-            ("nonce", &challenge),
-        ];
-        if let Some(url) = issuer.page(&query).await? {
-            (begun.url, begun.state, begun.verifier) = (Some(url), Some(state), Some(verifier));
-        }
+    let (state, verifier) = (random(), random());
+    let challenge = challenge(&verifier);
+    let query = [
+        ("redirect_uri", &*redirect_uri),
+        ("state", &state),
+        ("code_challenge", &challenge),
+        ("code_challenge_method", "S256"),
+        // This ties the token to the browser also where the issuer ignores the challenge.
+        ("nonce", &challenge),
+    ];
+    if let Some(url) = auth.sign_in_page(&query).await? {
+        (begun.url, begun.state, begun.verifier) = (Some(url), Some(state), Some(verifier));
     }
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(begun)).into_response())
 }
@@ -103,20 +99,13 @@ async fn finish(
             let detail = "the body must have the strings `code`, `verifier` and `redirect_uri`";
             Problem::new(&codes::MALFORMED_JSON, detail)
         })?;
-    let refused = |why| Problem::new(&codes::UNAUTHORIZED, why).cure("Sign in again.");
-    let issuer = auth.issuer().ok_or_else(|| refused("this node has no single sign-on"))?;
     let fields = [
         ("code", &*back.code),
         ("code_verifier", &back.verifier),
         ("redirect_uri", &back.redirect_uri),
     ];
-    let jwt = issuer.exchange(&fields).await?;
-    // The login verifies the signature.
-    let claims: Value = insecure_decode_claims(&jwt).unwrap_or_default();
-    if claims["nonce"] != *challenge(&back.verifier) {
-        return Err(refused("the issuer's token is for another browser"));
-    }
-    login::with_secret(&auth, &headers, &jwt).await
+    let (rights, id_token) = auth.sign_in(&fields, &challenge(&back.verifier)).await?;
+    login::signed_on(&auth, &headers, rights, id_token.as_deref())
 }
 
 fn random() -> String {

@@ -103,9 +103,11 @@ impl Life {
             let (settings, me) = (settings.clone(), self.state.me.clone());
             let joined = blocking(move || {
                 let store = Store::connect(settings)?;
-                store.join(me).map(|()| store)
+                let secret = store.node_secret()?;
+                store.join(me).map(|()| (store, secret))
             });
-            if let Some(store) = self.noted(joined.await)? {
+            if let Some((store, secret)) = self.noted(joined.await)? {
+                self.state.reloader.tokens().now().share_sessions(secret);
                 tracing::info!(cluster = %store.cluster(), store = store.location(), "connected");
                 return Ok(self.state.store.get_or_init(|| store).clone());
             }

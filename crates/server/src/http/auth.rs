@@ -1,9 +1,12 @@
 //! Access control: bearer tokens with roles, and protection against web pages that send requests
 //! through a browser.
 
+mod claims;
+mod code_flow;
 pub(crate) mod cookie;
-pub(crate) mod issuer;
+mod issuer;
 pub(crate) mod jwt;
+mod session;
 mod signatures;
 
 use std::{
@@ -13,11 +16,16 @@ use std::{
 };
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use handfast_node::config::{Oidc, Speaks, Token};
 pub use handfast_node::config::{Role, Scope};
-use handfast_node::config::{Speaks, Token};
 use sha2::{Digest, Sha256};
 
-use self::issuer::Issuer;
+use self::{
+    code_flow::SignedIn,
+    issuer::Issuer,
+    jwt::Audience,
+    session::{Session, SessionSecret},
+};
 use super::{Problem, codes};
 
 /// Marks a request of the console. A page of another origin cannot set it: the browser would ask
@@ -47,6 +55,8 @@ pub(crate) struct Rights {
     pub sees_payloads: bool,
     /// When their JWT expires, in seconds since 1970. A configured token does not.
     pub expires: Option<u64>,
+    /// What was verified of a caller who has signed on.
+    session: Option<Arc<Session>>,
 }
 
 /// Why a request is refused.
@@ -93,7 +103,8 @@ pub struct Auth {
     tokens: Vec<Token>,
     scopes: BTreeMap<String, Scope>,
     without_payloads: BTreeSet<String>,
-    issuer: Option<Arc<Issuer>>,
+    issuers: Vec<Arc<Issuer>>,
+    session_secret: SessionSecret,
     /// The resources whose errors may repeat a transaction's input.
     databases: BTreeSet<String>,
     /// Without tokens, only requests from this machine are allowed. They must also name this
@@ -108,9 +119,16 @@ impl Auth {
     /// `local_only` only those from this machine.
     pub fn new(tokens: Vec<Token>, local_only: bool) -> Self {
         let local_only = tokens.is_empty() && local_only;
-        let (scopes, without_payloads, databases) = Default::default();
-        let issuer = None;
-        Self { tokens, scopes, without_payloads, issuer, databases, local_only, is_tls: false }
+        Self {
+            tokens,
+            scopes: BTreeMap::new(),
+            without_payloads: BTreeSet::new(),
+            issuers: Vec::new(),
+            session_secret: SessionSecret::default(),
+            databases: BTreeSet::new(),
+            local_only,
+            is_tls: false,
+        }
     }
 
     /// Limits the tokens with these names to their scopes.
@@ -126,28 +144,40 @@ impl Auth {
     /// Who may call a node over the network.
     pub(crate) fn of(config: &handfast_node::Config) -> Self {
         let databases = config.resources.iter().filter(|it| matches!(it.speaks, Speaks::Sql(_)));
+        let issuers = config.oidc.iter().flat_map(Oidc::each);
         Self {
             tokens: config.tokens.clone(),
             scopes: config.scopes.clone(),
             without_payloads: config.without_payloads.clone(),
-            issuer: config.oidc.clone().map(|settings| Arc::new(Issuer::new(settings))),
+            issuers: issuers.map(|settings| Arc::new(Issuer::new(settings.clone()))).collect(),
+            session_secret: SessionSecret::default(),
             databases: databases.map(|resource| resource.name.clone()).collect(),
             local_only: !config.needs_tokens() && !config.allow_remote_without_auth,
             is_tls: config.tls.is_some(),
         }
     }
 
-    /// Takes over the issuer's keys from the settings before a reload: it may be away just now.
-    pub(crate) fn succeed(&self, earlier: &Self) {
-        if let Some((issuer, earlier)) = self.issuer().zip(earlier.issuer()) {
-            issuer.take_keys_of(earlier);
+    /// Takes over from the settings before a reload: the sessions, and the keys of the issuers,
+    /// which may be away just now.
+    pub(crate) fn succeed(&mut self, earlier: &Self) {
+        self.session_secret = earlier.session_secret.clone();
+        for issuer in &self.issuers {
+            if let Some(earlier) = earlier.issuer(&issuer.settings.issuer) {
+                issuer.take_keys_of(earlier);
+            }
         }
+    }
+
+    /// Makes sessions valid at all nodes that have this secret, also after reloads.
+    pub(crate) fn share_sessions(&self, secret: [u8; 32]) {
+        self.session_secret.set(secret);
     }
 
     /// Whether a caller that `other` has admitted has the same token and rights here.
     pub(crate) fn treats_alike(&self, other: &Self, admitted: &Rights) -> bool {
-        if admitted.expires.is_some() {
-            return self.issuer().zip(other.issuer()).is_some_and(|(a, b)| a.treats_alike(b));
+        if let Some(session) = &admitted.session {
+            let both = self.issuer(&session.issuer).zip(other.issuer(&session.issuer));
+            return both.is_some_and(|(a, b)| a.treats_alike(b));
         }
         let name = &admitted.caller.0;
         let rights = |auth: &Self| {
@@ -159,11 +189,12 @@ impl Auth {
     }
 
     pub(crate) fn has_tokens(&self) -> bool {
-        !self.tokens.is_empty() || self.issuer.is_some()
+        !self.tokens.is_empty() || !self.issuers.is_empty()
     }
 
-    pub(crate) fn issuer(&self) -> Option<&Issuer> {
-        self.issuer.as_deref()
+    /// The issuer whose JWTs have this `iss`.
+    fn issuer(&self, iss: &str) -> Option<&Issuer> {
+        self.issuers.iter().map(|it| &**it).find(|it| it.settings.issuer == iss)
     }
 
     pub(crate) fn is_database(&self, resource: &str) -> bool {
@@ -175,7 +206,7 @@ impl Auth {
     /// # Errors
     /// Why not. Nothing has happened.
     pub fn admit(&self, headers: &HeaderMap, needed: Role) -> Result<Caller, Denied> {
-        let rights = self.rights_of(self.secret(headers)?).map_err(|_| Denied::Unauthorized)?;
+        let rights = self.rights_of_token(self.secret(headers)?).ok_or(Denied::Unauthorized)?;
         rights.check(needed)?;
         Ok(rights.caller)
     }
@@ -197,11 +228,74 @@ impl Auth {
 
     /// The rights of a bearer token. For a JWT, it may have to wait for the issuer's keys.
     pub(crate) async fn verify(&self, secret: &[u8]) -> Result<Rights, Problem> {
-        if let Some(issuer) = self.issuer().filter(|_| self.token_of(secret).is_none()) {
+        match self.rights_of_token(secret) {
+            Some(rights) => Ok(rights),
             // In a box, because every request's future would have its size.
-            Box::pin(jwt::fetch_key(issuer, secret)).await?;
+            None => Box::pin(self.rights_by_issuer(secret)).await,
         }
-        self.rights_of(secret)
+    }
+
+    async fn rights_by_issuer(&self, secret: &[u8]) -> Result<Rights, Problem> {
+        let rights = if self.issuers.is_empty() {
+            return Err(Denied::Unauthorized.into());
+        } else if jwt::is_jwt(secret) {
+            let verified = jwt::verify(&self.issuers, secret, Audience::Configured).await?;
+            Session::of(&verified)?.rights(verified.issuer)?
+        } else if session::is_sealed(secret) {
+            self.session_secret.open(&self.issuers, secret).await?
+        } else {
+            return Err(Denied::Unauthorized.into());
+        };
+        Ok(self.with_distinct_name(rights))
+    }
+
+    /// The audit trail must not take a person for a token, or for a caller of another issuer.
+    fn with_distinct_name(&self, mut rights: Rights) -> Rights {
+        let name = &rights.caller.0;
+        let is_own = |it: &Oidc| rights.session.as_ref().is_some_and(|of| of.issuer == it.issuer);
+        let mut others = self.issuers.iter().map(|it| &it.settings).filter(|it| !is_own(it));
+        let prefix = name.split_once(':').map(|(prefix, _)| prefix);
+        if self.tokens.iter().any(|token| token.name == *name) {
+            rights.caller.0 += " (signed on)";
+        } else if prefix.is_some() && others.any(|it| it.name.as_deref() == prefix) {
+            // No issuer's name is empty, so no other caller's name begins like this.
+            rights.caller.0.insert(0, ':');
+        }
+        rights
+    }
+
+    /// Where a browser signs in, with these parameters; `None` if no issuer has such a page.
+    pub(crate) async fn sign_in_page(
+        &self,
+        query: &[(&str, &str)],
+    ) -> Result<Option<String>, Problem> {
+        match code_flow::console_issuer(&self.issuers).await? {
+            Some(issuer) => code_flow::page(issuer, query).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Signs in the browser whose code is among `fields`, and whose ID token has this `nonce`.
+    pub(crate) async fn sign_in(
+        &self,
+        fields: &[(&str, &str)],
+        nonce: &str,
+    ) -> Result<(Rights, Option<String>), Problem> {
+        let issuer = code_flow::console_issuer(&self.issuers).await?.ok_or_else(|| {
+            Problem::new(&codes::UNAUTHORIZED, "this node has no single sign-on for browsers")
+                .cure("Log in with a token.")
+        })?;
+        let SignedIn { rights, id_token } = code_flow::finish(issuer, fields, nonce).await?;
+        Ok((self.with_distinct_name(rights), id_token))
+    }
+
+    /// The cookie's value for a caller who has signed on: `jwt` if that fits, or else the session.
+    pub(crate) fn signed_on_cookie(&self, rights: &Rights, jwt: Option<&str>) -> Option<String> {
+        let session = rights.session.as_ref()?;
+        match jwt.filter(|jwt| jwt.len() <= cookie::JWT_BYTES_MAX) {
+            Some(jwt) => Some(jwt.into()),
+            None => Some(self.session_secret.seal(self.issuer(&session.issuer)?, session)),
+        }
     }
 
     /// The bearer token of a request that is not refused for its other headers; it may be empty.
@@ -212,27 +306,20 @@ impl Auth {
         Ok(given.and_then(bearer).unwrap_or_default())
     }
 
-    fn rights_of(&self, secret: &[u8]) -> Result<Rights, Problem> {
+    fn rights_of_token(&self, secret: &[u8]) -> Option<Rights> {
         let of_token = |name: &str, role| Rights {
             caller: Caller(name.into()),
             role,
             scope: self.scope_of(name),
             sees_payloads: !self.without_payloads.contains(name),
             expires: None,
+            session: None,
         };
         if !self.has_tokens() {
-            return Ok(of_token("anonymous", Role::Operate));
+            return Some(of_token("anonymous", Role::Operate));
         }
-        if let Some(token) = self.token_of(secret).filter(|_| !secret.is_empty()) {
-            return Ok(of_token(&token.name, token.role));
-        }
-        let issuer = self.issuer().filter(|_| jwt::is_jwt(secret)).ok_or(Denied::Unauthorized)?;
-        let mut rights = jwt::rights(issuer, secret)?;
-        // The audit trail must not take a person for a token.
-        if self.tokens.iter().any(|token| token.name == rights.caller.0) {
-            rights.caller.0 += " (signed on)";
-        }
-        Ok(rights)
+        let token = self.token_of(secret).filter(|_| !secret.is_empty())?;
+        Some(of_token(&token.name, token.role))
     }
 
     pub(crate) fn token_of(&self, secret: &[u8]) -> Option<&Token> {

@@ -43,6 +43,7 @@ impl Plan {
         for key in &differing {
             let sorted = match split_named(key) {
                 Some(("auth.tokens.", name, _)) => Ok(format!("auth.tokens.{name}")),
+                Some(("auth.issuers.", name, _)) => Ok(format!("auth.issuers.{name}")),
                 Some(("resources.", name, _)) => plan.of_resource(key, name, new, &differing),
                 _ if key.starts_with("auth.oidc.") => Ok("auth.oidc".into()),
                 _ if is_certificate(key) && old.tls.is_some() && new.tls.is_some() => {

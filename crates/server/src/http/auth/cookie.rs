@@ -5,7 +5,8 @@
 //! tell the token. The digest alone, which is in the settings, does not make a cookie, as it would
 //! if the cookie were only signed.
 //!
-//! The cookie of who has signed on is their JWT, which has its own expiry and signature.
+//! The cookie of who has signed on is their JWT, which has its own expiry and signature, or else
+//! an encrypted [session](super::session).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,13 +19,13 @@ use ring::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{Auth, jwt::is_jwt};
+use super::{Auth, jwt::is_jwt, session};
 
 /// How long a login lasts.
-const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+pub(super) const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 /// Browsers drop a cookie of more than 4096 bytes.
 pub(crate) const TOKEN_BYTES_MAX: usize = 2048;
-pub(crate) const JWT_BYTES_MAX: usize = 3900;
+pub(super) const JWT_BYTES_MAX: usize = 3900;
 /// The port follows, because a browser sends the cookies of a host to all its ports.
 const NAME: &str = "handfast_";
 /// How many cookies of one request are tried.
@@ -35,9 +36,15 @@ pub(crate) fn set(auth: &Auth, request: &HeaderMap, token: &Token, secret: &[u8]
     header_for(auth, request, &seal(token, secret, now() + LIFETIME.as_secs()), LIFETIME)
 }
 
-/// The `Set-Cookie` that logs in with a JWT that was verified, until it `expires`.
-pub(crate) fn set_jwt(auth: &Auth, request: &HeaderMap, jwt: &str, expires: u64) -> HeaderValue {
-    header_for(auth, request, jwt, Duration::from_secs(expires.saturating_sub(now())).min(LIFETIME))
+/// The `Set-Cookie` that logs in with a verified JWT or an encrypted session, until it `expires`.
+pub(crate) fn set_signed_on(
+    auth: &Auth,
+    request: &HeaderMap,
+    value: &str,
+    expires: u64,
+) -> HeaderValue {
+    let left = Duration::from_secs(expires.saturating_sub(now()));
+    header_for(auth, request, value, left.min(LIFETIME))
 }
 
 /// The `Set-Cookie` that logs out.
@@ -68,7 +75,8 @@ pub(super) fn secret(request: &HeaderMap, tokens: &[Token]) -> Option<Vec<u8>> {
     let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
     let mut values = pairs.filter(|(name, _)| is_own(name)).take(TRIED_MAX);
-    values.find_map(|(_, value)| match is_jwt(value.as_bytes()) {
+    let is_signed_on = |value: &[u8]| is_jwt(value) || session::is_sealed(value);
+    values.find_map(|(_, value)| match is_signed_on(value.as_bytes()) {
         true => Some(value.into()),
         false => tokens.iter().find_map(|token| open(token, value, now())),
     })
@@ -88,26 +96,37 @@ fn name(page: Option<&Uri>) -> String {
 }
 
 fn seal(token: &Token, secret: &[u8], expires: u64) -> String {
+    seal_with(&key(token), secret, expires)
+}
+
+fn open(token: &Token, value: &str, now: u64) -> Option<Vec<u8>> {
+    open_with(&key(token), value.as_bytes(), now)
+}
+
+fn key(token: &Token) -> LessSafeKey {
+    derive_key("handfast login 1", &token.digest)
+}
+
+pub(super) fn seal_with(key: &LessSafeKey, secret: &[u8], expires: u64) -> String {
     let mut nonce = [0; NONCE_LEN];
     SystemRandom::new().fill(&mut nonce).expect("the system has random numbers");
     let mut text = [&expires.to_be_bytes(), secret].concat();
-    key(token)
-        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text)
+    key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text)
         .expect("a token is short");
     URL_SAFE_NO_PAD.encode([&nonce, &*text].concat())
 }
 
-fn open(token: &Token, value: &str, now: u64) -> Option<Vec<u8>> {
+pub(super) fn open_with(key: &LessSafeKey, value: &[u8], now: u64) -> Option<Vec<u8>> {
     let mut bytes = URL_SAFE_NO_PAD.decode(value).ok()?;
     let (nonce, sealed) = bytes.split_first_chunk_mut()?;
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    let text = key(token).open_in_place(nonce, Aad::empty(), sealed).ok()?;
+    let text = key.open_in_place(nonce, Aad::empty(), sealed).ok()?;
     let (expires, secret) = text.split_first_chunk()?;
     (now < u64::from_be_bytes(*expires)).then(|| secret.to_vec())
 }
 
-fn key(token: &Token) -> LessSafeKey {
-    let key = Sha256::new().chain_update("handfast login 1").chain_update(token.digest).finalize();
+pub(super) fn derive_key(purpose: &str, secret: &[u8; 32]) -> LessSafeKey {
+    let key = Sha256::new().chain_update(purpose).chain_update(secret).finalize();
     LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).expect("it has 32 bytes"))
 }
 

@@ -1,20 +1,20 @@
-//! The requests to an OpenID Connect issuer: for its configuration and keys, and for the token of a
-//! browser that has signed in.
+//! The configuration and keys of an OpenID Connect issuer, and all requests to it.
 //!
 //! Nothing is fetched before it is needed, so a node starts while the issuer is away.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use form_urlencoded::byte_serialize as encode;
 use handfast_node::config::Oidc;
 use handfast_participants::{
     Secret,
     http::{CallSettings, Caller},
     tls,
 };
-use jsonwebtoken::{Algorithm, DecodingKey, jwk::Jwk};
+use jsonwebtoken::{Algorithm, DecodingKey, dangerous::insecure_decode_claims, jwk::Jwk};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,7 +26,11 @@ use tokio::{
 use crate::http::{Problem, codes};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 512 << 10;
+const RESPONSE_BYTES_MAX: usize = 2 << 20;
+/// Kubernetes serves its keys only as the first of these.
+const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json";
+/// Where an API server of Kubernetes has its keys, at each of its addresses.
+const KUBERNETES_KEYS: &str = "/openid/v1/jwks";
 /// After this time the keys are read again, so that one that was withdrawn stops working.
 const KEYS_FRESH: Duration = Duration::from_secs(5 * 60);
 /// How long they are used while the issuer does not answer.
@@ -43,7 +47,9 @@ pub(crate) struct Issuer {
     published: Mutex<Option<Arc<Published>>>,
     /// Held during a fetch, so that all requests share one.
     last_fetch: tokio::sync::Mutex<Option<Fetch>>,
-    exchanges: Semaphore,
+    pub(super) exchanges: Semaphore,
+    /// Whether the issuer has refused the client's secret as Basic, and taken it in the form.
+    pub(super) wants_secret_in_form: AtomicBool,
 }
 
 struct Published {
@@ -54,13 +60,21 @@ struct Published {
 
 /// What the node needs of the issuer's configuration.
 #[derive(Clone, Default, Deserialize)]
-struct Addresses {
+pub(super) struct Addresses {
     issuer: String,
     jwks_uri: String,
     authorization_endpoint: Option<String>,
-    token_endpoint: Option<String>,
+    pub token_endpoint: Option<String>,
+    pub userinfo_endpoint: Option<String>,
     #[serde(default)]
-    token_endpoint_auth_methods_supported: Vec<String>,
+    pub token_endpoint_auth_methods_supported: Vec<String>,
+}
+
+impl Addresses {
+    pub fn sign_in_page(&self) -> Option<&str> {
+        let page = self.authorization_endpoint.as_deref();
+        page.filter(|it| it.starts_with("https://") || it.starts_with("http://"))
+    }
 }
 
 pub(super) struct SigningKey {
@@ -84,8 +98,9 @@ impl Fetch {
 
 impl Issuer {
     pub(super) fn new(settings: Oidc) -> Self {
-        let (published, last_fetch) = Default::default();
-        Self { settings, published, last_fetch, exchanges: Semaphore::new(EXCHANGES_MAX) }
+        let (published, last_fetch, wants_secret_in_form) = Default::default();
+        let exchanges = Semaphore::new(EXCHANGES_MAX);
+        Self { settings, published, last_fetch, exchanges, wants_secret_in_form }
     }
 
     pub(super) fn take_keys_of(&self, earlier: &Self) {
@@ -100,6 +115,7 @@ impl Issuer {
         let (a, b) = (&self.settings, &other.settings);
         (&a.issuer, &a.keys_url, &a.audiences, &a.roles_claim, &a.grants)
             == (&b.issuer, &b.keys_url, &b.audiences, &b.roles_claim, &b.grants)
+            && a.trusts_unverified == b.trusts_unverified
     }
 
     pub(super) fn keys(&self) -> Arc<[SigningKey]> {
@@ -133,14 +149,15 @@ impl Issuer {
                 last.insert(self.fetch().await)
             }
         };
-        last.result.clone().map_err(unavailable)
+        last.result.clone().map_err(|why| self.unavailable(&why))
     }
 
     async fn fetch(&self) -> Fetch {
         let began_at = Instant::now();
         let result = self.read().await.map(|read| *self.published.lock() = Some(Arc::new(read)));
         if let Err(why) = &result {
-            tracing::warn!(why, "the keys of `auth.oidc.issuer` could not be read");
+            let key = self.settings.key("issuer");
+            tracing::warn!(why, "the keys of `{key}` could not be read");
         }
         Fetch { began_at, ended_at: Instant::now(), result }
     }
@@ -151,7 +168,8 @@ impl Issuer {
             Some(url) => Addresses { jwks_uri: url.clone(), ..Addresses::default() },
             None => {
                 let url = issuer.trim_end_matches('/').to_owned();
-                let read = self.get(&(url + "/.well-known/openid-configuration")).await?;
+                let url = url + "/.well-known/openid-configuration";
+                let read = self.get(&url, "application/json").await?;
                 let read = Addresses::deserialize(read);
                 let read = read.map_err(|why| format!("its configuration is invalid: {why}"))?;
                 if read.issuer != *issuer {
@@ -160,7 +178,7 @@ impl Issuer {
                 read
             }
         };
-        let set = self.get(&addresses.jwks_uri).await?;
+        let set = self.key_set(&addresses.jwks_uri).await?;
         // An issuer may also have keys of kinds that the node does not know.
         let keys: Vec<_> =
             set["keys"].as_array().into_iter().flatten().filter_map(SigningKey::of).collect();
@@ -170,70 +188,61 @@ impl Issuer {
         Ok(Published { read_at: Instant::now(), addresses, keys: keys.into() })
     }
 
-    async fn addresses(&self) -> Result<Addresses, Problem> {
+    pub(super) async fn addresses(&self) -> Result<Addresses, Problem> {
         self.fetch_key(None).await?;
         Ok(self.published().map(|it| it.addresses.clone()).unwrap_or_default())
     }
 
-    /// Where a browser signs in, with these parameters; `None` if the issuer has no such page.
-    pub(crate) async fn page(&self, query: &[(&str, &str)]) -> Result<Option<String>, Problem> {
-        let page = self.addresses().await?.authorization_endpoint;
-        let page = page.filter(|it| it.starts_with("https://") || it.starts_with("http://"));
-        let (client, scope) = (&*self.settings.client_id, &*self.settings.scope);
-        let own = [("response_type", "code"), ("client_id", client), ("scope", scope)];
-        let query = form(&[&own, query].concat());
-        Ok(page.map(|page| format!("{page}{}{query}", if page.contains('?') { '&' } else { '?' })))
-    }
-
-    /// The ID token for a browser's code, which is among `fields`. It is not verified yet.
-    pub(crate) async fn exchange(&self, fields: &[(&str, &str)]) -> Result<String, Problem> {
-        let busy = |_| Problem::new(&codes::BUSY, "too many browsers sign in at once");
-        let _place = self.exchanges.try_acquire().map_err(busy)?;
-        let (addresses, client) = (self.addresses().await?, &*self.settings.client_id);
-        let refused = |why: String| {
-            Problem::new(&codes::UNAUTHORIZED, why).cure("Sign in again, or check `auth.oidc`.")
-        };
-        let url = addresses.token_endpoint;
-        let url = url.ok_or_else(|| refused("the issuer signs no browser in".into()))?;
-        let secret = self.settings.client_secret.as_ref().map(Secret::read).transpose();
-        let secret = secret.map_err(unavailable)?;
-        let mut fields = [fields, &[("grant_type", "authorization_code")]].concat();
-        let mut headers = HeaderMap::new();
-        let content_type = HeaderValue::from_static("application/x-www-form-urlencoded");
-        headers.insert(header::CONTENT_TYPE, content_type);
-        let methods = addresses.token_endpoint_auth_methods_supported;
-        match &secret {
-            Some(secret) if !methods.iter().any(|it| it == "client_secret_post") => {
-                let encoded = |text: &str| String::from_iter(encode(text.as_bytes()));
-                let pair = STANDARD.encode(format!("{}:{}", encoded(client), encoded(secret)));
-                let value = HeaderValue::try_from(format!("Basic {pair}")).expect("it is ASCII");
-                headers.insert(header::AUTHORIZATION, value);
+    async fn key_set(&self, url: &str) -> Result<Value, String> {
+        if self.settings.token.is_none() || self.may_get_token(url) {
+            return self.get(url, KEY_SET_TYPES).await;
+        }
+        // Kubernetes names the address of one API server, which must not get the token.
+        let mut at_issuer = String::new();
+        if let Some(own) = origin(&self.settings.issuer).filter(|_| url.ends_with(KUBERNETES_KEYS))
+        {
+            match self.get(&(own + KUBERNETES_KEYS), KEY_SET_TYPES).await {
+                Ok(set) if set["keys"].is_array() => return Ok(set),
+                Ok(_) => {}
+                Err(why) => at_issuer = format!("{why}; "),
             }
-            Some(secret) => fields.extend([("client_id", client), ("client_secret", secret)]),
-            None => fields.push(("client_id", client)),
         }
-        let answer = self.send(Method::POST, &url, None, headers, form(&fields)).await;
-        let (status, answer) = answer.map_err(unavailable)?;
-        if let Some(token) = answer["id_token"].as_str().filter(|_| status.is_success()) {
-            return Ok(token.into());
-        }
-        // Anything but a code could repeat the secret.
-        let is_code = |it: &&str| it.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-        let error = answer["error"].as_str().filter(is_code).unwrap_or("no ID token");
-        let why = format!("the issuer answered {status}: {error}");
-        Err(if status.is_server_error() { unavailable(why) } else { refused(why) })
+        self.get(url, KEY_SET_TYPES).await.map_err(|why| {
+            let (token, keys_url) =
+                (self.settings.key("token_file"), self.settings.key("keys_url"));
+            format!(
+                "{at_issuer}{why}; `{token}` is not sent there, because that is not the issuer's \
+                 origin: to send it, set `{keys_url}` to that address"
+            )
+        })
     }
 
-    async fn get(&self, url: &str) -> Result<Value, String> {
-        let token = self.settings.token.clone();
-        match self.send(Method::GET, url, token, HeaderMap::new(), String::new()).await? {
-            (StatusCode::OK, answer) => Ok(answer),
+    /// The token is a credential, so it goes only to origins that the operator has written down.
+    fn may_get_token(&self, url: &str) -> bool {
+        let named = self.settings.keys_url.iter().chain([&self.settings.issuer]);
+        origin(url).is_some_and(|wanted| named.filter_map(|it| origin(it)).any(|it| it == wanted))
+    }
+
+    async fn get(&self, url: &str, accept: &'static str) -> Result<Value, String> {
+        let token = self.settings.token.clone().filter(|_| self.may_get_token(url));
+        let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(accept))]);
+        match self.send(Method::GET, url, token, headers, String::new()).await? {
+            (StatusCode::OK, Value::Null) => Err(format!("{url} did not answer with JSON")),
+            (StatusCode::OK, body) => Ok(body),
+            (status, _) if status.is_redirection() => {
+                Err(format!("{url} answered {status}, and redirects are not followed"))
+            }
             (status, _) => Err(format!("{url} answered {status}")),
         }
     }
 
+    pub(super) fn unavailable(&self, why: &str) -> Problem {
+        let key = self.settings.key("issuer");
+        Problem::new(&codes::ISSUER_UNAVAILABLE, format!("`{key}`: {why}"))
+    }
+
     /// One request in a connection of its own: they are rare.
-    async fn send(
+    pub(super) async fn send(
         &self,
         method: Method,
         url: &str,
@@ -253,13 +262,20 @@ impl Issuer {
             connections_max: 1,
             connect_timeout: ANSWER_WITHIN,
         })?;
-        headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+        headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("application/json"));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = caller.request(method, path, headers, body.into())?;
-        let answer = caller.send(request, ANSWER_BYTES_MAX, ANSWER_WITHIN).await;
+        let answer = caller.send(request, RESPONSE_BYTES_MAX, ANSWER_WITHIN).await;
         caller.close().await;
         let answer = answer.map_err(|why| format!("{url}: {why}"))?;
-        Ok((answer.status, serde_json::from_slice(&answer.body).unwrap_or_default()))
+        if !answer.is_whole && answer.status.is_success() {
+            let limit = RESPONSE_BYTES_MAX >> 20;
+            return Err(format!("{url} sent more than the limit of {limit} MiB: let it send less"));
+        }
+        // UserInfo may come as a JWT. It needs no signature here, since it comes from the issuer.
+        let body = serde_json::from_slice(&answer.body).ok();
+        let body = body.or_else(|| insecure_decode_claims(answer.body.trim_ascii()).ok());
+        Ok((answer.status, body.unwrap_or_default()))
     }
 }
 
@@ -281,10 +297,10 @@ impl SigningKey {
     }
 }
 
-fn form(fields: &[(&str, &str)]) -> String {
-    form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
-}
-
-fn unavailable(why: String) -> Problem {
-    Problem::new(&codes::ISSUER_UNAVAILABLE, format!("`auth.oidc.issuer`: {why}"))
+/// The scheme, host and port of an address, in one spelling.
+fn origin(url: &str) -> Option<String> {
+    let uri: Uri = url.parse().ok()?;
+    let (scheme, host) = (uri.scheme_str()?, uri.host()?.to_ascii_lowercase());
+    let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
+    Some(format!("{scheme}://{host}:{port}"))
 }

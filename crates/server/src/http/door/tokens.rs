@@ -37,7 +37,7 @@ impl Tokens {
     }
 
     /// Checks later requests by `auth`, and ends the answers to tokens that it treats otherwise.
-    pub fn replace(&self, auth: Auth) {
+    pub fn replace(&self, mut auth: Auth) {
         auth.succeed(&self.now());
         self.0.current.store(Arc::new(auth));
         self.0.replaced.notify_waiters();
