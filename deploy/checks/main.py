@@ -201,6 +201,18 @@ def each_release_is_a_job_that_alerts_and_dashboard_match(_: Trial) -> None:
     assert len(jobs) == len(releases)
 
 
+def the_accounts_token_is_mounted_if_a_setting_names_it(_: Trial) -> None:
+    setting = 'token_file = "/var/run/secrets/kubernetes.io/serviceaccount/token"'
+    cases: list[tuple[dict[str, Any], bool]] = [
+        ({"config": f"# {setting}"}, False),
+        ({"config": f"[auth.oidc]\n{setting}"}, True),
+        ({"serviceAccount": {"automountToken": True}}, True),
+    ]
+    for values, is_mounted in cases:
+        pod = render(REQUIRED | values)["StatefulSet/handfast"]["spec"]["template"]["spec"]
+        assert pod["automountServiceAccountToken"] is is_mounted, values
+
+
 def a_pod_with_a_companys_values_is_scraped_over_tls(trial: Trial) -> None:
     values = json.loads(run("yq", "--output-format=json", DEPLOY / "checks/company.yaml"))
     objects = render(REQUIRED | values)
@@ -277,6 +289,7 @@ CHECKS = [
     the_nginx_block_of_the_manual_works,
     the_image_keeps_its_data_in_its_volume,
     the_nodes_of_compose_take_turns,
+    the_accounts_token_is_mounted_if_a_setting_names_it,
     a_single_pod_remembers_after_a_restart,
     a_pod_with_a_companys_values_is_scraped_over_tls,
     the_pods_of_a_cluster_take_turns_over_tls,

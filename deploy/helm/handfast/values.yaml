@@ -98,8 +98,9 @@ serviceAccount:
   name: ""
   labels: {}
   annotations: {}
-  # A node never calls the API of Kubernetes with it.
-  automountToken: false
+  # With `null`, the token is mounted only if `config` or `env` names a file in its directory,
+  # /var/run/secrets/kubernetes.io/serviceaccount, as an issuer's `token_file` does.
+  automountToken: null
 
 resources:
   requests:

@@ -33,6 +33,19 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- default (ternary (include "handfast.name" .) "" $account.create) $account.name -}}
 {{- end }}
 
+{{/* Whether the pods get their account's token. A node does not start if a file is missing. */}}
+{{- define "handfast.automountToken" -}}
+{{- $directory := "/run/secrets/kubernetes.io/serviceaccount" -}}
+{{- $settings := printf "%s\n%s" .Values.config (toYaml .Values.env) -}}
+{{- $isNamed := regexMatch (printf "(?m)^[^#\n]*%s" $directory) $settings -}}
+{{- $isNeeded := and $isNamed (not (contains $directory (toYaml .Values.extraVolumeMounts))) -}}
+{{- $given := .Values.serviceAccount.automountToken -}}
+{{- if and $isNeeded (kindIs "bool" $given) (not $given) -}}
+{{- fail "the settings name a file of the service account: set serviceAccount.automountToken to true" -}}
+{{- end -}}
+{{- or $given $isNeeded -}}
+{{- end }}
+
 {{/* The roles of the tokens, by their names. */}}
 {{- define "handfast.tokens" -}}
 {{- $tokens := dict -}}

@@ -4,5 +4,5 @@ kind: ServiceAccount
 metadata:
   name: {{ include "handfast.serviceAccount" . | quote }}
   {{- include "handfast.metadata" (list . .Values.serviceAccount) | nindent 2 }}
-automountServiceAccountToken: {{ .Values.serviceAccount.automountToken }}
+automountServiceAccountToken: {{ include "handfast.automountToken" . }}
 {{- end }}

@@ -36,7 +36,7 @@ spec:
       {{- with include "handfast.serviceAccount" . }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: {{ .Values.serviceAccount.automountToken }}
+      automountServiceAccountToken: {{ include "handfast.automountToken" . }}
       enableServiceLinks: false
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- $passed := list "imagePullSecrets" "initContainers" "hostAliases" "dnsConfig" }}
