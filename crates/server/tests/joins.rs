@@ -13,8 +13,8 @@ use crate::{
 
 const OWNER: &str = "9f2c41d07be35a68";
 
-/// The teams `shop` and `bank`, each with a token of that name, a prefix and one resource. `root`
-/// is an operator.
+/// The teams `shop` and `bank`, each with a token of that name, a prefix, a resource, and one
+/// whose rules read the input. `root` is an operator.
 struct Teams {
     world: World,
     service: Service,
@@ -45,7 +45,10 @@ impl Teams {
             flags.extend([(key("sha256"), digest), (key("role"), role.into())]);
             if !resource.is_empty() {
                 flags.push((format!("resources.{resource}.url"), service.url.clone()));
-                flags.push((key("resources"), resource.into()));
+                flags.push((format!("resources.{token}-ruled.url"), service.url.clone()));
+                let rule = "body.card == input.card".into();
+                flags.push((format!("resources.{token}-ruled.responses.done"), rule));
+                flags.push((key("resources"), format!("{resource},{token}-ruled")));
                 flags.push((key("prefixes"), format!("{token}-")));
             }
         }
@@ -182,6 +185,7 @@ async fn a_ticket_allows_only_deliveries_of_own_values_at_own_resources() {
         branch[field] = value;
         branch
     };
+    let guess = json!({ "retry": ["input.card == '4242'"] });
     let session = json!({ "name": "call1:s", "resource": "bank", "kind": "session" });
     for (branch, code) in [
         (with("resource", json!("svc")), "out_of_scope"),
@@ -192,12 +196,23 @@ async fn a_ticket_allows_only_deliveries_of_own_values_at_own_resources() {
         (with("if", json!("input.card == '4242'")), "not_owner"),
         (with("delay", json!("{{input.card}}s")), "not_owner"),
         (with("after", json!(["book"])), "not_owner"),
+        (with("do", json!("POST /{{response(book).status}}")), "not_owner"),
+        (with("do", json!("POST /{{result(book).id}}")), "not_owner"),
+        (with("responses", guess.clone()), "not_owner"),
+        (with("do", json!({ "call": "POST /", "responses": guess })), "not_owner"),
+        (with("responses", json!({ "retry": ["[input].exists(it, 'card' in it)"] })), "not_owner"),
+        (with("lock_timeout", json!("{{input.card}}")), "not_owner"),
+        (with("reply_within", json!("{{input.card}}")), "not_owner"),
+        (with("resource", json!("bank-ruled")), "not_owner"),
     ] {
         let refused =
             teams.run(&ticket, "call1", "a").send("shop-1/branches", branch.clone()).await;
         assert_eq!(status(&refused), (403, code), "{branch}");
     }
-    assert_eq!(teams.commit("shop-1", &[]).await.status, 200);
+    let mut own = with("responses", json!({ "done": [202, "body.input == 'input'"] }));
+    own["do"] = json!("POST /{{gid}}");
+    assert_eq!(teams.run(&ticket, "call1", "a").send("shop-1/branches", own).await.status, 200);
+    assert_eq!(teams.commit("shop-1", &["call1:r"]).await.status, 200);
 }
 
 #[tokio::test]

@@ -56,7 +56,8 @@ impl Joined<'_> {
     /// Adds a delivery.
     pub async fn add(&self, branch: wire::Branch) -> Result<(bool, wire::Transaction), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
-        checks::check_joined(&self.present, &self.joiner.call, &branch)?;
+        let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
+        checks::check_joined(&self.present, &self.joiner.call, &branch, rules)?;
         let added = self.unscoped.add_to(&self.present, branch, Some(&self.joiner)).await;
         let (is_added, known) = self.scope.hidden(added)?;
         Ok((is_added, self.own_part(known)))

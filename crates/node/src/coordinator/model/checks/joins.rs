@@ -4,14 +4,21 @@
 //! gives away neither, a ticket does not give away the owner, and a repeated request gets the same
 //! ticket.
 
-use handfast_core::transaction::{AckWhen, Command, CommitRequest};
-use handfast_saga::template;
-use handfast_wire::{self as wire, BeginTransaction, BranchKind, join::Ticket};
+use handfast_core::{
+    plan::Responses,
+    transaction::{AckWhen, Command, CommitRequest},
+};
+use handfast_saga::{
+    Expression,
+    responses::Rule,
+    template::{self, GID},
+};
+use handfast_wire::{self as wire, BeginTransaction, BranchKind, join::Ticket, template::Name};
 use sha2::{Digest, Sha256};
 
-use super::{Rules, check_owner, hex};
+use super::{Rules, check_owner, hex, responses::planned};
 use crate::{
-    coordinator::model::requests::Present,
+    coordinator::model::{requests::Present, response_rules},
     problem::{Problem, codes},
 };
 
@@ -53,11 +60,13 @@ pub(super) fn hash_for_terms(gid: &str, request: &BeginTransaction) -> Result<St
 }
 
 /// Refuses a branch that a ticket does not allow. It could do work that the owner cannot take back,
-/// or send the owner's data to a resource of the service.
+/// send the owner's data to a resource of the service, or reveal that data by what happens to it.
+/// `of_resource` are the rules for the responses of its resource.
 pub(crate) fn check_joined(
     present: &Present,
     call: &str,
     branch: &wire::Branch,
+    of_resource: Option<&Responses>,
 ) -> Result<(), Problem> {
     let is_own = |name: &String| {
         let mut all = present.branches.iter().zip(&present.plan.branches);
@@ -65,22 +74,64 @@ pub(crate) fn check_joined(
             known.name == *name && planned.joined_by.as_ref().is_some_and(|by| by.call == call)
         })
     };
-    // The usual checks say what is wrong with a template.
-    let uses = template::uses_among(branch, &|_| true).unwrap_or_default();
+    let conditions = [&branch.only_if, &branch.for_each, &branch.accept];
     let detail = if branch.kind != Some(BranchKind::Deliver) {
         "`kind`: a ticket allows only `session` and `deliver`".into()
-    } else if let Some(used) = uses.iter().find(|used| used.name.root != template::GID) {
-        format!("`{}` uses {{{{{}}}}}, which a ticket does not allow", used.field, used.name)
-    } else if branch.only_if.is_some() || branch.require.is_some() || branch.for_each.is_some() {
-        "a ticket allows no `if`, `require` or `for_each`".into()
-    } else if [&branch.delay, &branch.until].into_iter().flatten().any(|it| it.contains("{{")) {
-        "a ticket allows no template in `delay` or `until`".into()
+    } else if conditions.iter().any(|it| it.is_some()) || branch.require.is_some() {
+        "a ticket allows no `if`, `require`, `for_each` or `accept`".into()
+    } else if let Some((field, name)) = value_of_owner(present, branch)? {
+        format!("`{field}` uses {{{{{name}}}}}, which a ticket does not allow")
+    } else if times(branch).any(|it| it.contains("{{")) {
+        "a ticket allows no template in `delay`, `until` or another time".into()
+    } else if own_rules(branch).any(|rules| reads_input(&rules)) {
+        "a rule in `responses` reads `input`, which a ticket does not allow".into()
+    } else if of_resource.is_some_and(reads_input) {
+        let name = &branch.resource;
+        format!(
+            "a rule in `resources.{name}.responses` reads `input`, which a ticket does not allow"
+        )
     } else if let Some(other) = branch.after.iter().flatten().find(|name| !is_own(name)) {
         format!("`after` names {other:?}, which this call has not added")
     } else {
         return Ok(());
     };
     Err(Problem::new(&codes::NOT_OWNER, detail).branch(&branch.name))
+}
+
+/// The first value of the transaction that a template of the branch reads, with its field.
+fn value_of_owner(
+    present: &Present,
+    branch: &wire::Branch,
+) -> Result<Option<(&'static str, String)>, Problem> {
+    let uses = template::uses_among(branch, &|_| true).map_err(|(field, why)| {
+        Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}")).branch(&branch.name)
+    })?;
+    // If a branch is called `gid`, that name stands for its output.
+    let is_secret = |root: &str| root != GID || present.position(GID).is_some();
+    let secret = uses.iter().find(|used| is_secret(used.name.root));
+    Ok(secret.map(|used| (used.field, used.name.to_string())))
+}
+
+/// The times and durations of a branch, which can be templates.
+fn times(branch: &wire::Branch) -> impl Iterator<Item = &String> {
+    let wire::Branch { delay, until, within, reply_within, poll, .. } = branch;
+    let own = [delay, until, within, reply_within, &branch.statement_timeout, &branch.lock_timeout];
+    own.into_iter().chain(poll.iter().flat_map(|poll| [&poll.every, &poll.within])).flatten()
+}
+
+fn own_rules(branch: &wire::Branch) -> impl Iterator<Item = Box<Responses>> {
+    let wire::Branch { act, undo, attempt, confirm, cancel, poll, responses, .. } = branch;
+    let calls = [act, undo, attempt, confirm, cancel].into_iter().flatten();
+    let of_calls = calls.filter_map(|call| call.responses.as_deref());
+    of_calls.chain(responses).chain(poll.iter().map(|poll| &poll.responses)).filter_map(planned)
+}
+
+/// Whether a response is retried tells its service the value of such a rule.
+fn reads_input(rules: &Responses) -> bool {
+    let is_status = |rule: &Rule<'_>| rule.text.len() == "404".len();
+    let all = response_rules(rules).into_iter().filter(|rule| !is_status(rule));
+    let mut conditions = all.filter_map(|rule| Expression::compile(rule.text).ok());
+    conditions.any(|it| it.reads().iter().chain(it.key_tests()).any(|it| it.root == Name::INPUT))
 }
 
 impl Rules {
