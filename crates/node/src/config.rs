@@ -15,6 +15,7 @@ mod hidden;
 mod layers;
 mod named;
 mod oidc;
+mod proxy;
 mod role;
 mod scope;
 mod secrets;
@@ -234,6 +235,8 @@ impl Config {
     }
 
     fn read(from: &mut Layers) -> Self {
+        // Its errors are reported even if nothing uses it yet.
+        proxy::read(from);
         let tokens = from.names("auth.tokens.");
         let resources = from.names("resources.");
         let mut config = Self {

@@ -37,7 +37,7 @@ pub(crate) use self::{
     conditions::{check_meaning_of_condition, evaluate, value_of},
     error::TemplateError,
     events::{fill_events, unescape_events},
-    shorten::shorten,
+    shorten::{reads_the_same, shorten},
     strictness::Strictness,
     used::{Used, may_use_responses, reads_location},
 };

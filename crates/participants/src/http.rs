@@ -5,13 +5,20 @@
 
 mod call;
 pub(crate) mod claim;
+mod connector;
 pub mod content;
+pub(crate) mod credentials;
 mod early_answer;
+mod outbound_proxy;
 mod pool;
 mod reader;
 pub mod wire;
 
 pub use call::{Answer, BODY_BYTES_MAX, CallError, CallSettings, Caller};
+#[doc(hidden)]
+pub use credentials::is_credential_header;
+#[doc(hidden)]
+pub use outbound_proxy::{DirectHosts, OutboundProxy};
 pub use pool::Pool;
 
 use std::{sync::Arc, time::Duration};

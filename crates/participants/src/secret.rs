@@ -4,12 +4,15 @@ use std::{
     fmt, fs,
     os::unix::fs::MetadataExt,
     path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
 use encoding_rs::{Encoding, UTF_8};
 use handfast_input::Limit;
 use parking_lot::Mutex;
+
+use crate::http::credentials::{CredentialHistory, Source};
 
 /// A file is looked at this often at most.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -81,9 +84,11 @@ type Version = (SystemTime, u64, u64);
 /// A value made from a secret, such as a header. It is made again when the secret's file changes.
 pub(crate) struct FromSecret<T> {
     secret: Secret,
-    make: fn(&str) -> Result<T, String>,
+    make: Box<Make<T>>,
     last: Mutex<Last<T>>,
 }
+
+type Make<T> = dyn Fn(&str) -> Result<T, String> + Send + Sync;
 
 struct Last<T> {
     value: T,
@@ -91,14 +96,28 @@ struct Last<T> {
     looked: Instant,
 }
 
-impl<T: Clone> FromSecret<T> {
+impl<T: Clone + 'static> FromSecret<T> {
     /// # Errors
     /// The secret cannot be read, or `make` refuses it.
-    pub(crate) fn new(secret: Secret, make: fn(&str) -> Result<T, String>) -> Result<Self, String> {
+    pub(crate) fn new(
+        secret: Secret,
+        make: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static,
+    ) -> Result<Self, String> {
         let version = secret.version();
         let value = make(&secret.read()?)?;
         let last = Mutex::new(Last { value, version, looked: Instant::now() });
-        Ok(Self { secret, make, last })
+        Ok(Self { secret, make: Box::new(make), last })
+    }
+
+    /// As [`Self::new`], and adds each text of the secret to the credentials that responses lose.
+    pub(crate) fn hidden_by(
+        credentials: &Arc<CredentialHistory>,
+        source: Source,
+        secret: Secret,
+        make: fn(&str) -> Result<T, String>,
+    ) -> Result<Self, String> {
+        let credentials = Arc::clone(credentials);
+        Self::new(secret, move |text| make(text).inspect(|_| credentials.add_secret(source, text)))
     }
 
     /// The value of the secret as it is now. If the changed secret cannot be used, a warning is

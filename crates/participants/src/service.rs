@@ -22,7 +22,7 @@ pub use response::ServiceResponse;
 #[doc(hidden)]
 pub use simulated::check_sendable;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{borrow::Cow, path::PathBuf, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -33,7 +33,7 @@ use handfast_core::{
 };
 use hyper::{
     HeaderMap, StatusCode,
-    header::{AUTHORIZATION, HeaderValue, LOCATION},
+    header::{HeaderValue, LOCATION},
 };
 use parking_lot::RwLock;
 use tokio::time::Instant;
@@ -48,7 +48,10 @@ use self::{
 use crate::{
     Asked, Branch, Capabilities, Finding, InDoubt, Participant, Pending, Prepared, Secret,
     Settings,
-    http::{Answer, CallError, Caller},
+    http::{
+        Answer, CallError, Caller, OutboundProxy,
+        credentials::{Source, TextKind, credentials_in_headers},
+    },
     refusal::{WRONG_WORK, bounded, refusal},
     secret::FromSecret,
     tls,
@@ -108,6 +111,8 @@ pub struct CallOptions {
     pub has_rules: bool,
     /// Whether only a response that the handler has marked is a result.
     pub needs_mark: bool,
+    /// Whether the run goes on after a refusal, so that later steps may compute with its body.
+    pub uses_refusal: bool,
 }
 
 /// The meaning of 404 and 410 as answers to undo and cancel.
@@ -144,6 +149,9 @@ pub struct ServiceSettings {
     /// Whether a branch may allow a call more time than the resource's timeout, which nobody has
     /// chosen.
     pub has_default_timeout: bool,
+    /// The proxy for its calls and its token endpoint.
+    #[doc(hidden)]
+    pub proxy: Option<OutboundProxy>,
 }
 
 /// Makes the adapter. Does not connect yet.
@@ -158,19 +166,26 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
         _ => return Err("a client certificate needs both its file and its key's".into()),
     };
     let tls = tls::client_config(&settings, identity)?;
-    let signer = |secret| FromSecret::new(secret, Signer::new);
-    let tokens = |oauth2| AccessTokens::new(oauth2, tls.clone(), settings.connect_timeout);
+    let proxy = service.proxy.as_ref();
+    let caller = Caller::of(&settings, tls.clone(), settings.connections_max)?.through(proxy);
+    let credentials = &caller.credentials;
+    let signer = |it| FromSecret::hidden_by(credentials, Source::SigningSecret, it, Signer::new);
+    let tokens = |oauth2| {
+        AccessTokens::new(oauth2, (tls.clone(), settings.connect_timeout, proxy), credentials)
+    };
     let tokens = service.oauth2.clone().map(tokens).transpose();
+    let configured_headers = &service.headers;
     let service = Service {
         tokens: tokens.map_err(|why| format!("oauth2.token_url: {why}"))?,
-        caller: Caller::of(&settings, tls.clone(), settings.connections_max)?,
-        headers: RwLock::new(headers(&service.headers, is_reserved)?),
+        headers: RwLock::default(),
         signer: service.signing_secret.clone().map(signer).transpose()?,
-        prober: Caller::of(&settings, tls, 1)?,
+        prober: Caller::of(&settings, tls, 1)?.through(proxy),
+        caller,
         health_path: service.health_path.clone(),
         connect_timeout: settings.connect_timeout,
         probe_timeout: settings.statement_timeout,
     };
+    service.set_headers(configured_headers)?;
     if let Some(path) = &service.health_path {
         check_path(path).map_err(|why| format!("health_path: {why}"))?;
     }
@@ -243,7 +258,10 @@ impl Participant for Service {
     }
 
     fn set_headers(&self, new: &[(String, String)]) -> Result<(), String> {
-        *self.headers.write() = headers(new, is_reserved)?;
+        let checked = headers(new, is_reserved)?;
+        let all = String::from_iter(new.iter().flat_map(|(name, value)| [name, ":", value, "\n"]));
+        self.caller.credentials.add(Source::Headers, &all, &|| credentials_in_headers(new));
+        *self.headers.write() = checked;
         Ok(())
     }
 
@@ -278,7 +296,21 @@ impl Service {
         Ok(response)
     }
 
-    /// A token can be revoked before it expires, so a 401 is worth one call with a new one.
+    /// Whether the settings have anything that a response must not repeat.
+    pub fn has_credentials(&self) -> bool {
+        !self.caller.credentials.known().is_empty()
+    }
+
+    /// A value, as JSON or as text, without the credentials in it; `None` if it has none.
+    pub fn without_credentials(&self, value: &str) -> Option<String> {
+        match self.caller.credentials.known().hide(value, TextKind::Value) {
+            Cow::Owned(hidden) => Some(hidden),
+            Cow::Borrowed(_) => None,
+        }
+    }
+
+    /// A token can be revoked, or expire on its way, so a denial may be worth one call with a new
+    /// one.
     async fn send_with_token(
         &self,
         call: ServiceCall,
@@ -289,12 +321,20 @@ impl Service {
         let token = tokens.get().await.map_err(Reply::Unsent)?;
         let first =
             self.send_once(call.clone(), options, Some(token.authorization.clone())).await?;
-        if first.status() != StatusCode::UNAUTHORIZED || token.asked_at >= began {
+        if !token.may_explain(first.answer.status, token.asked_at < began) {
             return Ok(first);
         }
         tokens.reject(&token);
-        let token = tokens.get().await.map_err(Reply::Unsent)?;
-        self.send_once(call, options, Some(token.authorization)).await
+        let new = tokens.get().await.map_err(Reply::Unsent)?;
+        match new.authorization == token.authorization {
+            // The endpoint repeats a token until it has expired. A later attempt gets the next one.
+            true if new.is_expiring() => Err(Reply::Unsent(bounded(format!(
+                "`oauth2.token_url` gives only a token that is expiring; {}",
+                first.described()
+            )))),
+            true if first.status() == StatusCode::FORBIDDEN => Ok(first),
+            _ => self.send_once(call, options, Some(new.authorization)).await,
+        }
     }
 
     async fn send_once(
@@ -304,11 +344,10 @@ impl Service {
         authorization: Option<HeaderValue>,
     ) -> Result<ServiceResponse<'_>, Reply> {
         let ServiceCall { verb, within, absent, is_repeated, .. } = call;
-        let question = Question { verb, absent, is_repeated };
+        let question = Question { verb, absent, is_repeated, uses_refusal: options.uses_refusal };
         let request = self.request(call, options, authorization);
         let request = request.map_err(|why| unsendable(verb, why))?;
         let (base, uri) = (self.caller.address(), request.uri().clone());
-        let authorization = request.headers().get(AUTHORIZATION).cloned();
         let reads_all = answer::has_output(verb) || options.has_rules;
         let bytes_max = if reads_all { ANSWER_BYTES_MAX } else { OUTPUT_BYTES_MAX };
         // Behind a balancer of connections, only a new connection can reach another instance.
@@ -324,9 +363,6 @@ impl Service {
                 }
                 Err(error) => return Err(Reply::Unknown(bounded(error.to_string()))),
             };
-        if let Some(sent) = authorization.filter(|_| !answer.status.is_success()) {
-            answer::hide_credentials(&mut answer, &sent);
-        }
         shorten_error(&mut answer);
         let address = answer.headers.get(LOCATION).or(answer.headers.get("operation-location"));
         let path = address.and_then(|_| {

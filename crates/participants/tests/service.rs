@@ -2,8 +2,11 @@
 
 mod bed;
 mod bounds;
+mod credentials;
 mod meanings;
+mod proxy;
 mod tls;
+mod tokens;
 
 use std::time::{Duration, SystemTime};
 

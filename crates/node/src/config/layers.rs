@@ -29,7 +29,9 @@ const OTHERS: [&str; 10] = [
 const OTHERS_PREFIX: &str = "HANDFAST_TEST_";
 const PREFIX: &str = "HANDFAST_";
 /// The ends of the keys whose value may be a list.
-const LISTS: [&str; 9] = [
+const LISTS: [&str; 11] = [
+    ".direct",
+    ".oauth2.resource",
     ".types",
     ".resources",
     ".sagas",
@@ -139,7 +141,10 @@ impl Layers {
 
     /// Adds a warning about one setting.
     pub(super) fn warn_at(&mut self, key: &str, cause: impl Into<String>) {
-        self.warnings.push((Some(key.into()), cause.into()));
+        let warning = (Some(key.into()), cause.into());
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     /// The names under a prefix, such as those of all resources.

@@ -213,6 +213,7 @@ impl Resource {
             responses: self.calls.responses.clone(),
             interval: self.calls.interval,
             has_default_timeout: self.calls.has_default_timeout,
+            proxy: self.calls.proxy.clone(),
         }
     }
 }

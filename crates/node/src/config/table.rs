@@ -4,6 +4,7 @@
 //! is generated from this table.
 
 mod auth;
+mod proxy;
 mod resources;
 mod subscriptions;
 mod traces;
@@ -107,8 +108,14 @@ const fn number(
 /// Every setting, in the order of the reference page.
 pub const SETTINGS: &[Setting] = &joined::<{ count(PARTS) }>(PARTS);
 
-const PARTS: &[&[Setting]] =
-    &[OF_NODE, auth::SETTINGS, traces::SETTINGS, resources::SETTINGS, subscriptions::SETTINGS];
+const PARTS: &[&[Setting]] = &[
+    OF_NODE,
+    auth::SETTINGS,
+    traces::SETTINGS,
+    proxy::SETTINGS,
+    resources::SETTINGS,
+    subscriptions::SETTINGS,
+];
 
 const fn count(parts: &[&[Setting]]) -> usize {
     match parts {

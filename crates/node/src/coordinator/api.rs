@@ -96,6 +96,7 @@ impl Api {
                 shown.view.trace_id = trace_id::trace_id(gid, self.runs.cluster(), known);
                 if with_values {
                     view::add_values(&mut shown.view, known, &live);
+                    self.execution.hide_credentials_in_calls(&mut shown.view);
                 }
             }
             Some(shown)
@@ -109,7 +110,8 @@ impl Api {
                 None => look().await?.ok_or(Rejected::NoSuchTransaction)?,
             },
         };
-        let entries = self.runs.entries(gid).await?;
+        let mut entries = self.runs.entries(gid).await?;
+        self.execution.hide_credentials_in_records(&shown.view, &mut entries);
         let mut shown = shown.with_timeline(&entries);
         self.isolation.named_locks().refresh(&mut shown).await;
         self.execution.add_outputs(&mut shown).await;

@@ -4,6 +4,7 @@ mod backlog;
 mod branches;
 mod call_queue;
 pub(super) mod calls;
+mod credentials;
 mod cures;
 pub(super) mod dispatch;
 pub(super) mod lanes;

@@ -73,6 +73,15 @@ pub(crate) fn shorten(answer: &str, branch: &str, plan: &Plan) -> String {
     kept.json()
 }
 
+/// Whether the plan finds the same values in two outputs of the branch with this name.
+pub(crate) fn reads_the_same(plan: &Plan, branch: &str, outputs: [&str; 2]) -> bool {
+    let (fields, used) = (Fields::default(), Used::in_plan(plan));
+    let [Some(one), Some(other)] = outputs.map(|output| fields.whole(output)) else { return false };
+    used.named_paths(branch)
+        .chain(used.tested_paths(branch))
+        .all(|path| follow(&fields, one, &path).1.get() == follow(&fields, other, &path).1.get())
+}
+
 /// How many parts of a path exist, and the value at the last of them.
 fn follow<'a>(fields: &Fields<'a>, whole: &'a RawValue, path: &[&str]) -> (usize, &'a RawValue) {
     let mut value = whole;

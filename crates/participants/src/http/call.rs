@@ -1,6 +1,6 @@
 //! Calls over HTTP: a few connections that are kept, bounded bodies, bounded time.
 
-use std::time::Duration;
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
@@ -10,12 +10,15 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue},
     http::uri::PathAndQuery,
 };
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::ClientConfig;
 use tokio::time::{Instant, timeout_at};
 
-use super::{content::decompressed, pool::Pool};
+use super::{
+    OutboundProxy,
+    content::decompressed,
+    credentials::{Credential, CredentialHistory, Credentials, Source, TextKind},
+    pool::Pool,
+};
 use crate::{Secret, Settings, secret::FromSecret, sharing::Permits};
 
 /// Longest body, of a request and of an answer.
@@ -31,6 +34,8 @@ pub struct Caller {
     base_path: String,
     authorization: Option<FromSecret<HeaderValue>>,
     pub(super) places: Permits,
+    /// What its responses must not repeat.
+    pub(crate) credentials: Arc<CredentialHistory>,
 }
 
 /// How to call.
@@ -59,6 +64,8 @@ pub struct Answer {
     pub is_whole: bool,
     /// Why the body is still compressed, if it is.
     pub fault: Option<String>,
+    /// The credentials that it may repeat. Texts that are made from it must be hidden with them.
+    pub(crate) credentials: Credentials,
 }
 
 /// Why a call has no answer.
@@ -116,11 +123,29 @@ impl Caller {
         let host = HeaderValue::from_str(named);
         let host = host.map_err(|_| "the address is not a URL".to_owned())?;
         let base_path = base.path().trim_end_matches('/').to_owned();
-        let bearer = |token| FromSecret::new(token, bearer);
+        let credentials = Arc::<CredentialHistory>::default();
+        credentials.add(Source::Address, &base_path, &|| Credential::in_path(&base_path));
+        let bearer =
+            |token| FromSecret::hidden_by(&credentials, Source::BearerToken, token, bearer);
         let authorization = settings.token.map(bearer).transpose()?;
         let pool = Pool::new(base, settings.tls, settings.connect_timeout, IDLE_TIMEOUT);
         let places = Permits::new(settings.connections_max);
-        Ok(Self { pool, host, base_path, authorization, places })
+        Ok(Self { pool, host, base_path, authorization, places, credentials })
+    }
+
+    /// Makes the calls go through a proxy, unless that lists their host as a direct one. A response
+    /// that is the proxy's own becomes a [`CallError`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn through(mut self, proxy: Option<&OutboundProxy>) -> Self {
+        self.pool.connector.proxy = proxy.filter(|it| it.is_for(&self.pool.address)).cloned();
+        self
+    }
+
+    /// Tries whether the way through the proxy is open; `None` without a proxy.
+    pub(crate) async fn check_proxy(&self) -> Option<Result<(), String>> {
+        self.pool.connector.proxy.as_ref()?;
+        Some(self.pool.connector.socket(&self.pool.address).await.map(drop))
     }
 
     /// Closes all connections. Calls that are under way get no answer, and later ones are not sent.
@@ -149,10 +174,16 @@ impl Caller {
         if let Some(fault) = answer.fault {
             return Err(CallError::NoAnswer(format!("the answer cannot be read: {fault}")));
         }
-        if answer.is_whole {
-            return Ok((answer.status, answer.body));
+        if !answer.is_whole {
+            return Err(CallError::TooLong);
         }
-        Err(CallError::TooLong)
+        if !answer.status.is_success()
+            && let text = String::from_utf8_lossy(&answer.body)
+            && let Cow::Owned(hidden) = answer.credentials.hide(&text, TextKind::Error)
+        {
+            return Ok((answer.status, hidden.into()));
+        }
+        Ok((answer.status, answer.body))
     }
 
     /// A request for a path below the address. The bearer token wins over `headers`; a body is JSON
@@ -225,15 +256,25 @@ impl Caller {
 
     async fn exchange(
         &self,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
         body_bytes_max: usize,
         closes: &ResponseTest<'_>,
         may_be_sent: &mut bool,
     ) -> Result<Answer, CallError> {
+        let proxy = self.pool.connector.proxy.as_ref();
+        let forwarder = proxy.filter(|_| self.address().scheme_str() != Some("https"));
+        if let Some(proxy) = forwarder {
+            proxy.address_request(&mut request, self.address(), &self.credentials);
+        }
+        let credentials = self.credentials.known();
         let (connection, answer) = self.pool.send(request, may_be_sent).await?;
         let (parts, body) = answer.into_parts();
+        if let Some(proxy) = proxy {
+            proxy.check_response(parts.status, &parts.headers, forwarder.is_none())?;
+        }
         let (body, is_whole) = read(body, body_bytes_max).await?;
-        if is_whole && !closes(parts.status, &parts.headers) {
+        let is_kept = forwarder.is_none() || OutboundProxy::keeps_connection(&parts.headers);
+        if is_whole && is_kept && !closes(parts.status, &parts.headers) {
             self.pool.give_back(connection);
         }
         let (status, headers) = (parts.status, parts.headers);
@@ -242,7 +283,7 @@ impl Caller {
             // What is cut off here cannot be decompressed to its end.
             Err(fault) => (body, is_whole, Some(fault).filter(|_| is_whole)),
         };
-        Ok(Answer { status, headers, body, is_whole, fault })
+        Ok(Answer { status, headers, body, is_whole, fault, credentials })
     }
 }
 
@@ -262,22 +303,6 @@ async fn read(mut body: Incoming, bytes_max: usize) -> Result<(Bytes, bool), Cal
         }
     }
     Ok((read.freeze(), true))
-}
-
-/// Makes connections.
-pub(super) fn connector(
-    tls: ClientConfig,
-    connect_timeout: Duration,
-) -> HttpsConnector<HttpConnector> {
-    let mut connector = HttpConnector::new();
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(connect_timeout));
-    HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(connector)
 }
 
 fn bearer(token: &str) -> Result<HeaderValue, String> {

@@ -14,25 +14,23 @@ use hyper::{
     body::{Body, Incoming},
     client::conn::http1::{self, SendRequest},
 };
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::time::{Instant, sleep_until, timeout};
-use tower::ServiceExt as _;
 
-use super::{CallError, call::connector, early_answer::EarlyAnswer};
-use crate::{
-    background::{CLOSED, TaskGroup},
-    refusal::with_causes,
+use super::{
+    CallError,
+    connector::{Connector, why},
+    early_answer::EarlyAnswer,
 };
+use crate::background::{CLOSED, TaskGroup};
 
 /// How long a kept connection may take to be at rest after its last answer.
 const READY_WITHIN: Duration = Duration::from_millis(20);
 
 /// The connections to one service, for requests with bodies of one type.
 pub struct Pool<B> {
-    connector: HttpsConnector<HttpConnector>,
+    pub(super) connector: Connector,
     pub(super) address: Uri,
     idle: Arc<Mutex<Idle<B>>>,
     idle_timeout: Duration,
@@ -61,7 +59,7 @@ where
         idle_timeout: Duration,
     ) -> Self {
         let idle = Arc::new(Mutex::new(Idle { connections: VecDeque::new(), is_watched: false }));
-        let (connector, background) = (connector(tls, connect_timeout), TaskGroup::default());
+        let (connector, background) = (Connector::new(tls, connect_timeout), TaskGroup::default());
         Self { connector, address, idle, idle_timeout, background }
     }
 
@@ -124,10 +122,10 @@ where
     }
 
     async fn connect(&self) -> Result<SendRequest<B>, CallError> {
-        let stream = self.connector.clone().oneshot(self.address.clone());
+        let stream = self.connector.connect(&self.address);
         let stream = self.background.until_closed(stream).await;
         let stream = stream.ok_or_else(|| CallError::NotSent(CLOSED.into()))?;
-        let stream = stream.map_err(|error| CallError::NotSent(why(&*error)))?;
+        let stream = stream.map_err(CallError::NotSent)?;
         let made = http1::handshake(EarlyAnswer::new(stream)).await;
         let (sender, connection) = made.map_err(|error| CallError::NotSent(why(&error)))?;
         // Its error also reaches the caller that waits for an answer.
@@ -161,17 +159,6 @@ async fn close_old<B>(all: Weak<Mutex<Idle<B>>>) {
             Some(next) => sleep_until(next).await,
             None => return,
         }
-    }
-}
-
-/// Why a connection failed.
-fn why(error: &dyn std::error::Error) -> String {
-    let why = with_causes(error);
-    // So TLS calls an answer that is no TLS.
-    let no_tls = rustls::Error::from(rustls::InvalidMessage::InvalidContentType).to_string();
-    match why.contains(&no_tls) {
-        true => "the server does not use TLS: the address may need `http://`".into(),
-        false => why,
     }
 }
 

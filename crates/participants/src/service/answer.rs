@@ -18,7 +18,7 @@ use super::{
     valid_json,
 };
 use crate::{
-    http::{Answer, content},
+    http::{Answer, content, credentials::TextKind},
     refusal::bounded,
 };
 
@@ -26,6 +26,8 @@ use crate::{
 const SERVICE_REFUSED: &str = "service_refused";
 /// Ends a refusal that was longer than an output may be.
 const CUT: &str = "(the service's answer was longer and is cut here)";
+/// The end of a text that is cut off is left out: it may be too little of a credential to be found.
+const CUT_END_BYTES: usize = 128;
 /// When to ask again, where a service that works on it does not say.
 const ASK_AGAIN_MS: u64 = 500;
 /// The soonest and the latest that a service may have us ask again.
@@ -38,6 +40,8 @@ pub(super) struct Question {
     pub(super) absent: Absent,
     /// An earlier try of the same call may have arrived, and was not answered.
     pub(super) is_repeated: bool,
+    /// Later steps may compute with the body of a refusal.
+    pub(super) uses_refusal: bool,
 }
 
 /// The table of `docs/services.md`.
@@ -107,13 +111,13 @@ fn refused(question: Question, answer: &Answer) -> Reply {
         _ if names_key(answer) => return Reply::Broken(said(answer)),
         _ => {}
     }
-    refusal(question.verb, answer)
+    refusal(question, answer)
 }
 
-pub(super) fn refusal(verb: Verb, answer: &Answer) -> Reply {
+pub(super) fn refusal(question: Question, answer: &Answer) -> Reply {
     Reply::Refused(Refusal {
         code: SERVICE_REFUSED.into(),
-        message: why_not(verb, answer),
+        message: why_not(question, answer),
         cause: Cause::Business,
     })
 }
@@ -121,7 +125,7 @@ pub(super) fn refusal(verb: Verb, answer: &Answer) -> Reply {
 /// Whether a refusal is about the idempotency key, such as `idempotency_key_in_use`: no business
 /// says no in these words. But it may repeat our key in a field of such a name.
 fn names_key(answer: &Answer) -> bool {
-    let text = shown(answer);
+    let text = body_text(answer);
     match serde_json::from_str(&text) {
         Ok(value) => has_word(&value),
         Err(_) => is_of_key(&text),
@@ -188,7 +192,7 @@ pub(super) fn done(verb: Verb, answer: &Answer) -> Reply {
         Err(_) if is_file(&answer.headers) => Reply::Done(Proof(OMITTED.into())),
         Err(why) => {
             let why = format!("it answered {status}, but its body cannot be read: {why}");
-            Reply::Broken(bounded(why))
+            Reply::Broken(bounded(answer.credentials.hide(&why, TextKind::Error)))
         }
     }
 }
@@ -219,8 +223,9 @@ pub(super) fn output(answer: &Answer) -> Result<String, String> {
 }
 
 /// Why a service refuses. For a do or a try that is the whole answer, as JSON.
-fn why_not(verb: Verb, answer: &Answer) -> String {
-    let text = shown(answer);
+fn why_not(Question { verb, uses_refusal, .. }: Question, answer: &Answer) -> String {
+    let kind = if uses_refusal && answer.is_whole { TextKind::Value } else { TextKind::Error };
+    let text = shown(answer, usize::MAX, kind);
     let text = text.trim();
     if text.is_empty() {
         return said(answer);
@@ -277,35 +282,38 @@ pub(super) fn said(answer: &Answer) -> String {
         Some(to) => {
             let to = String::from_utf8_lossy(to.as_bytes());
             let end = to.find(['?', '#']).unwrap_or(to.len());
-            format!(" to {}, which is not followed", &to[..end])
+            format!(
+                " to {}, which is not followed",
+                answer.credentials.hide(&to[..end], TextKind::Error)
+            )
         }
         None => String::new(),
     };
-    match shown(answer).trim() {
+    match shown(answer, OUTPUT_BYTES_MAX, TextKind::Error).trim() {
         "" => bounded(format!("it answered {status}{to}")),
         text => bounded(format!("it answered {status}{to}: {text}")),
     }
 }
 
-/// The body for people, as far as it can be read.
-fn shown(answer: &Answer) -> String {
+/// About so many bytes of the body, without credentials. Only this may be recorded of an error.
+fn shown(answer: &Answer, bytes_max: usize, kind: TextKind) -> String {
+    let text = body_text(answer);
+    let beginning = &text[..text.floor_char_boundary(bytes_max)];
+    let mut shown = answer.credentials.hide(beginning, kind).into_owned();
+    if !answer.is_whole || beginning.len() < text.len() {
+        shown.truncate(shown.floor_char_boundary(shown.len().saturating_sub(CUT_END_BYTES)));
+    }
+    shown
+}
+
+/// The body, as far as it can be read.
+fn body_text(answer: &Answer) -> String {
     let text = content::text(&answer.headers, &answer.body);
     text.unwrap_or_else(|_| String::from_utf8_lossy(&answer.body).into_owned())
 }
 
 fn too_long(status: StatusCode) -> String {
     format!("it answered {status} with more than {OUTPUT_BYTES_MAX} bytes")
-}
-
-/// Removes the credentials that were `sent` from the body of an error, which may be recorded and
-/// shown. Some services quote a token that they do not accept.
-pub(super) fn hide_credentials(answer: &mut Answer, sent: &hyper::header::HeaderValue) {
-    // Something shorter could be an ordinary word.
-    let secret = sent.to_str().ok().and_then(|it| it.rsplit(' ').next()).filter(|it| it.len() >= 6);
-    let body = String::from_utf8_lossy(&answer.body);
-    if let Some(secret) = secret.filter(|secret| body.contains(secret)) {
-        answer.body = body.replace(secret, "[hidden]").into();
-    }
 }
 
 #[cfg(test)]
@@ -328,6 +336,7 @@ mod tests {
                 body: body.into(),
                 is_whole: true,
                 fault: None,
+                credentials: Default::default(),
             };
             assert_eq!(names_key(&answer), is_about_key, "{body}");
         }

@@ -14,7 +14,7 @@ use crate::{
 
 /// Longest answer of a health check that is read.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// A health check that gets 401 fetches a new token at most this often.
+/// A health check that is denied fetches a new token at most this often.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
 
 /// Whether requests to an address are encrypted, and the host and port to which they go.
@@ -35,6 +35,9 @@ impl Service {
     pub(super) async fn probe(&self) -> Result<(), Unreachable> {
         if let Some(path) = &self.health_path {
             return self.is_well(path).await;
+        }
+        if let Some(checked) = self.prober.check_proxy().await {
+            return checked.map_err(|why| Unreachable(bounded(why)));
         }
         let (_, host, port) = parts_of(self.prober.address());
         match timeout(self.connect_timeout, TcpStream::connect((host, port))).await {
@@ -103,7 +106,8 @@ impl Service {
         let request = request.map_err(CallError::NotSent)?;
         let answer = self.prober.send(request, ANSWER_BYTES_MAX, self.probe_timeout).await?;
         // While the service counts as down, no call would replace a revoked token.
-        if let Some((tokens, token)) = token.filter(|_| answer.status == 401)
+        if let Some((tokens, token)) = token
+            && token.may_explain(answer.status, true)
             && token.asked_at.elapsed() > RENEW_EVERY
         {
             tokens.reject(&token);

@@ -104,7 +104,7 @@ impl ServiceResponse<'_> {
 
     /// The reply if it means a refusal.
     pub fn as_refusal(&self) -> Reply {
-        answer::refusal(self.question.verb, &self.answer)
+        answer::refusal(self.question, &self.answer)
     }
 
     /// The reply if it means that the service is still working.

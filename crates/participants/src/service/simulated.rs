@@ -10,7 +10,7 @@ use super::{
     ANSWER_BYTES_MAX, ServiceCall, ServiceResponse, answer::Question, check_rendered_call,
     shorten_error, unsendable,
 };
-use crate::http::Answer;
+use crate::http::{Answer, credentials::Credentials};
 
 /// Checks a call whose templates are filled in.
 ///
@@ -31,10 +31,12 @@ impl<'a> ServiceResponse<'a> {
     ) -> Self {
         let ServiceCall { verb, absent, is_repeated, .. } = *call;
         let is_whole = body.len() <= ANSWER_BYTES_MAX;
-        let mut answer = Answer { status, headers, body: body.into(), is_whole, fault: None };
+        let (body, credentials) = (body.into(), Credentials::default());
+        let mut answer = Answer { status, headers, body, is_whole, fault: None, credentials };
         answer.body.truncate(ANSWER_BYTES_MAX);
         shorten_error(&mut answer);
         let path = call.call.path.split('?').next().unwrap_or_default().into();
-        Self { question: Question { verb, absent, is_repeated }, answer, base, path }
+        let question = Question { verb, absent, is_repeated, uses_refusal: false };
+        Self { question, answer, base, path }
     }
 }

@@ -56,14 +56,14 @@ async fn a_client_certificate_is_shown() {
 }
 
 /// A certificate and its key.
-struct Identity {
-    certificate: PathBuf,
-    key: PathBuf,
+pub struct Identity {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
     made: rcgen::CertifiedKey<rcgen::KeyPair>,
 }
 
 impl Identity {
-    fn make(files: &TempDir, name: &str) -> Self {
+    pub fn make(files: &TempDir, name: &str) -> Self {
         let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).unwrap();
         let certificate = files.path().join(format!("{name}.pem"));
         let key = files.path().join(format!("{name}.key.pem"));
@@ -73,7 +73,7 @@ impl Identity {
     }
 }
 
-async fn serve_tls(as_whom: &Identity, to_whom: &Identity, shared: Arc<Shared>) -> String {
+pub async fn serve_tls(as_whom: &Identity, to_whom: &Identity, shared: Arc<Shared>) -> String {
     let provider = Arc::new(ring::default_provider());
     let mut trusted = RootCertStore::empty();
     trusted.add(to_whom.made.cert.der().clone()).unwrap();

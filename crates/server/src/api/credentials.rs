@@ -3,30 +3,11 @@
 use std::collections::BTreeMap;
 
 use handfast_client::wire;
+use handfast_participants::http::is_credential_header;
 
 use crate::http::{Problem, codes::Code};
 
 const HIDDEN: &str = "(hidden)";
-
-/// A header whose name has one of these is a credential.
-const WORDS: [&str; 10] = [
-    "auth",
-    "cookie",
-    "credential",
-    "jwt",
-    "key",
-    "pass",
-    "secret",
-    "session",
-    "signature",
-    "token",
-];
-/// The ends of the names of headers whose values look random, and are no secrets.
-const PLAIN: [&str; 6] = ["idempotency-key", "etag", "location", "-id", "traceparent", "-type"];
-/// The words before a credential.
-const SCHEMES: [&str; 3] = ["bearer", "basic", "token"];
-/// So many letters and digits in a row are taken for a secret.
-const RANDOM_CHARS_MIN: usize = 20;
 
 type Headers = BTreeMap<String, String>;
 
@@ -102,26 +83,12 @@ impl HasHeaders for wire::IdempotencyKey {
 }
 
 fn is_credential(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_lowercase();
     // What a template puts in is no part of the definition.
     let mut parts = value.split("{{");
     let first = parts.next().unwrap_or_default();
     let literal: String =
         parts.map(|it| it.split_once("}}").map_or(it, |(_, rest)| rest)).collect();
-    let literal = format!("{first}{literal}");
-    let words: Vec<&str> = literal.split_whitespace().collect();
-    let has_scheme = words.first().is_some_and(|it| SCHEMES.contains(&&*it.to_ascii_lowercase()));
-    if words.len() == usize::from(has_scheme) {
-        return false;
-    }
-    let is_random = |part: &str| {
-        let has = |kind: fn(&u8) -> bool| part.as_bytes().iter().any(kind);
-        part.len() >= RANDOM_CHARS_MIN && has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic)
-    };
-    let has_word = WORDS.iter().any(|word| name.contains(word)) && name != PLAIN[0];
-    let is_plain = PLAIN.iter().any(|end| name.ends_with(end));
-    let looks_secret = || literal.split(|c: char| !c.is_ascii_alphanumeric()).any(is_random);
-    has_word || !is_plain && (has_scheme || looks_secret())
+    is_credential_header(name, &format!("{first}{literal}"))
 }
 
 #[cfg(test)]

@@ -82,10 +82,12 @@ async fn a_token_is_fetched_once_and_renewed_once_after_a_401() {
         ("resources.svc.oauth2.client_id", "handfast"),
         ("resources.svc.oauth2.secret_file", secret.path().to_str().unwrap()),
         ("resources.svc.oauth2.scope", "pay refund"),
+        ("resources.svc.oauth2.resource", "urn:a, urn:b"),
     ]);
     run(&world, "a", &[step("a", json!({})), step("b", json!({}))]).await;
     let [asked] = &issuer.heard()[..] else { panic!("{:?}", issuer.heard()) };
-    assert_eq!(asked.text, "grant_type=client_credentials&scope=pay%20refund");
+    let resources = "resource=urn%3Aa&resource=urn%3Ab";
+    assert_eq!(asked.text, format!("grant_type=client_credentials&scope=pay%20refund&{resources}"));
     assert_eq!(asked.authorization, "Basic aGFuZGZhc3Q6cyUzQWVjcmV0");
 
     service
@@ -120,6 +122,57 @@ async fn a_token_that_an_error_quotes_is_hidden() {
     assert!(shown["branches"][0]["cure"].as_str().unwrap().contains("credentials"), "{shown}");
     let shown = shown.to_string();
     assert!(shown.contains("Bearer [hidden]") && !shown.contains("TOKEN"), "{shown}");
+}
+
+#[tokio::test]
+async fn a_key_in_an_output_is_shown_nowhere_but_later_steps_get_it() {
+    const KEY: &str = "Zk9-Lm4-Tw7-Rb2";
+    let long = format!("{}{KEY}", ".".repeat(240));
+    let service = Service::start(move |_| (200, json!({ "a": long, "id": 7, "key": KEY }))).await;
+    let header = format!("X-Api-Key: {KEY}");
+    let settings = [("resources.svc.url", &*service.url), ("resources.svc.headers", &header)];
+    let world = World::new(&settings);
+    for (field, sent) in [("id", "POST /7".into()), ("key", format!("POST /{KEY}"))] {
+        let user = step("b", json!({ "do": format!("POST /{{{{a.{field}}}}}") }));
+        let answer = run(&world, field, &[step("a", json!({})), user]).await.body;
+        assert_eq!(answer["branches"][0]["output"]["key"], "[hidden]", "{answer}");
+        assert_eq!(service.calls().last().unwrap(), &format!("do {sent}"));
+        let shown = world.get(&format!("/v1/transactions/{field}")).await.body;
+        assert!(shown["branches"][1]["calls"][0]["sent"].is_object(), "{shown}");
+        assert!(!format!("{answer}{shown}").contains(&KEY[..3]), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn a_response_of_the_outbound_proxy_matches_no_rule() {
+    let proxy = Service::start(|_| (403, Json::Null)).await;
+    let world = World::new(&[
+        ("resources.svc.url", "service+http://127.0.0.1:1"),
+        ("outbound_proxy.url", &proxy.url.replace("service+", "")),
+    ]);
+    run(&world, "a", &[mail(json!({ "responses": { "done": [403] } }))]).await;
+    let is_denied = |text: &str| text.contains("outbound proxy") && text.contains("403");
+    until(&world, "a", |it| it["branches"][0]["last_answer"].as_str().is_some_and(is_denied)).await;
+}
+
+#[test]
+fn wrong_settings_of_the_outbound_proxy_are_named_once_without_its_password() {
+    for (key, value, wrong) in [
+        ("url", "socks5://a:hush@127.0.0.1:1", "url"),
+        ("url", "http://a:hush", "url"),
+        ("url", "http://a:hush@127.0.0.1:1/path", "url"),
+        ("direct", "10.*", "direct"),
+        ("secret_env", "PASSWORD", "url"),
+    ] {
+        let mut flags = vec![("resources.svc.url".into(), "service+http://127.0.0.1:1".into())];
+        flags.push(("outbound_proxy.url".into(), "http://127.0.0.1:1".into()));
+        flags.push((format!("outbound_proxy.{key}"), value.into()));
+        let env = [("PASSWORD".into(), "hush".into())];
+        let error = Config::load(None, env.into_iter(), &flags).unwrap_err();
+        let [fault] = &error.0[..] else { panic!("{error}") };
+        assert_eq!(fault.key, format!("outbound_proxy.{wrong}"));
+        assert!(!error.to_string().contains("hush"), "{error}");
+    }
 }
 
 #[test]

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use handfast_core::plan::Responses;
-use handfast_participants::service::OAuth2Settings;
+use handfast_participants::{http::OutboundProxy, service::OAuth2Settings};
 use handfast_saga::responses::{check_rules, rules_in};
 use handfast_wire::{ResponseRule, duration_ms};
 
 use super::{Layers, secrets};
+use crate::config::proxy;
 
 /// What the settings say about calling a service.
 #[derive(Clone, Default)]
@@ -17,6 +18,7 @@ pub struct CallSettings {
     pub(super) responses: Responses,
     pub(super) interval: Option<Duration>,
     pub(super) has_default_timeout: bool,
+    pub(super) proxy: Option<OutboundProxy>,
 }
 
 impl std::fmt::Debug for CallSettings {
@@ -49,6 +51,7 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
         responses: responses(from, name),
         interval: from.parsed(&key("rate"), |rate| interval(rate).map(Some)),
         has_default_timeout: !from.is_given(&key("call_timeout_ms")),
+        proxy: proxy::read(from),
     }
 }
 
@@ -111,5 +114,8 @@ fn oauth2(from: &mut Layers, name: &str) -> Option<OAuth2Settings> {
     settings.sends_secret_in_body = client_auth.as_deref() == Some("body");
     let parameter = |field: &str| Some((field.to_owned(), from.text(&key(field))?));
     settings.parameters = ["scope", "audience"].into_iter().filter_map(parameter).collect();
+    let resources = from.text(&key("resource")).unwrap_or_default();
+    let resources = resources.split(',').map(str::trim).filter(|it| !it.is_empty());
+    settings.parameters.extend(resources.map(|it| ("resource".into(), it.into())));
     Some(settings)
 }

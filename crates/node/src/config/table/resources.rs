@@ -196,6 +196,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "",
         "The parameter `audience`, which some providers require.",
     ),
+    text(
+        "resources.<name>.oauth2.resource",
+        "an address, or a list of them",
+        "",
+        "The parameter `resource`, which names the API that the token is for (RFC 8707).",
+    ),
     choice(
         "resources.<name>.oauth2.client_auth",
         &["basic", "body"],

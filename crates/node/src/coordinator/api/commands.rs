@@ -105,7 +105,9 @@ impl Api {
         // The command was carried out, also if its timeline cannot be read now.
         let mut shown = match detail {
             ResponseDetail::WithTimeline => {
-                known.with_timeline(&self.runs.recent_entries(gid).await.unwrap_or_default())
+                let mut entries = self.runs.recent_entries(gid).await.unwrap_or_default();
+                self.execution.hide_credentials_in_records(&known.view, &mut entries);
+                known.with_timeline(&entries)
             }
             _ => known.view,
         };

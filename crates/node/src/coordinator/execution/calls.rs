@@ -243,7 +243,8 @@ impl ReplyOnce<'_> {
                     || resource.responses != plan::Responses::default();
                 let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
                 let needs_mark = filling.responses(*verb, *branch).is_some_and(needs_mark);
-                let options = CallOptions { later, is_poll, has_rules, needs_mark };
+                let uses_refusal = filling.rules(*branch).is_some_and(|it| it.continues_on_refusal);
+                let options = CallOptions { later, is_poll, has_rules, needs_mark, uses_refusal };
                 self.request_to(service, resource, call, options).await
             }
             (None, None) => (Some(resource.participant.call(call).await), None),
@@ -287,7 +288,14 @@ impl ReplyOnce<'_> {
             tracing::warn!(saga, gid = &**gid, "{MARKS_NOT_REQUIRED}");
         }
         let received = Received { response: &response, branch, filling };
-        let meant = received.interpret(&resource.responses, options.later.is_some());
+        let mut meant = received.interpret(&resource.responses, options.later.is_some());
+        // Otherwise it is recorded as it is, and only its views lose the credentials.
+        if let Some(Reply::Done(output)) = &mut meant.reply
+            && let Some(hidden) = service.without_credentials(&output.0)
+            && filling.can_replace_output(branch, &output.0, &hidden)
+        {
+            output.0 = hidden;
+        }
         if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }

@@ -25,6 +25,7 @@ impl Execution {
         }
         view.locks = self.isolation.named_locks().held_by(gid);
         self.add_waits(&mut view, saved, live);
+        self.hide_credentials_in_outputs(&mut view);
         saved.known.iter().for_each(|known| self.add_cures(&mut view, known));
         Some(view)
     }

@@ -16,7 +16,7 @@ use handfast_wire::template::escape;
 use serde_json::{Value, json, value::RawValue};
 
 use super::Filling;
-use crate::template::{TemplateError, Used, may_use_responses, reads_location};
+use crate::template::{TemplateError, Used, may_use_responses, reads_location, reads_the_same};
 
 /// A longer header is not kept.
 const HEADER_BYTES_MAX: usize = 8 * 1024;
@@ -174,6 +174,17 @@ impl Filling {
     pub(crate) fn polled_output(&self, branch: Index, last: &Proof) -> Proof {
         let first = self.polled.iter().find(|(at, _)| *at == branch);
         Proof(merged(&last.0, first.map_or("", |(_, first)| first)))
+    }
+
+    /// Whether all later calls and conditions are the same with `other` in place of an output.
+    pub(crate) fn can_replace_output(&self, branch: Index, output: &str, other: &str) -> bool {
+        // A branch that is added later may use any value.
+        !self.plan.terms.open
+            && self.names.get(usize::from(branch)).is_none_or(|name| {
+                // Later steps see an item's output in a list, so their paths do not fit it.
+                let is_item_used = self.item.is_some() && self.is_used(branch);
+                !is_item_used && reads_the_same(&self.plan, name, [output, other])
+            })
     }
 
     /// What is to be recorded of the response to a do or try: what the plan uses, and with
