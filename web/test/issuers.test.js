@@ -229,6 +229,15 @@ test("the token for an issuer goes only where the operator has said", async () =
   assert.deepEqual(new Set(withToken.map(({ path }) => path)), new Set(["/named"]));
 });
 
+test("an issuer is reached through the outbound proxy", async () => {
+  const [issuer, proxy] = [await Issuer.start(), await Issuer.start()];
+  for (const [path, route] of Object.entries(issuer.routes))
+    proxy.routes[issuer.url + path] = route;
+  const node = await startNode(`outbound_proxy.url = "${proxy.url}"\n${section("", issuer)}`);
+  check(await byToken(node, issuer.jwt(SRE)), "operate");
+  assert.deepEqual(issuer.requests, []);
+});
+
 test("long tokens and key sets work, or their limit is named", async () => {
   const { issuers, node } = await withIssuers({ large: [], huge: [] });
   const { large, huge } = issuers;

@@ -3,10 +3,10 @@
 use std::{cmp::Reverse, iter, net::IpAddr, path::PathBuf};
 
 use handfast_core::id::check_name;
-use handfast_participants::{Secret, tls};
+use handfast_participants::{Secret, http::OutboundProxy, tls};
 use http::Uri;
 
-use super::{Role, Scope, layers::Layers, scope::list, secrets};
+use super::{Role, Scope, layers::Layers, proxy, scope::list, secrets};
 
 /// The section of the issuer without a name.
 const UNNAMED: &str = "auth.oidc";
@@ -60,6 +60,8 @@ pub struct Oidc {
     pub keys_url: Option<String>,
     /// The certificate authorities to trust, instead of the public ones.
     pub ca_file: Option<PathBuf>,
+    /// The proxy through which the issuer is reached.
+    pub proxy: Option<OutboundProxy>,
     /// The bearer token with which the issuer's configuration and keys are read.
     pub token: Option<Secret>,
     /// The claim whose values give roles.
@@ -231,6 +233,7 @@ impl Oidc {
             scope: from.text(&key("scope")).unwrap_or_default(),
             keys_url: address(from, &key("keys_url")),
             ca_file,
+            proxy: proxy::read(from),
             token: secrets::read(from, &key("token_file"), &key("token_env")),
             roles_claim: from.text(&key("roles.claim")).unwrap_or_default(),
             trusts_unverified: from.switch(&key("roles.trust_unverified")),

@@ -261,7 +261,8 @@ impl Issuer {
             tls: tls::trusting(self.settings.ca_file.as_deref())?,
             connections_max: 1,
             connect_timeout: ANSWER_WITHIN,
-        })?;
+        })?
+        .through(self.settings.proxy.as_ref());
         headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("application/json"));
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let request = caller.request(method, path, headers, body.into())?;
