@@ -62,6 +62,9 @@ fn examples(page: &str) -> impl Iterator<Item = (&str, &str)> {
 /// What is sent or answered in a block of code.
 fn values(kind: &str, example: &str) -> Vec<Json> {
     match kind {
+        // Objects of Kubernetes and clients of Keycloak are not sent to this API.
+        "yaml" if example.starts_with("apiVersion:") => Vec::new(),
+        "json" if example.contains("\"clientId\":") => Vec::new(),
         // More entries of a list.
         "yaml" if example.starts_with("  - ") => handfast_saga::parse(example).unwrap(),
         // A file of cases for `saga test` is no request.
