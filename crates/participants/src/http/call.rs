@@ -283,6 +283,9 @@ impl Caller {
             // What is cut off here cannot be decompressed to its end.
             Err(fault) => (body, is_whole, Some(fault).filter(|_| is_whole)),
         };
+        if let Some(proxy) = forwarder {
+            proxy.check_unmarked_response(status, &headers, &body)?;
+        }
         Ok(Answer { status, headers, body, is_whole, fault, credentials })
     }
 }

@@ -38,15 +38,19 @@ pub(crate) enum Source {
 pub(crate) enum Credential {
     /// It is hidden everywhere.
     Certain(String),
-    /// It may also be an ordinary value, so it is hidden only in errors.
+    /// It may also be an ordinary value, so it is hidden only in errors and refusals.
     Possible(String),
+    /// It most likely names something, as the code of a refusal may. It is hidden only in errors.
+    Name(String),
 }
 
-/// What a text is for, which decides how much of it is hidden.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// What a text is for. Less is hidden in each kind than in the one before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TextKind {
     /// People read it, so hiding too much does little harm.
     Error,
+    /// People read it, and the caller's program looks at its codes and the names of its fields.
+    Refusal,
     /// Programs compute with it, so only what is certainly a credential is hidden.
     Value,
 }

@@ -10,7 +10,7 @@ use std::{fmt, sync::Arc};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hyper::{
     HeaderMap, Request, StatusCode, Uri,
-    header::{CONNECTION, HeaderValue, PROXY_AUTHORIZATION, SERVER, VIA},
+    header::{CACHE_CONTROL, CONNECTION, HeaderValue, PROXY_AUTHORIZATION, SERVER, VIA},
     http::uri::Authority,
 };
 use percent_encoding::percent_decode_str;
@@ -32,6 +32,8 @@ const HEAD_BYTES_MAX: u64 = 16 * 1024;
 const PROXY_STATUSES: [u16; 5] = [403, 502, 503, 504, 511];
 /// The proxies that name themselves in the `Server` header of their own responses.
 const PROXY_SERVERS: [&str; 2] = ["squid", "tinyproxy"];
+/// How far into a body the beginning of a web page is looked for.
+const PAGE_START_BYTES_MAX: usize = 4 * 1024;
 const LOGIN_CURE: &str = "check the user and password of `outbound_proxy`";
 
 /// A proxy, and the hosts that are called without it. Its login is never shown.
@@ -128,6 +130,9 @@ impl OutboundProxy {
         let mut whole = address.clone().into_parts();
         whole.path_and_query = request.uri().path_and_query().cloned();
         *request.uri_mut() = Uri::from_parts(whole).unwrap_or_else(|_| address.clone());
+        // Otherwise the proxy may answer a `GET` with the service's response to an earlier call.
+        let not_cached = HeaderValue::from_static("no-cache, no-store");
+        request.headers_mut().entry(CACHE_CONTROL).or_insert(not_cached);
         let Some((encoded, password)) = self.login.as_deref().map(Login::encoded) else { return };
         let both = || [&encoded, &password].map(|it| Credential::Certain(it.clone())).into();
         credentials.add(Source::ProxyLogin, &encoded, &both);
@@ -136,7 +141,7 @@ impl OutboundProxy {
         request.headers_mut().insert(PROXY_AUTHORIZATION, value);
     }
 
-    /// Refuses a response that is, or may be, the proxy's own. A proxy can fail or deny a response
+    /// Refuses a response that says that it is the proxy's own. A proxy can fail or deny a response
     /// after it has passed the request on, so the result is unknown.
     pub(super) fn check_response(
         &self,
@@ -155,22 +160,33 @@ impl OutboundProxy {
             || !is_tunnelled
                 && !status.is_success()
                 && has(SERVER.as_str(), &|it| PROXY_SERVERS.iter().any(|of| it.starts_with(of)));
-        // A proxy must add `Via` to what it passes on (RFC 9110, section 7.6.3).
-        let is_passed_on =
-            is_tunnelled || headers.contains_key(VIA) || headers.contains_key("handfast-answer");
         if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             Err(CallError::NotSent(own()))
         } else if is_own {
             Err(CallError::NoAnswer(own()))
-        } else if !is_passed_on && PROXY_STATUSES.contains(&status.as_u16()) {
-            Err(CallError::NoAnswer(format!(
-                "{} without `Via`, so the response may be its own; with `https://`, or the host \
-                 in `outbound_proxy.direct`, only the service responds",
-                self.answered(status)
-            )))
         } else {
             Ok(())
         }
+    }
+
+    /// Refuses a response to an `http` request that looks like a proxy's own, unless it has a mark
+    /// of having been passed on.
+    pub(super) fn check_unmarked_response(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<(), CallError> {
+        // A proxy must add `Via` to what it passes on (RFC 9110, section 7.6.3).
+        let is_passed_on = headers.contains_key(VIA) || headers.contains_key("handfast-answer");
+        if is_passed_on || !PROXY_STATUSES.contains(&status.as_u16()) && !is_web_page(body) {
+            return Ok(());
+        }
+        Err(CallError::NoAnswer(format!(
+            "{} without `Via`, so the response may be its own; with `https://`, or the host in \
+             `outbound_proxy.direct`, only the service responds",
+            self.answered(status)
+        )))
     }
 
     /// Whether the proxy promises to keep a connection. Some close it without a word, and the next
@@ -183,6 +199,13 @@ impl OutboundProxy {
     fn answered(&self, status: StatusCode) -> String {
         format!("{self} answered {status}")
     }
+}
+
+/// Proxies that block a request or want a login show a page, with any status.
+fn is_web_page(body: &[u8]) -> bool {
+    let start = &body[..body.len().min(PAGE_START_BYTES_MAX)];
+    let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(start).trim_ascii_start();
+    start.starts_with(b"<") && start.windows(5).any(|it| it.eq_ignore_ascii_case(b"<html"))
 }
 
 fn cure(status: StatusCode) -> String {

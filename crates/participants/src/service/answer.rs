@@ -224,7 +224,7 @@ pub(super) fn output(answer: &Answer) -> Result<String, String> {
 
 /// Why a service refuses. For a do or a try that is the whole answer, as JSON.
 fn why_not(Question { verb, uses_refusal, .. }: Question, answer: &Answer) -> String {
-    let kind = if uses_refusal && answer.is_whole { TextKind::Value } else { TextKind::Error };
+    let kind = if uses_refusal && answer.is_whole { TextKind::Value } else { TextKind::Refusal };
     let text = shown(answer, usize::MAX, kind);
     let text = text.trim();
     if text.is_empty() {
@@ -307,7 +307,7 @@ fn shown(answer: &Answer, bytes_max: usize, kind: TextKind) -> String {
 }
 
 /// The body, as far as it can be read.
-fn body_text(answer: &Answer) -> String {
+pub(super) fn body_text(answer: &Answer) -> String {
     let text = content::text(&answer.headers, &answer.body);
     text.unwrap_or_else(|_| String::from_utf8_lossy(&answer.body).into_owned())
 }

@@ -15,10 +15,11 @@ use rustls::ClientConfig;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::answer::body_text;
 use crate::{
     Secret,
     http::{
-        Answer, CallSettings, Caller, OutboundProxy, content,
+        Answer, CallSettings, Caller, OutboundProxy,
         credentials::{Credential, CredentialHistory, Source},
     },
 };
@@ -220,7 +221,7 @@ impl AccessTokens {
 
 /// The token in a response, and its lifetime.
 fn token_in(answer: &Answer) -> Result<(String, Option<Duration>), String> {
-    let fields = fields_in(&content::text(&answer.headers, &answer.body).unwrap_or_default());
+    let fields = fields_in(&body_text(answer));
     let field = |name: &str| fields.get(name).map(|it| it.trim()).filter(|it| !it.is_empty());
     if !answer.is_whole {
         return Err(format!("it answered with more than {RESPONSE_BYTES_MAX} bytes"));

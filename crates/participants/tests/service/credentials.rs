@@ -128,6 +128,32 @@ async fn a_value_loses_only_what_is_certainly_a_credential() {
 }
 
 #[tokio::test]
+async fn a_name_in_a_header_changes_no_output_and_no_refusal() {
+    let (bed, account) = (echo().await, "AC0a1b2c3d0a1b2c3d0a1b2c3d0a1b2c3d");
+    let basic = |login: &str| format!("Basic {}", STANDARD.encode(login));
+    for (name, value, repeated) in [
+        ("X-Source", "checkout", "checkout_closed"),
+        ("X-Merchant-Id", "10000001", "10000001"),
+        ("X-Auth-Email", "billing@example.com", "billing@example.com"),
+        ("X-Routing-Key", "orders.created", "orders.created"),
+        ("Authorization", &basic("billing@example.com:sesame-1"), "billing@example.com"),
+        ("Authorization", &basic(&format!("{account}:9f8e7d6c9f8e7d6c9f8e7d6c9f8e7d6c")), account),
+    ] {
+        let service = with_headers(&bed, &[(name, value)]);
+        let body = json!({ repeated: repeated }).to_string();
+        assert_eq!(service.as_service().unwrap().without_credentials(&body), None);
+        assert_eq!(shown(&*service, "422", &body).await, body);
+        assert!(shown(&*service, "401", &body).await.contains("[hidden]"), "{name}");
+    }
+    let key_as_user = basic(&format!("{account}:api_token"));
+    for header in [("X-Routing-Key", account), ("Authorization", &key_as_user)] {
+        let hidden =
+            with_headers(&bed, &[header]).as_service().unwrap().without_credentials(account);
+        assert_eq!(hidden.as_deref(), Some("[hidden]"), "{header:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_shard_s_token_is_hidden() {
     let bed = Bed::start(|_, request| Said::With("401".into(), request.into())).await;
     let settings = crate::http::settings(&bed.url(""), Some("shard-token-1"));

@@ -37,6 +37,7 @@ async fn http_is_asked_of_the_proxy_unless_the_host_is_direct() {
     assert_eq!(word(&service.call(call(Verb::Do)).await), "done");
     for (request, path) in proxy.requests().iter().zip(["/token", "/base/bookings?room=7"]) {
         assert!(request.starts_with(&format!("POST http://{BEHIND}{path} HTTP/1.1")), "{request}");
+        assert!(request.contains("cache-control: no-cache, no-store\r\n"), "{request}");
         assert!(request.contains(&format!("proxy-authorization: {LOGIN}\r\n")), "{request}");
     }
 
@@ -73,6 +74,21 @@ async fn a_response_of_the_proxy_is_no_result() {
             "{text}"
         );
         assert!(!text.contains("ss-word") && !text.contains(&LOGIN[6..]), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_page_that_was_not_passed_on_is_no_result() {
+    let page = "<!DOCTYPE html>\n<HTML><title>Blocked</title></HTML>";
+    for (head, body, meaning) in [
+        ("200", page, "unknown"),
+        ("409", page, "unknown"),
+        ("200\nvia: 1.1 a\r\n", page, "done"),
+        ("200", r#"{"mail":"<html></html>"}"#, "done"),
+    ] {
+        let proxy = Bed::start(move |_, _| Said::With(head.into(), body.into())).await;
+        let service = through(&proxy.url(""), "", settings(&format!("http://{BEHIND}")));
+        assert_eq!(word(&service.call(call(Verb::Do)).await), meaning, "{head} {body}");
     }
 }
 

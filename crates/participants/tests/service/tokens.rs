@@ -72,3 +72,12 @@ async fn a_token_in_a_form_is_used_and_hidden() {
     let reply = format!("{:?}", adapter(&service, &endpoint).call(call(Verb::Do)).await);
     assert!(reply.contains("invalid_client") && !reply.contains("sesame"), "{reply}");
 }
+
+#[tokio::test]
+async fn a_token_is_read_whatever_charset_its_response_declares() {
+    let service = Bed::start(|_, _| Said::This(200, "")).await;
+    let head = "200\ncontent-type: application/json; charset=binary\r\n";
+    let endpoint = Bed::start(|_, _| Said::With(head.into(), r#"{"access_token":"a"}"#.into()));
+    let reply = adapter(&service, &endpoint.await).call(call(Verb::Do)).await;
+    assert_eq!(word(&reply), "done");
+}

@@ -33,6 +33,19 @@ const DESCRIPTIVE: [&str; 11] = [
     "user-agent",
     "version",
 ];
+/// The ends of the names of headers that name something, in spite of one of the [`WORDS`].
+const NAMING: [&str; 10] = [
+    "author",
+    "email",
+    "idempotency-key",
+    "key-id",
+    "name",
+    "partition-key",
+    "routing-key",
+    "-type",
+    "-user",
+    "-version",
+];
 /// The words before a credential.
 const SCHEMES: [&str; 3] = ["bearer", "basic", "token"];
 /// So many letters and digits in a row are taken for a secret.
@@ -78,13 +91,23 @@ pub(crate) fn credentials_in_headers(headers: &[(String, String)]) -> Vec<Creden
         let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
         // The id of a tenant may look random, and callers need it in outputs.
         let is_descriptive = has(&DESCRIPTIVE) && !has(&WORDS);
-        if !is_descriptive && is_credential_header(&name, value) {
+        let is_naming = NAMING.iter().any(|end| name.ends_with(end)) && !looks_random(value);
+        if !is_descriptive && !is_naming && is_credential_header(&name, value) {
             add_parts(value, name.ends_with("authorization"), &mut all);
-        } else if looks_random(value) || !is_descriptive && value.len() >= OTHER_VALUE_BYTES_MIN {
+        } else if looks_random(value) {
             all.push(Credential::Possible(value.clone()));
+        } else if !is_descriptive && value.len() >= OTHER_VALUE_BYTES_MIN {
+            let is_name = is_naming || name.ends_with("-id") || is_plain_word(value);
+            all.push(if is_name { Credential::Name } else { Credential::Possible }(value.clone()));
         }
     }
     all
+}
+
+/// Whether a value is like `checkout` or `web-shop`.
+fn is_plain_word(value: &str) -> bool {
+    value.len() <= SECRET_PART_BYTES_MIN
+        && value.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-._".contains(&byte))
 }
 
 /// Adds a value without its scheme, the login in it, and the values of its parameters or cookies.
@@ -102,7 +125,10 @@ fn add_parts(value: &str, has_scheme: bool, all: &mut Vec<Credential>) {
     if let Some((user, password)) = login.as_deref().and_then(|login| login.split_once(':')) {
         all.push(Credential::Certain(password.into()));
         // Some services take their key as the user, without a password or with a fixed one.
-        all.extend((password.len() < user.len()).then(|| part(user)));
+        if password.len() < user.len() {
+            let is_name = looks_random(password) || user.contains('@');
+            all.push(if is_name { Credential::Name(user.into()) } else { part(user) });
+        }
     }
     for parameter in value.split([' ', ',', ';', '&']) {
         let named = parameter.split_once('=').map(|(_, value)| value);

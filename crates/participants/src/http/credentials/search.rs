@@ -46,24 +46,31 @@ pub(super) struct Pattern {
     pieces: Vec<(u32, usize)>,
     /// How many of the bytes in a row are hidden in an error.
     error_bytes_min: usize,
-    is_hidden_in_values: bool,
+    /// The last kind of text in which it is hidden.
+    last_kind: TextKind,
 }
 
 impl Pattern {
     pub(super) fn all_of(credential: &Credential) -> Vec<Self> {
-        let (Credential::Certain(text) | Credential::Possible(text)) = credential;
+        let (Credential::Certain(text) | Credential::Possible(text) | Credential::Name(text)) =
+            credential;
         let (text, is_certain) = (text.trim(), matches!(credential, Credential::Certain(_)));
         if text.len() < CREDENTIAL_BYTES_MIN {
             return Vec::new();
         }
         let is_word = text.bytes().all(|byte| byte.is_ascii_alphabetic());
         let is_long = text.len() >= if is_word { WORD_BYTES_MIN } else { IN_VALUE_BYTES_MIN };
+        let last_kind = match credential {
+            Credential::Certain(_) if is_long => TextKind::Value,
+            Credential::Name(_) => TextKind::Error,
+            _ => TextKind::Refusal,
+        };
         let pattern = |bytes: Vec<u8>| {
             let mut pieces = Vec::from_iter(bytes.array_windows().map(key).zip(0..));
             pieces.sort_unstable();
             let fragment = if is_certain { FRAGMENT_BYTES_MIN } else { usize::MAX };
             let error_bytes_min = fragment.min(bytes.len());
-            Self { bytes, pieces, error_bytes_min, is_hidden_in_values: is_certain && is_long }
+            Self { bytes, pieces, error_bytes_min, last_kind }
         };
         encodings(text).into_iter().map(pattern).collect()
     }
@@ -72,9 +79,9 @@ impl Pattern {
     /// needed to meet each place once, so a long credential costs almost nothing.
     pub(super) fn find(&self, text: &[u8], kind: TextKind, places: &mut Vec<Range<usize>>) {
         let bytes_min = match kind {
-            TextKind::Error => self.error_bytes_min,
-            TextKind::Value if self.is_hidden_in_values => self.bytes.len(),
-            TextKind::Value => return,
+            _ if kind > self.last_kind => return,
+            TextKind::Error | TextKind::Refusal => self.error_bytes_min,
+            TextKind::Value => self.bytes.len(),
         };
         let step = bytes_min - PIECE_BYTES + 1;
         let is_same = |(ours, theirs): &(&u8, &u8)| **ours == theirs.to_ascii_lowercase();
