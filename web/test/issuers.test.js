@@ -154,16 +154,19 @@ test("an issuer's keys, audience, roles and names are its own, also after a relo
     [people.jwt({ groups: ["shop"], ...ada, email_verified: true }), ada.email],
     [people.jwt({ groups: ["shop"], ...ada }), `${ada.email} (u-1)`],
     [people.jwt({ groups: ["shop"], preferred_username: "u-2" }), "u-2 (u-1)"],
+    [people.jwt({ groups: ["shop"], preferred_username: "u-2", sub: null }), "u-2 (no subject)"],
   ]) {
     assert.equal((await byToken(node, token)).name, name);
   }
 
-  const added = await Issuer.start();
-  file(`${first}oidc_issuer = "pods"\n${section("added", added)}`, node.config);
+  const [added, byEmail] = [await Issuer.start(), `name_claim = "email"`];
+  file(`${first}oidc_issuer = "pods"\n${section("added", added, byEmail)}`, node.config);
   const reloaded = await send(node, "/v1/config:reload", bearer(people.jwt(SRE)), {});
   assert.equal(reloaded.status, 200, reloaded.detail);
   assert.deepEqual(reloaded.restart_needed ?? [], []);
-  check(await byToken(node, added.jwt(SRE)), "operate");
+  const unverified = await byToken(node, added.jwt({ ...SRE, ...ada, email_verified: false }));
+  check(unverified, "operate");
+  assert.equal(unverified.name, `added:${ada.email}`);
   check(await byToken(node, pod({ groups: ["shop"] })), "write");
   check(await byToken(node, people.jwt({ groups: ["shop"] })), /^403/);
 });
@@ -227,13 +230,31 @@ test("the token for an issuer goes only where the operator has said", async () =
   }
   const withToken = other.requests.filter(({ headers }) => headers.authorization);
   assert.deepEqual(new Set(withToken.map(({ path }) => path)), new Set(["/named"]));
+
+  // An issuer with a path does not get the keys of the cluster at the root of its host.
+  const [path, root] = ["/clusters/other", kubernetes];
+  const nested = { url: root.url + path };
+  root.routes[`${path}/.well-known/openid-configuration`] = () => [
+    200,
+    { issuer: nested.url, jwks_uri: root.configuration.jwks_uri },
+  ];
+  root.routes[`${path}/openid/v1/jwks`] = asKubernetes(other);
+  file(section("kubernetes", root, token) + section("nested", nested, token), node.config);
+  assert.equal((await send(node, "/v1/config:reload", bearer(root.jwt(SRE)), {})).status, 200);
+  check(await byToken(node, root.jwt({ ...SRE, iss: nested.url })), /^401 .*wrong signature/);
+  check(await byToken(node, other.jwt({ ...SRE, iss: nested.url })), "operate");
 });
 
-test("an issuer is reached through the outbound proxy", async () => {
+test("an issuer is reached through the outbound proxy, until a restart", async () => {
   const [issuer, proxy] = [await Issuer.start(), await Issuer.start()];
   for (const [path, route] of Object.entries(issuer.routes))
     proxy.routes[issuer.url + path] = route;
   const node = await startNode(`outbound_proxy.url = "${proxy.url}"\n${section("", issuer)}`);
+  check(await byToken(node, issuer.jwt(SRE)), "operate");
+
+  file(section("", issuer, `keys_url = "${issuer.url}/keys"`), node.config);
+  const reloaded = await send(node, "/v1/config:reload", bearer(issuer.jwt(SRE)), {});
+  assert.deepEqual(reloaded.restart_needed, ["outbound_proxy.url"]);
   check(await byToken(node, issuer.jwt(SRE)), "operate");
   assert.deepEqual(issuer.requests, []);
 });
@@ -294,6 +315,9 @@ test("the console finds the role in the ID token, the access token or UserInfo",
   check(await reloadWith(section("", issuer).replace("operate", "read") + others), "read");
   check(await reloadWith(section("", issuer).replace("sre", "ops") + others), /^403/);
   check(await reloadWith(section("", issuer, `roles.claim = "teams"`) + others), /^401/);
+  // The name in this session is not verified, so it must not select entries of the audit trail.
+  const team = `[auth.tokens.team]\noidc_values = "sre"\nrole = "write"\nprefixes = "shop-"\n`;
+  check(await reloadWith(section("", issuer).replace("sre", "ops") + team + others), /^401/);
   check(await reloadWith(`${section("", issuer)}${others}console = true`), "operate");
   check(await signIn(node, other, { id: SRE }), "operate");
 });

@@ -157,13 +157,12 @@ impl Auth {
         }
     }
 
-    /// Takes over from the settings before a reload: the sessions, and the keys of the issuers,
-    /// which may be away just now.
+    /// Takes over from the settings before a reload: the sessions, and each issuer's keys and proxy.
     pub(crate) fn succeed(&mut self, earlier: &Self) {
         self.session_secret = earlier.session_secret.clone();
-        for issuer in &self.issuers {
+        for issuer in &mut self.issuers {
             if let Some(earlier) = earlier.issuer(&issuer.settings.issuer) {
-                issuer.take_keys_of(earlier);
+                *issuer = Arc::new(earlier.reloaded(issuer.settings.clone()));
             }
         }
     }

@@ -95,13 +95,12 @@ pub(super) fn caller_name(
 ) -> Result<String, Problem> {
     let text = |name: &str| claim(claims, name).as_str().filter(|it| !it.is_empty());
     let required = |name| text(name).ok_or_else(|| refused(&format!("lacks the claim `{name}`")));
-    let is_disowned = |name: &str| verification(claims, name) == Some(false);
+    let is_email_disowned = verification(claims, "email") == Some(false);
     // Some issuers copy an address that is not verified into the user name.
-    let is_disowned_address = |name: &str| is_disowned("email") && name.contains('@');
+    let is_disowned_address = |name: &str| is_email_disowned && name.contains('@');
     let source = match settings.name_claim.as_deref() {
-        Some(chosen) if is_disowned(chosen) => "sub",
         Some(chosen) => chosen,
-        None if text("email").is_some() && !is_disowned("email") => "email",
+        None if text("email").is_some() && !is_email_disowned => "email",
         None if text("preferred_username").is_some_and(|it| !is_disowned_address(it)) => {
             "preferred_username"
         }
@@ -110,7 +109,7 @@ pub(super) fn caller_name(
     let prefix = settings.name.as_ref().map(|name| format!("{name}:")).unwrap_or_default();
     let name = prefix + required(source)?;
     if must_be_unique && (Oidc::is_editable(source) || !is_verified(claims, source)) {
-        let subject = printable(required("sub")?, NAME_CHARS_MAX / 2);
+        let subject = printable(text("sub").unwrap_or("no subject"), NAME_CHARS_MAX / 2);
         let room = NAME_CHARS_MAX - subject.chars().count() - " ()".len();
         return Ok(format!("{} ({subject})", printable(&name, room)));
     }

@@ -103,11 +103,12 @@ impl Issuer {
         Self { settings, published, last_fetch, exchanges, wants_secret_in_form }
     }
 
-    pub(super) fn take_keys_of(&self, earlier: &Self) {
-        let (ours, theirs) = (&self.settings, &earlier.settings);
-        if (&ours.issuer, &ours.keys_url) == (&theirs.issuer, &theirs.keys_url) {
-            *self.published.lock() = earlier.published();
-        }
+    /// This issuer with new settings. It keeps its keys, because it may be away just now, and its
+    /// proxy, because a change of that needs a restart.
+    pub(super) fn reloaded(&self, mut settings: Oidc) -> Self {
+        settings.proxy.clone_from(&self.settings.proxy);
+        let published = self.published().filter(|_| settings.keys_url == self.settings.keys_url);
+        Self { published: Mutex::new(published), ..Self::new(settings) }
     }
 
     /// Whether both give every JWT the same rights.
@@ -199,9 +200,10 @@ impl Issuer {
         }
         // Kubernetes names the address of one API server, which must not get the token.
         let mut at_issuer = String::new();
-        if let Some(own) = origin(&self.settings.issuer).filter(|_| url.ends_with(KUBERNETES_KEYS))
-        {
-            match self.get(&(own + KUBERNETES_KEYS), KEY_SET_TYPES).await {
+        if url.ends_with(KUBERNETES_KEYS) {
+            // With the issuer's path, because the root of its host may serve another cluster.
+            let own = self.settings.issuer.trim_end_matches('/').to_owned() + KUBERNETES_KEYS;
+            match self.get(&own, KEY_SET_TYPES).await {
                 Ok(set) if set["keys"].is_array() => return Ok(set),
                 Ok(_) => {}
                 Err(why) => at_issuer = format!("{why}; "),

@@ -33,6 +33,8 @@ pub(crate) struct Session {
     pub issuer: String,
     key_id: Option<String>,
     caller: String,
+    /// Whether `caller` was named for a scope, which needs a name that nobody else can choose.
+    is_named_for_scope: bool,
     /// The value of the roles' claim that gives the role.
     role_value: String,
     /// In seconds since 1970.
@@ -62,10 +64,12 @@ impl Session {
             Err(why) => return Ok(Err(why)),
         };
         let named = if claims::has_name(settings, &jwt.claims) { &jwt.claims } else { claims };
+        let is_named_for_scope = !grant.scope.is_all();
         Ok(Ok(Self {
             issuer: settings.issuer.clone(),
             key_id: jwt.key_id.clone(),
-            caller: claims::caller_name(settings, named, !grant.scope.is_all())?,
+            caller: claims::caller_name(settings, named, is_named_for_scope)?,
+            is_named_for_scope,
             role_value: value.into(),
             expires: jwt.claims["exp"].as_f64().unwrap_or_default() as u64,
         }))
@@ -77,6 +81,9 @@ impl Session {
         let grant = settings.grants.iter().find(|it| it.values.contains(&self.role_value));
         let grant =
             grant.ok_or_else(|| NoRole::NoValueListed.problem(settings, &self.caller, ""))?;
+        if !grant.scope.is_all() && !self.is_named_for_scope {
+            return Err(login_ended());
+        }
         Ok(Rights {
             caller: Caller(self.caller.clone()),
             role: grant.role,
@@ -93,6 +100,10 @@ pub(super) fn no_role(jwt: &VerifiedJwt<'_>, why: NoRole, note: &str) -> Problem
     let settings = &jwt.issuer.settings;
     let caller = claims::caller_name(settings, &jwt.claims, false);
     why.problem(settings, caller.as_deref().unwrap_or("the caller"), note)
+}
+
+fn login_ended() -> Problem {
+    Problem::new(&codes::UNAUTHORIZED, "the login has ended").cure("Sign in again.")
 }
 
 pub(super) fn is_sealed(secret: &[u8]) -> bool {
@@ -132,9 +143,7 @@ impl SessionSecret {
         });
         let (issuer, session) = opened
             .filter(|(_, session)| now <= session.expires.saturating_add(LEEWAY_S))
-            .ok_or_else(|| {
-                Problem::new(&codes::UNAUTHORIZED, "the login has ended").cure("Sign in again.")
-            })?;
+            .ok_or_else(login_ended)?;
         let key_id = session.key_id.as_deref();
         issuer.fetch_key(key_id).await?;
         if !issuer.keys().iter().any(|key| key.has_id(key_id)) {
