@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// One of the node's tokens, of at most 2048 bytes; or a JWT, of at most 3900.
+    /// One of the node's tokens, of at most 2048 bytes; or a JWT, of at most 48 KiB.
     pub token: String,
 }
 

@@ -1811,7 +1811,7 @@ export type LockWaits = {
 
 /** A request to log in. */
 export type Login = {
-  /** One of the node's tokens, of at most 2048 bytes; or a JWT, of at most 3900. */
+  /** One of the node's tokens, of at most 2048 bytes; or a JWT, of at most 48 KiB. */
   token: string;
 };
 
