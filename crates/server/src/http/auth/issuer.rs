@@ -18,6 +18,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, dangerous::insecure_decode_claims, jw
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep_until},
@@ -79,6 +80,8 @@ impl Addresses {
 
 pub(super) struct SigningKey {
     id: Option<String>,
+    /// Tells it from other keys, also from one that has the same id, or none.
+    pub digest: u64,
     /// The only algorithm that it is for, if the issuer says so.
     pub algorithm: Option<Algorithm>,
     pub public: DecodingKey,
@@ -287,7 +290,10 @@ impl SigningKey {
         if published.get("use").is_some_and(|it| it != "sig") || published["kty"] == "oct" {
             return None;
         }
+        let numbers = ["n", "e", "x", "y"].map(|name| published[name].as_str().unwrap_or_default());
+        let digest = Sha256::digest(numbers.join("."));
         Some(Self {
+            digest: u64::from_be_bytes(*digest.first_chunk()?),
             id: published["kid"].as_str().map(Into::into),
             algorithm: published["alg"].as_str().map(str::parse).transpose().ok()?,
             public: DecodingKey::from_jwk(&Jwk::deserialize(published).ok()?).ok()?,

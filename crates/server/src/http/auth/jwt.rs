@@ -21,6 +21,7 @@ pub(super) const UNKNOWN_KEY: &str = "is signed with a key that the issuer does 
 pub(super) struct VerifiedJwt<'i> {
     pub issuer: &'i Issuer,
     pub key_id: Option<String>,
+    pub key_digest: u64,
     pub claims: Value,
 }
 
@@ -63,16 +64,17 @@ pub(super) async fn verify<'i>(
         refused(&format!("is not from {}", Vec::from_iter(keys).join(" or ")))
     })?;
     issuer.fetch_key(header.kid.as_deref()).await?;
-    let claims = verified_claims(issuer, &header, jwt, audience)?;
-    Ok(VerifiedJwt { issuer, key_id: header.kid, claims })
+    let (claims, key_digest) = verified_claims(issuer, &header, jwt, audience)?;
+    Ok(VerifiedJwt { issuer, key_id: header.kid, key_digest, claims })
 }
 
+/// The claims, and the digest of the key that has signed them.
 fn verified_claims(
     issuer: &Issuer,
     header: &Header,
     jwt: &[u8],
     audience: Audience,
-) -> Result<Value, Problem> {
+) -> Result<(Value, u64), Problem> {
     signatures::install();
     let mut rules = Validation::new(header.alg);
     rules.validate_aud = audience == Audience::Configured;
@@ -88,7 +90,7 @@ fn verified_claims(
             _ => jsonwebtoken::decode::<Value>(jwt, &key.public, &rules),
         };
         why = match verified.map_err(jsonwebtoken::errors::Error::into_kind) {
-            Ok(verified) => return Ok(verified.claims),
+            Ok(verified) => return Ok((verified.claims, key.digest)),
             Err(ErrorKind::InvalidAlgorithm) => "has another algorithm than its key",
             Err(ErrorKind::ExpiredSignature) => return Err(refused("has expired")),
             Err(ErrorKind::ImmatureSignature) => return Err(refused("is not valid yet")),

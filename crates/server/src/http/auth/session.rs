@@ -32,6 +32,7 @@ pub(crate) struct Session {
     /// The claim `iss`.
     pub issuer: String,
     key_id: Option<String>,
+    key_digest: u64,
     caller: String,
     /// Whether `caller` was named for a scope, which needs a name that nobody else can choose.
     is_named_for_scope: bool,
@@ -68,6 +69,7 @@ impl Session {
         Ok(Ok(Self {
             issuer: settings.issuer.clone(),
             key_id: jwt.key_id.clone(),
+            key_digest: jwt.key_digest,
             caller: claims::caller_name(settings, named, is_named_for_scope)?,
             is_named_for_scope,
             role_value: value.into(),
@@ -146,16 +148,19 @@ impl SessionSecret {
             .ok_or_else(login_ended)?;
         let key_id = session.key_id.as_deref();
         issuer.fetch_key(key_id).await?;
-        if !issuer.keys().iter().any(|key| key.has_id(key_id)) {
+        if !issuer.keys().iter().any(|key| key.digest == session.key_digest) {
             return Err(jwt::refused(jwt::UNKNOWN_KEY));
         }
         session.rights(issuer)
     }
 
-    /// A session opens only under the settings by which it was verified.
+    /// A session opens only under the settings by which it was verified. With the client's secret
+    /// among them, a copy of the store is not enough to make one.
     fn key(&self, issuer: &Issuer) -> LessSafeKey {
         let it = &issuer.settings;
+        let client_secret = it.client_secret.as_ref().and_then(|secret| secret.read().ok());
         let rules = json!([
+            client_secret,
             [it.name, it.issuer, it.keys_url, it.audiences],
             [it.name_claim, it.roles_claim, it.trusts_unverified]
         ]);
