@@ -15,6 +15,7 @@ mod hidden;
 mod layers;
 mod named;
 mod oidc;
+mod proxy;
 mod role;
 mod scope;
 mod secrets;
@@ -39,7 +40,7 @@ pub use self::{
     cluster::{ClusterConfig, StoreConfig},
     hidden::Hidden,
     named::{BranchContent, BranchContent as Speaks, Resource, Token},
-    oidc::{Grant, Oidc},
+    oidc::{ClientAuth, Grant, Oidc},
     role::Role,
     scope::Scope,
     secrets::warn_if_open,
@@ -106,7 +107,7 @@ pub struct Config {
     pub scopes: BTreeMap<String, Scope>,
     /// The names of the tokens that see only states and names.
     pub without_payloads: BTreeSet<String>,
-    /// Single sign-on.
+    /// Single sign-on: the first issuer. [`Oidc::each`] gives all.
     pub oidc: Option<Oidc>,
     /// The resources.
     pub resources: Vec<Resource>,
@@ -241,6 +242,8 @@ impl Config {
     }
 
     fn read(from: &mut Layers) -> Self {
+        // Its errors are reported even if nothing uses it yet.
+        proxy::read(from);
         let tokens = from.names("auth.tokens.");
         let resources = from.names("resources.");
         let mut config = Self {
