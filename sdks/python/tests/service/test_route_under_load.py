@@ -89,7 +89,7 @@ async def test_a_lease_gets_a_connection_beside_a_full_pool(postgres, library, i
 async def test_steps_run_while_endpoints_hold_all_threads_of_fastapi(database):
     app, saga, stepped = fastapi.FastAPI(), new_saga(), threading.Event()
     saga.transaction(lambda: stepped.set(), name="a")
-    handfast.fastapi.Steps(database.connect, secret=None).mount(app, saga)
+    handfast.fastapi.Steps(database.connect, secret=False).mount(app, saga)
     anyio.to_thread.current_default_thread_limiter().total_tokens = 1
     began = threading.Event()
     endpoint = asyncio.create_task(
@@ -112,7 +112,7 @@ def test_start_up_names_a_missing_resource_and_a_waiting_view_its_danger(
     saga.transaction(lambda: None, name="a")
     saga.events("log", [{"stream": "s", "type": "T"}])
     other.transaction(lambda: None, name="a")
-    steps, other_steps = (handfast.flask.Steps(database.connect, secret=None) for _ in range(2))
+    steps, other_steps = (handfast.flask.Steps(database.connect, secret=False) for _ in range(2))
     steps.mount(app, saga)
     other_steps.mount(flask.Flask(__name__), other)
     hf = handfast_sagas(steps).hf

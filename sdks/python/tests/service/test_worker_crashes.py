@@ -120,7 +120,7 @@ def test_the_fixture_serves_a_route_and_its_successor_and_skips_time(handfast_sa
     new.external(charge, retry={"first": "1m", "cap": "1m"})
     for saga in (old, new):
         saga.wait("paid", signal="paid", within="3d")
-    steps = Steps(database.connect, secret=None)
+    steps = Steps(database.connect, secret=False)
     with pytest.raises(ValueError, match=r"pass it to `hf\.worker`"):
         steps.mount(flask.Flask(__name__), new)
     steps.mount(flask.Flask(__name__), old)
