@@ -9,13 +9,14 @@ import { logFailure } from "../log.js";
 import type { Declaration } from "../sagas/declaration.js";
 import {
   type CallBody,
+  type FunctionKind,
   type StepCall,
   invokeBehindBarrier,
   invokeOutside,
 } from "../sagas/invoke.js";
 import { OMITTED } from "../sagas/values.js";
+import type * as wire from "../wire.js";
 import { exceptionOf } from "./exception.js";
-import type { CallResult, LeasedCall } from "./protocol.js";
 
 const BODY_BYTES_MAX = 256 << 10;
 
@@ -25,11 +26,12 @@ export const OMITTED_BODY = JSON.stringify({ [OMITTED]: true });
 /** Never throws: any error is the result `failed`, and goes to `onError`. */
 export async function runAttempt(
   sagas: ReadonlyMap<string, Declaration>,
-  leased: LeasedCall,
+  leased: wire.WorkerCall,
   signal: AbortSignal,
   onError: CallSettings["onError"] = logFailure,
-): Promise<CallResult> {
-  const { lease, gid, branch, step: name, verb: kind, attempt, headers } = leased;
+): Promise<wire.WorkerResult> {
+  const { lease, gid, branch, step: name, attempt, headers } = leased;
+  const kind = leased.verb as FunctionKind;
   const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}` };
   try {
     const label = `${leased.saga}@${leased.version}`;
@@ -38,9 +40,9 @@ export async function runAttempt(
     if (!saga || !served?.[kind]) {
       throw new UsageError(`this worker's ${label} lacks the ${kind} of \`${name}\``);
     }
-    const call = withKeepMs(named, headers?.["handfast-keep-ms"] ?? null);
+    const call = withKeepMs(named, headers["handfast-keep-ms"] ?? null);
     const body = parseJson(leased.body) as CallBody;
-    return await runFunction({ saga, name, served, call, body, signal }, leased);
+    return await runFunction({ saga, name, served, call, body, signal }, kind, lease);
   } catch (error) {
     // The id of a branch does not show its name.
     const call = { ...named, branch: name };
@@ -51,7 +53,11 @@ export async function runAttempt(
   }
 }
 
-async function runFunction(step: StepCall, { lease, verb }: LeasedCall): Promise<CallResult> {
+async function runFunction(
+  step: StepCall,
+  verb: FunctionKind,
+  lease: string,
+): Promise<wire.WorkerResult> {
   const { saga, served, body, call } = step;
   if (saga.pool && served.kind !== "external") {
     return resultOf(lease, await invokeBehindBarrier(saga.pool, step, verb));
@@ -63,7 +69,7 @@ async function runFunction(step: StepCall, { lease, verb }: LeasedCall): Promise
   return { lease, outcome: result, body: bodyOf(answer), ...(needsUndo && { needs_undo: true }) };
 }
 
-async function resultOf(lease: string, settled: Settled): Promise<CallResult> {
+async function resultOf(lease: string, settled: Settled): Promise<wire.WorkerResult> {
   if ("answer" in settled) return { lease, outcome: settled.result, body: bodyOf(settled.answer) };
   if (settled.result === "empty") return { lease, outcome: "done", body: "null" };
   if (settled.result !== "late") throw new UsageError(`the barrier says \`${settled.result}\``);

@@ -1,7 +1,7 @@
 /** Describes an error for the node. Its fields are left out, because they can hold credentials. */
 
 import { describeThrown, withCauses } from "../log.js";
-import type { Exception } from "./protocol.js";
+import type * as wire from "../wire.js";
 
 const BYTES_MAX = 3000;
 const TYPE_BYTES_MAX = 100;
@@ -43,7 +43,7 @@ function stackOf(chain: unknown[], bytesMax: number): string {
 }
 
 /** The error in at most 3,000 bytes. If the function was cancelled, the message says why. */
-export function exceptionOf(error: unknown, signal: AbortSignal): Exception {
+export function exceptionOf(error: unknown, signal: AbortSignal): Required<wire.WorkerException> {
   try {
     const { type, message: own } = partsOf(error);
     const cancellation = signal.aborted && error !== signal.reason && (signal.reason as Error);

@@ -6,9 +6,11 @@ import { hostname } from "node:os";
 import { ProblemError } from "../errors.js";
 import { warn } from "../log.js";
 import { type Call, type Transport, escape } from "../transport.js";
-import type { PollRequest, PollResponse, StopNotice } from "./protocol.js";
+import type * as wire from "../wire.js";
 import { RenewalThread } from "./renewal-thread.js";
 
+/** The most leases or results in one request. */
+export const LEASES_MAX = 4096;
 /** The longest pause after a failed request. */
 export const PAUSE_MS_MAX = 500;
 /** A request that is given up loses the calls in its response, so a slow node gets this long. */
@@ -16,12 +18,15 @@ const RESPONSE_MS_LEAST = 10_000;
 /** Besides these, a node's refusal would be the same for ever. */
 const PASSING_STATUSES = [401, 408, 413, 425, 429];
 
+/** The fields that differ between the requests of one worker. */
+type PollRequest = Pick<wire.WorkerPoll, "take" | "running" | "results"> & { wait_ms: number };
+
 /** A clock that all threads share. */
 const nowMs = (): bigint => process.hrtime.bigint() / 1_000_000n;
 
 /** The node's response, if the call has one. */
-export function responseIn({ answer }: Call): PollResponse | undefined {
-  const response = answer?.json as PollResponse | null | undefined;
+export function responseIn({ answer }: Call): wire.WorkerOrders | undefined {
+  const response = answer?.json as wire.WorkerOrders | null | undefined;
   return answer?.status === 200 && response?.lease_ms ? response : undefined;
 }
 
@@ -76,7 +81,7 @@ export class WorkerLink {
    *
    * @throws ProblemError if the node will never accept this worker.
    */
-  async poll(request: PollRequest, signal: AbortSignal): Promise<PollResponse | undefined> {
+  async poll(request: PollRequest, signal: AbortSignal): Promise<wire.WorkerOrders | undefined> {
     const call = await this.send(request, signal);
     const [response, problem] = [responseIn(call), call.answer?.problem];
     if (problem && this.#isFinal(problem.status) && !problem.retryable) {
@@ -99,7 +104,7 @@ export class WorkerLink {
   }
 
   /** Starts the thread that renews leases while the event loop is blocked. */
-  startThread(onStop: (notices: StopNotice[]) => void): void {
+  startThread(onStop: (notices: wire.WorkerStop[]) => void): void {
     // A thread cannot use the client's own `fetch`, and must not go around it.
     if (!this.transport.hasOwnFetch) this.#thread = new RenewalThread(this.#renewedAt, onStop);
   }

@@ -7,7 +7,7 @@ import { Worker as Thread } from "node:worker_threads";
 
 import { messageOf } from "../errors.js";
 import { warn } from "../log.js";
-import type { StopNotice } from "./protocol.js";
+import type * as wire from "../wire.js";
 
 /** The request that the thread repeats until it gets the next one. */
 export interface Renewal {
@@ -61,7 +61,7 @@ export class RenewalThread {
   #hasLeases = false;
 
   /** @param renewedAt Shared with the thread: when the last successful renewal was sent. */
-  constructor(renewedAt: BigInt64Array, onStop: (notices: StopNotice[]) => void) {
+  constructor(renewedAt: BigInt64Array, onStop: (notices: wire.WorkerStop[]) => void) {
     const onError = (error: unknown) => {
       const what = "leases will not be renewed while a function blocks the event loop";
       warn("HANDFAST_WORKER", `${what}, because their thread has failed: ${messageOf(error)}`);

@@ -4,9 +4,9 @@ import { setImmediate } from "node:timers/promises";
 
 import { Backoff, sleep } from "../backoff.js";
 import { warn } from "../log.js";
+import type * as wire from "../wire.js";
 import { OMITTED_BODY } from "./attempt.js";
-import { PAUSE_MS_MAX, type WorkerLink, responseIn } from "./link.js";
-import { type CallResult, LEASES_MAX, type StopNotice } from "./protocol.js";
+import { LEASES_MAX, PAUSE_MS_MAX, type WorkerLink, responseIn } from "./link.js";
 
 const BATCH_BYTES_MAX = 512 << 10;
 const SEND_AGAIN_AFTER_MS = 100;
@@ -14,7 +14,7 @@ const SEND_AGAIN_AFTER_MS = 100;
 const LOOK_EVERY_MS = 10;
 
 interface Report {
-  result: CallResult;
+  result: wire.WorkerResult;
   /** Names the call in a warning. */
   subject: string;
   bytes: number;
@@ -55,14 +55,14 @@ export class Reporter {
   }
 
   /** Stops renewing these leases, or the node would answer each waiting request at once. */
-  noteLost(notices: readonly StopNotice[]): void {
+  noteLost(notices: readonly wire.WorkerStop[]): void {
     const lost = new Set(
       notices.filter(({ reason }) => reason === "lost").map(({ lease }) => lease),
     );
     for (const report of this.#queue) report.isLost ||= lost.has(report.result.lease);
   }
 
-  add(result: CallResult, subject: string): void {
+  add(result: wire.WorkerResult, subject: string): void {
     const bytes = Buffer.byteLength(JSON.stringify(result)) + 1;
     this.#queue.push({ result, subject, bytes, dueAt: 0, form: "batched" });
     if (this.#isSending) return;
@@ -132,7 +132,7 @@ export class Reporter {
   }
 }
 
-function shortened(result: CallResult): CallResult {
+function shortened(result: wire.WorkerResult): wire.WorkerResult {
   if (!result.exception) return { ...result, body: result.body && OMITTED_BODY };
   return { ...result, exception: { type: "Error", message: "see the worker's log", stack: "" } };
 }

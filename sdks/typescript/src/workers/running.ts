@@ -1,7 +1,7 @@
 /** The functions that run in a worker, with their timeouts and signals. */
 
 import { CancelledError } from "../errors.js";
-import type { CallResult, LeasedCall, StopNotice } from "./protocol.js";
+import type * as wire from "../wire.js";
 
 interface RunningFunction {
   controller: AbortController;
@@ -14,8 +14,11 @@ export class RunningFunctions {
   readonly #byLease = new Map<string, RunningFunction>();
 
   constructor(
-    private readonly run: (call: LeasedCall, signal: AbortSignal) => Promise<CallResult>,
-    private readonly onResult: (call: LeasedCall, result: CallResult) => void,
+    private readonly run: (
+      call: wire.WorkerCall,
+      signal: AbortSignal,
+    ) => Promise<wire.WorkerResult>,
+    private readonly onResult: (call: wire.WorkerCall, result: wire.WorkerResult) => void,
   ) {}
 
   get count(): number {
@@ -28,7 +31,7 @@ export class RunningFunctions {
   }
 
   /** The function begins only after the caller has returned to the event loop. */
-  begin(call: LeasedCall): void {
+  begin(call: wire.WorkerCall): void {
     if (this.#byLease.has(call.lease)) return;
     const controller = new AbortController();
     this.#byLease.set(call.lease, { controller, isLost: false });
@@ -44,7 +47,7 @@ export class RunningFunctions {
       });
   }
 
-  stop(notices: readonly StopNotice[]): void {
+  stop(notices: readonly wire.WorkerStop[]): void {
     for (const { lease, reason } of notices) {
       const running = this.#byLease.get(lease);
       if (!running) continue;

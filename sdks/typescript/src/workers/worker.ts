@@ -10,9 +10,9 @@ import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { outsideTransaction } from "../session/scope.js";
 import type { Transport } from "../transport.js";
+import type * as wire from "../wire.js";
 import { runAttempt } from "./attempt.js";
-import { PAUSE_MS_MAX, WorkerLink } from "./link.js";
-import { type CallResult, LEASES_MAX, type LeasedCall } from "./protocol.js";
+import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink } from "./link.js";
 import { Reporter } from "./reporter.js";
 import { RunningFunctions } from "./running.js";
 import { type WorkerSagas, checkSagas, installBarriers, registerWorker } from "./startup.js";
@@ -197,7 +197,7 @@ export class Worker implements AsyncDisposable {
     return [...this.#functions.leases(), ...this.#reporter.leases()].slice(0, LEASES_MAX);
   }
 
-  #report({ verb, step, gid }: LeasedCall, result: CallResult): void {
+  #report({ verb, step, gid }: wire.WorkerCall, result: wire.WorkerResult): void {
     this.#reporter.add(result, `the ${verb} of \`${step}\` in ${gid}`);
   }
 
