@@ -12,6 +12,7 @@ from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Request, Respo
 from fastapi.concurrency import run_in_threadpool
 from fastapi.routing import APIRoute
 from pydantic import BaseModel
+from starlette.types import Message
 
 from . import _http
 from ._call import Call
@@ -130,18 +131,32 @@ def _limit_bodies_in_routes() -> None:
     APIRoute.get_route_handler = get_route_handler  # type: ignore[method-assign, assignment]
 
 
+class _BodyTooLong(Exception):
+    """Ends the reading of a body without a declared length."""
+
+
 async def _body(request: Request, limit: int) -> bytes | None:
     """`None` if it is too long."""
     if (length := declared_length(request.headers)) is not None:
         return await request.body() if length <= limit else None
-    body = bytearray()
-    async for chunk in request.stream():
-        body += chunk
-        if len(body) > limit:
-            return None
-    # The work may read the request too, and Starlette has no public way to keep a stream.
-    request._body = bytes(body)
-    return request._body
+    receive, received = request.receive, 0
+
+    async def receive_within_limit() -> Message:
+        nonlocal received
+        message = await receive()
+        received += len(message.get("body", b""))
+        if received > limit:
+            raise _BodyTooLong
+        return message
+
+    # `body` keeps what it reads for the work, and the application's subclass may decode it.
+    request._receive = receive_within_limit
+    try:
+        return await request.body()
+    except _BodyTooLong:
+        return None
+    finally:
+        request._receive = receive
 
 
 def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callable[..., Any]]:

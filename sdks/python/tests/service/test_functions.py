@@ -260,3 +260,33 @@ async def test_a_long_body_is_not_read(is_chunked, path):
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
         response = await http.post(f"http://shop{path}", content=chunks(), headers=length)
     assert (response.status_code, len(sent)) == (413, 3 * is_chunked)
+
+
+async def test_a_route_of_the_application_still_decodes_a_chunked_body():
+    class ReversedRequest(fastapi.Request):
+        async def body(self):
+            if not hasattr(self, "_body"):
+                self._body = (await super().body())[::-1]
+            return self._body
+
+    class ReversedRoute(fastapi.routing.APIRoute):
+        def get_route_handler(self):
+            handler = super().get_route_handler()
+
+            async def reversing(request):
+                return await handler(ReversedRequest(request.scope, request.receive))
+
+            return reversing
+
+    async def chunks():
+        yield b"}{"
+
+    def with_body(call, db, body: dict): ...
+
+    app, steps = fastapi.FastAPI(), handfast.fastapi.Steps(object(), secret="0123456789abcdef")
+    app.router.route_class = ReversedRoute
+    app.post("/step")(steps.handler(with_body))
+    kind = {"content-type": "application/json"}
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as http:
+        response = await http.post("http://shop/step", content=chunks(), headers=kind)
+    assert response.json().get("code") == "bad_signature"
