@@ -45,10 +45,10 @@ public record HandfastProperties(
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
-  /** Takes all properties, and refuses a token or secret with an unresolved placeholder. */
+  /** Takes all properties, and refuses a secret or path with an unresolved placeholder. */
   @ConstructorBinding
   public HandfastProperties {
-    requireResolved("token", token);
+    // A token is no key here: a node refuses a wrong one, and a node without tokens needs none.
     requireResolved("token-file", tokenFile);
     requireResolved("signing-secret", signingSecret);
     requireResolved("old-signing-secret", oldSigningSecret);

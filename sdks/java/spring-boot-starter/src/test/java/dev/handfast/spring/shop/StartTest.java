@@ -161,8 +161,9 @@ class StartTest {
   }
 
   @Test
-  void anUnresolvedPlaceholderIsNoSecretOrToken() {
-    for (String name : List.of("token", "token-file", "signing-secret", "old-signing-secret")) {
+  void anUnresolvedPlaceholderIsNoSecretOrPath() {
+    assertEquals("none", failureOf(Map.of("handfast.token", "${UNSET_TOKEN}"), c -> {}));
+    for (String name : List.of("token-file", "signing-secret", "old-signing-secret")) {
       for (String value : List.of("${UNSET_SIGNING_SECRET}", "shop-${shop.unset-secret}")) {
         assertNames("placeholder", failureOf(Map.of("handfast." + name, value), c -> {}));
       }
