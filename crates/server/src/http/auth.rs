@@ -157,7 +157,7 @@ impl Auth {
         }
     }
 
-    /// Takes over from the settings before a reload: the sessions, and each issuer's keys and proxy.
+    /// Keeps from the settings before a reload: the sessions, and each issuer's keys and proxy.
     pub(crate) fn succeed(&mut self, earlier: &Self) {
         self.session_secret = earlier.session_secret.clone();
         for issuer in &mut self.issuers {
