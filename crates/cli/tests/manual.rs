@@ -64,6 +64,7 @@ free_ports() {
 cargo() { PROGRAM=$3 PORTS=$PORTS handfast-manual "${@:4}"; }
 # The programs end before optimised code pays for its compilation.
 java() { command java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "$@"; }
+javac() { command javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC "$@"; }
 sdks() {
     "$SDKS/python/check" install
     "$SDKS/typescript/check" build

@@ -11,7 +11,7 @@ import dev.handfast.Responses;
 import dev.handfast.Result;
 import dev.handfast.Template;
 import dev.handfast.saga.Saga;
-import dev.handfast.saga.SagaHandler;
+import dev.handfast.saga.Worker;
 import dev.handfast.service.Database;
 import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Refused;
@@ -46,7 +46,7 @@ public class Shop {
   record Response(int status, String text) {}
 
   static Saga<Order> checkout(Database database) {
-    var checkout = Saga.of("checkout", 1, "shop", Order.class).deadline(Duration.ofMinutes(10));
+    var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofMinutes(10));
     var payment =
         Map.of("card", Template.of("{{input.card}}"), "amount", Template.of("{{input.amount}}"));
     checkout.add(
@@ -152,16 +152,13 @@ public class Shop {
     var source = new PGSimpleDataSource();
     source.setURL("jdbc:" + System.getenv("DATABASE"));
     Database database = Database.of(source);
-    database.install();
+    Saga<Order> checkout = checkout(database);
+    Worker.of(hf, checkout).start();
 
     Service service = Service.signed(Files.readString(Path.of("shop.secret")).strip());
-    Saga<Order> checkout = checkout(database);
-    SagaHandler sagas = SagaHandler.of(service, checkout);
-    sagas.register(hf);
     Outbox outbox = new Outbox(hf, database, "shop", Call.of("POST /handfast/ask"));
 
     HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 8080), 0);
-    server.createContext(Saga.DEFAULT_PREFIX, new JdkHandler(sagas));
     server.createContext("/handfast/ask", new JdkHandler(service.ask(database)));
     server.createContext(
         "/orders/", call -> serve(call, Order.class, (gid, body) -> place(checkout, gid, body)));

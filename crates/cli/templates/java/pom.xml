@@ -11,7 +11,7 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
-  <!-- For Shop.java. Install the SDK from its directory first: it is not in a registry. -->
+  <!-- Install the SDK from its directory first: it is not in a registry. -->
   <dependencies>
     <dependency>
       <groupId>dev.handfast</groupId>

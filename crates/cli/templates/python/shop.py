@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 import psycopg
 from flask import Flask, Response, abort, request
 
-from handfast import Aborted, AlreadyCommitted, Handfast, Refused, Saga, Template, barrier
+from handfast import Aborted, AlreadyCommitted, Handfast, Refused, Saga, Template
 from handfast.flask import Steps
 
 TAKE = "UPDATE stock SET free = free - 1 WHERE item = %s AND free > 0"
@@ -25,7 +25,7 @@ class Order:
     address: str
 
 
-checkout = Saga("checkout", version=1, resource="shop", input=Order, deadline="10m")
+checkout = Saga("checkout", version=1, input=Order, deadline="10m")
 checkout.step(
     "charge",
     "payments",
@@ -58,7 +58,6 @@ checkout.step(
 connect = partial(psycopg.connect, os.environ["DATABASE"])
 app, hf = Flask(__name__), Handfast("http://127.0.0.1:7400", literal_strings=True)
 steps = Steps(connect, secret=Path("shop.secret").read_text().strip())
-steps.mount(app, checkout)
 app.post("/handfast/ask")(steps.ask)
 
 
@@ -105,7 +104,5 @@ def take_back(gid: str) -> str:
 
 
 if __name__ == "__main__":
-    with connect() as connection:
-        barrier.install(connection)
-    steps.register(hf)
-    app.run("127.0.0.1", 8080)
+    with hf.worker(checkout, database=connect):
+        app.run("127.0.0.1", 8080)

@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 
 import express, { type ErrorRequestHandler } from "express";
-import { AbortedError, barrier, Handfast, template } from "handfast";
-import { Refusal, steps } from "handfast/express";
+import { AbortedError, Handfast, Refusal, saga, template } from "handfast";
+import { steps } from "handfast/express";
 import pg from "pg";
 import { z } from "zod";
 
@@ -22,8 +22,7 @@ const Order = z.object({
   address: z.string().min(1),
 });
 
-const checkout = step
-  .saga("checkout", { version: 1, resource: "shop", input: Order, deadline: "10m" })
+const checkout = saga("checkout", { version: 1, input: Order, deadline: "10m", pool })
   .branch("charge", {
     resource: "payments",
     kind: "step",
@@ -48,7 +47,7 @@ const checkout = step
     undo: "POST /cancellations",
   });
 
-const app = express().use(step.mount(checkout));
+const app = express();
 app.post("/handfast/ask", step.ask);
 
 // After any other error, the client gets 500, and can safely repeat its request.
@@ -84,6 +83,5 @@ const rejectBadInput: ErrorRequestHandler = (error, _request, response, next) =>
 };
 app.use(rejectBadInput);
 
-await barrier.createTable(pool);
-await step.register(hf);
+await hf.worker(checkout).start();
 app.listen(8080, "127.0.0.1");

@@ -24,7 +24,7 @@ fn each_project_has_valid_settings_passes_its_cases_and_agrees_with_the_tutorial
         let (code, out, err) = run(&["saga", "test", "order.yaml", "--cases", "cases.yaml"]);
         assert!(code == 0 && out.contains("3 passed"), "{out}{err}");
         let readme = fs::read_to_string(directory.path().join("README.md")).unwrap();
-        let add_sdk = readme.rsplit("```").nth(1).unwrap();
+        let add_sdk = readme.split("```").nth(1).unwrap();
         assert!(add_sdk.contains("CHECKOUT/sdks") && TUTORIAL.contains(add_sdk), "{add_sdk}");
     }
 }

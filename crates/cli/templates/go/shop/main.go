@@ -49,7 +49,7 @@ var (
 
 func newCheckout() *handfast.Saga[Order] {
 	saga := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "checkout", Version: 1, Resource: "shop", Deadline: 10 * time.Minute,
+		Name: "checkout", Version: 1, Deadline: 10 * time.Minute,
 	})
 	payment := map[string]handfast.Template{"card": "{{input.card}}", "amount": "{{input.amount}}"}
 	handfast.AddBranch[any](saga, handfast.Branch{
@@ -138,16 +138,12 @@ func serve(work func(context.Context, string, Order) (string, error)) http.Handl
 }
 
 func main() {
-	ctx := context.Background()
-	if err := database.Install(ctx); err != nil {
+	if err := hf.Worker(handfast.WorkerConfig{}, checkout).Start(context.Background()); err != nil {
 		log.Fatal(err)
 	}
 	secret := strings.TrimSpace(string(must(os.ReadFile("shop.secret"))))
 	service := must(handfast.NewService(handfast.ServiceConfig{Secrets: []string{secret}}))
-	sagas := must(service.Sagas(checkout))
-	must(sagas.Register(ctx, hf))
 
-	http.Handle(handfast.SagaPrefix+"/", sagas)
 	http.Handle("POST /handfast/ask", database.AskHandler(service))
 	http.Handle("PUT /orders/{gid}", serve(place))
 	http.Handle("PUT /returns/{gid}", serve(takeBack))
