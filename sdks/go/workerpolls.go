@@ -93,21 +93,23 @@ func (w *Worker) waitForOrders(isStopping bool) {
 	}
 	w.renewedAt.Store(&sent)
 	w.noteBack()
+	// After a pause of this process, the leases may have ended, and their steps may be undone.
+	isLate := time.Since(sent).Milliseconds() >= orders.Lease
 	for at := range orders.Calls {
-		w.beginCall(&orders.Calls[at])
+		w.beginCall(&orders.Calls[at], isLate)
 	}
 	for _, order := range orders.Stop {
 		w.calls.stop(order)
 	}
 }
 
-func (w *Worker) beginCall(call *wire.WorkerCall) {
+func (w *Worker) beginCall(call *wire.WorkerCall, isLate bool) {
 	deadline := time.Now().Add(time.Duration(call.Timeout) * time.Millisecond)
 	ctx, cancel := context.WithCancelCause(w.functions)
 	switch {
 	case !w.calls.begin(call.Lease, &heldCall{cancel: cancel, deadline: deadline}):
 		cancel(nil)
-	case w.taking.Err() != nil:
+	case isLate || w.taking.Err() != nil:
 		cancel(nil)
 		w.calls.end(wire.WorkerResult{Lease: call.Lease, Outcome: "not_started"})
 	default:

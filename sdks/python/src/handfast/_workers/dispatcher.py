@@ -145,7 +145,8 @@ class Dispatcher:
         for attempt in map(Attempt, calls):
             with self._lock:
                 self._running[attempt.lease] = attempt
-                if self._is_stopping:
+                # The step of an overdue call may be undone by now.
+                if self._is_stopping or self._polls.is_overdue():
                     self._end_attempt(attempt, results.NOT_STARTED)
                     continue
                 if attempt.timeout_at < self._alarm_at:

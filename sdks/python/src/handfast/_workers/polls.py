@@ -65,6 +65,10 @@ class Polls:
             self._renewed_at, self._lease_ms = sent, response["lease_ms"]
         return response
 
+    def is_overdue(self) -> bool:
+        """Whether the leases of the last response may have ended, as in a pause of this process."""
+        return time.monotonic() - (self._renewed_at or 0) >= self._lease_ms / 1000
+
     def report(self, results: list[dict[str, Any]], *, is_stopping: bool) -> Any:
         return self._send({"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping})
 

@@ -97,7 +97,8 @@ final class ResourceWorker {
   }
 
   private synchronized void begin(WorkerCall call) {
-    if (isStopping) {
+    // The step of an overdue call may be undone by now.
+    if (isStopping || requests.isOverdue()) {
       results.add(WorkerResult.notStarted(call.lease()));
     } else if (running.putIfAbsent(call.lease(), call) == null) {
       // The node also tells of the timeout, but it may be out of reach.

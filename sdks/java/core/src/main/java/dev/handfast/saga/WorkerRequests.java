@@ -84,6 +84,11 @@ final class WorkerRequests {
     return news;
   }
 
+  /** Whether the leases of the last poll may have ended, as in a pause of this process. */
+  boolean isOverdue() {
+    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - renewedAtNanos) >= leaseMs;
+  }
+
   Response report(List<WorkerResult> results) {
     return send(Map.of("results", results.stream().map(WorkerResult::fields).toList()));
   }
