@@ -210,8 +210,9 @@ export function transaction<P extends Pool, T>(
 export async function install(pool: Pool, schema: readonly string[]): Promise<void> {
   await transaction(pool, async (db) => {
     // Two concurrent CREATE TABLE IF NOT EXISTS can collide in PostgreSQL's catalog.
+    // All SDKs take the same lock.
     if (dialectOf(db) === "postgres") {
-      await db.query("SELECT pg_advisory_xact_lock(hashtext('handfast_schema'))");
+      await db.query("SELECT pg_advisory_xact_lock(hashtext('handfast_install'))");
     }
     for (const statement of schema) await db.query(statement);
   });

@@ -212,7 +212,7 @@ async def prune_async(db: Any, older_than: timedelta) -> int:
 
 
 async def _install(db: Db) -> None:
-    await create_table(db, "handfast_barrier", BARRIER)
+    await create_table(db, BARRIER)
 
 
 async def _run(call: Call, db: Db, work: Callable[[], object]) -> Settled:

@@ -60,7 +60,7 @@ async def guard_async(held: Fence | _Held, db: Any) -> None:
 
 
 async def _install(db: Db) -> None:
-    await create_table(db, "handfast_fence", FENCE)
+    await create_table(db, FENCE)
 
 
 async def _guard(held: Fence | _Held, db: Db) -> None:
