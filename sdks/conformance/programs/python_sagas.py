@@ -25,6 +25,7 @@ from handfast import barrier, json
 from handfast.template import map_strings
 
 NOT_OK = {"ok": False}
+WORKERS: list[Any] = []
 
 
 @dataclasses.dataclass
@@ -90,9 +91,9 @@ def as_template(text: Any) -> Any:
 
 def declare(command: Json, declared: Json) -> handfast.Saga:
     fields = {name: declared[name] for name in ("version", "deadline_ms")}
-    saga = handfast.Saga(
-        declared["name"], resource="service", input=Order, prefix=command["prefix"], **fields
-    )
+    if not declared.get("in_workers"):
+        fields |= {"resource": "service", "prefix": command["prefix"]}
+    saga = handfast.Saga(declared["name"], input=Order, **fields)
     for branch in declared["branches"]:
         options = {"only_if" if name == "if" else name: value for name, value in branch.items()}
         if "function" in branch:
@@ -157,4 +158,16 @@ async def code_start(hf: Any, command: Json) -> Json:
     return {"started": (await done(hf.start_saga(saga, command["input"], command["gid"]))).gid}
 
 
-OPS = [code_definition, code_serve, code_register, code_start]
+async def code_work(hf: Any, command: Json) -> Json:
+    sagas = [declare(command, saga) for saga in command["sagas"]]
+    WORKERS.append(hf.worker(*sagas, database=sessions(command["database"])))
+    await done(WORKERS[-1].start())
+    return {"working": True}
+
+
+async def code_stop(_hf: Any, _command: Json) -> Json:
+    await done(WORKERS.pop().stop())
+    return {"working": False}
+
+
+OPS = [code_definition, code_serve, code_register, code_start, code_work, code_stop]

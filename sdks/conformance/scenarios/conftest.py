@@ -16,6 +16,7 @@ def is_in_this_round(item):
     first = next(iter(LANGUAGES))
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
     is_first = parameters.get("language", first) == first
+    is_first = is_first and not item.get_closest_marker("together")
     rounds = {"": True, "first-language": is_first, "other-languages": not is_first}
     return rounds[os.environ.get("HANDFAST_TEST_ROUND", "")]
 
@@ -24,6 +25,8 @@ def pytest_collection_modifyitems(items):
     """A scenario of an optional part exists only for the languages that declare this part."""
 
     def exists(item):
+        if together := item.get_closest_marker("together"):
+            return any(together.args[0] in it["covers"] for it in LANGUAGES.values())
         part = item.get_closest_marker("part")
         return not part or part.args[0] in LANGUAGES[item.callspec.params["language"]]["covers"]
 

@@ -39,6 +39,8 @@ export interface CodeSaga {
   name: string;
   version: number;
   deadline_ms: number;
+  in_workers?: boolean;
+  input?: Record<string, unknown>;
   branches: (wire.Branch & { function?: string })[];
 }
 

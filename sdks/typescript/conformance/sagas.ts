@@ -12,8 +12,10 @@ import {
   type Pool,
   Refusal,
   type SagaCall,
+  type Worker,
   barrier,
   parseJson,
+  saga as workerSaga,
   stringifyJson,
 } from "handfast";
 import { steps } from "handfast/express";
@@ -31,6 +33,8 @@ const Order = z.object({
     .meta({ examples: ["9.50"] }),
   lines: z.array(z.string()),
 });
+
+let worker: Worker | undefined;
 
 interface Instruction {
   sql?: string[];
@@ -63,8 +67,11 @@ function declare(command: Command) {
   const { database, secret = false, prefix: sagaPrefix, hook } = command;
   const pool: Pool = database ? poolOf(database) : new pg.Pool();
   const step = steps({ pool, secret, sagaPrefix, onError: () => undefined });
-  const one = ({ name, branches, ...settings }: CodeSaga): AnySaga => {
-    const saga = step.saga(name, { ...settings, resource: "service", input: Order });
+  const one = ({ name, branches, in_workers, input, ...settings }: CodeSaga): AnySaga => {
+    const typed = { ...settings, input: (input ?? Order) as typeof Order };
+    const saga = in_workers
+      ? workerSaga(name, { ...typed, pool })
+      : step.saga(name, { ...typed, resource: "service" });
     for (const { name, function: kind, ...fields } of branches) {
       const work = (call: string) => hooked(hook, { version: settings.version, step: name, call });
       // The branches are known only now, so their types cannot be followed.
@@ -83,7 +90,7 @@ function declare(command: Command) {
     return saga;
   };
   const sagas = command.sagas.map(one);
-  return { pool, step, first: sagas[0] as AnySaga, handler: step.mount(...sagas) };
+  return { pool, step, sagas, first: sagas[0] as AnySaga };
 }
 
 export async function code_definition(_: Handfast, command: Command): Promise<object> {
@@ -91,7 +98,8 @@ export async function code_definition(_: Handfast, command: Command): Promise<ob
 }
 
 export async function code_serve(_: Handfast, command: Command): Promise<object> {
-  const { pool, handler } = declare(command);
+  const { pool, step, sagas } = declare(command);
+  const handler = step.mount(...sagas);
   await barrier.createTable(pool);
   const catchAll: express.ErrorRequestHandler = (error, _request, response, next) =>
     response.headersSent ? next(error) : response.status(error.status ?? 200).json({ ok: false });
@@ -101,10 +109,22 @@ export async function code_serve(_: Handfast, command: Command): Promise<object>
 }
 
 export function code_register(hf: Handfast, command: Command): Promise<object> {
-  return declare(command).step.register(hf);
+  const { step, sagas } = declare(command);
+  step.mount(...sagas);
+  return step.register(hf);
 }
 
 export async function code_start(hf: Handfast, command: Command): Promise<object> {
   const { gid, input } = command;
   return { started: (await hf.startSaga(declare(command).first, { gid, input })).gid };
+}
+
+export async function code_work(hf: Handfast, command: Command): Promise<object> {
+  worker = await hf.worker(declare(command).sagas, { onError: () => undefined }).start();
+  return { working: true };
+}
+
+export async function code_stop(): Promise<object> {
+  await worker?.stop();
+  return { working: false };
 }

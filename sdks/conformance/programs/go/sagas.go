@@ -7,16 +7,21 @@ import (
 	"encoding/json"
 	"net/http"
 	"strings"
+	"time"
 
 	"handfast"
 )
 
 type codeSaga struct {
-	Name     string
-	Version  int
-	Deadline int64 `json:"deadline_ms"`
-	Branches []object
+	Name      string
+	Version   int
+	Deadline  int64 `json:"deadline_ms"`
+	Branches  []object
+	Input     any
+	InWorkers bool `json:"in_workers"`
 }
+
+var worker *handfast.Worker
 
 type order struct {
 	Note  string   `json:"note"`
@@ -33,10 +38,11 @@ type (
 // sagaDeclaration is a saga, and the outputs of its branches so far.
 type sagaDeclaration struct {
 	*handfast.Saga[order]
-	hook    string
-	version int
-	outputs map[string]output
-	lists   map[string]bool
+	hook      string
+	version   int
+	inWorkers bool
+	outputs   map[string]output
+	lists     map[string]bool
 }
 
 // hookedFunction asks the scenario what to do.
@@ -48,15 +54,19 @@ type hookedFunction struct {
 }
 
 func (c *command) config(saga codeSaga) handfast.SagaConfig {
-	return handfast.SagaConfig{
+	config := handfast.SagaConfig{
 		Name: saga.Name, Version: saga.Version, Deadline: ms(saga.Deadline),
-		Resource: "service", Prefix: c.Prefix,
+		InputSchema: saga.Input,
 	}
+	if !saga.InWorkers {
+		config.Resource, config.Prefix = "service", c.Prefix
+	}
+	return config
 }
 
 func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 	declared := &sagaDeclaration{
-		handfast.NewSaga[order](c.config(saga)), c.Hook, saga.Version,
+		handfast.NewSaga[order](c.config(saga)), c.Hook, saga.Version, saga.InWorkers,
 		map[string]output{}, map[string]bool{},
 	}
 	// A pool connects only when it is used.
@@ -71,10 +81,12 @@ func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 		}
 		hooked := hookedFunction{saga: declared, hasUndo: fields["undo"] == true}
 		hooked.needs, _ = fields["needs"].([]any)
-		for _, own := range []string{"function", "needs", "undo"} {
+		timeout, _ := fields["timeout"].(string)
+		for _, own := range []string{"function", "needs", "undo", "timeout"} {
 			delete(fields, own)
 		}
 		hooked.branch = branchOf(fields, false)
+		hooked.branch.Timeout, _ = time.ParseDuration(timeout)
 		db.addFunction(declared, kind, hooked)
 	}
 	return declared.Saga
@@ -109,6 +121,10 @@ func (d typedDatabase[T]) addFunction(saga *sagaDeclaration, kind string, f hook
 		}
 		if !f.hasUndo {
 			undo = nil
+		}
+		if saga.inWorkers {
+			saga.outputs[name] = handfast.WorkerStep(saga.Saga, f.branch, do, undo, needs...)
+			return
 		}
 		saga.outputs[name] =
 			handfast.ExternalStep(saga.Saga, d.Database, f.branch, do, undo, needs...)
@@ -198,11 +214,14 @@ func (c *command) sagas() (*handfast.Sagas, error) {
 	}
 	service, err := handfast.NewService(config)
 	must(err)
-	var all []handfast.AnySaga
+	return service.Sagas(c.declareAll()...)
+}
+
+func (c *command) declareAll() (all []handfast.AnySaga) {
 	for _, saga := range c.Sagas {
 		all = append(all, c.declare(saga))
 	}
-	return service.Sagas(all...)
+	return all
 }
 
 func (c *command) codeDefinition(context.Context, *handfast.Client) (any, error) {
@@ -231,4 +250,13 @@ func (c *command) codeStart(ctx context.Context, hf *handfast.Client) (any, erro
 	// The type `order` could not hold an input that does not fit.
 	gid, err := handfast.NewSaga[any](c.config(c.Sagas[0])).Start(ctx, hf, c.GID, c.Input)
 	return object{"started": gid}, err
+}
+
+func (c *command) codeWork(ctx context.Context, hf *handfast.Client) (any, error) {
+	worker = hf.Worker(handfast.WorkerConfig{}, c.declareAll()...)
+	return object{"working": true}, worker.Start(ctx)
+}
+
+func (c *command) codeStop(ctx context.Context, _ *handfast.Client) (any, error) {
+	return object{"working": false}, worker.Stop(ctx)
 }

@@ -7,6 +7,7 @@ import dev.handfast.saga.MissingHandlersException;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.UnservedRuns;
+import dev.handfast.saga.Worker;
 import dev.handfast.service.JdkHandler;
 import dev.handfast.service.Service;
 import java.io.IOException;
@@ -16,6 +17,8 @@ import java.util.Map;
 
 /** The commands for sagas in code. */
 final class CodeSagas {
+  private static Worker worker;
+
   private CodeSagas() {}
 
   static Object definition(Command command) {
@@ -45,16 +48,28 @@ final class CodeSagas {
     JsonObject saga = fields.objects("sagas").get(0);
     // The record could not hold an input that does not fit.
     String gid =
-        Saga.of(saga.text("name"), (int) saga.number("version"), "service", Map.class)
-            .prefix(fields.text("prefix"))
+        HookedSaga.begin(command, saga, Map.class)
             .start(command.client(), fields.text("gid"), fields.object("input").map());
     return Map.of("started", gid);
   }
 
+  static Object work(Command command) {
+    worker = Worker.of(command.client(), declareAll(command)).start();
+    return Map.of("working", true);
+  }
+
+  static Object stop() {
+    worker.close();
+    return Map.of("working", false);
+  }
+
   private static SagaHandler handler(Command command, Service service) {
+    return SagaHandler.of(service, declareAll(command));
+  }
+
+  private static List<Saga<HookedSaga.Order>> declareAll(Command command) {
     List<JsonObject> sagas = command.fields().objects("sagas");
-    return SagaHandler.of(
-        service, sagas.stream().map(saga -> HookedSaga.declare(command, saga)).toList());
+    return sagas.stream().map(saga -> HookedSaga.declare(command, saga)).toList();
   }
 
   private static List<?> shown(List<UnservedRuns> all) {

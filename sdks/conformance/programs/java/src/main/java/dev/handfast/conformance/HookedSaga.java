@@ -26,7 +26,8 @@ import java.util.function.UnaryOperator;
 final class HookedSaga {
   record Order(String note, int count, BigDecimal price, List<String> lines) {}
 
-  private static final Set<String> NO_OPTIONS = Set.of("name", "function", "needs", "undo");
+  private static final Set<String> NO_OPTIONS =
+      Set.of("name", "function", "needs", "undo", "timeout");
 
   private final Saga<Order> saga;
   private final Database database;
@@ -36,13 +37,24 @@ final class HookedSaga {
 
   private HookedSaga(Command command, JsonObject fields) {
     saga =
-        Saga.of(fields.text("name"), (int) fields.number("version"), "service", Order.class)
-            .prefix(command.fields().text("prefix"))
+        begin(command, fields, Order.class)
             .deadline(Duration.ofMillis(fields.number("deadline_ms")));
+    if (fields.get("input") != null) {
+      saga.inputSchema(Json.write(fields.get("input")));
+    }
     // A pool connects only when it is used.
     boolean hasDatabase = command.fields().get("database") != null;
     database = Database.of(hasDatabase ? command.pool() : Pools.at("postgres://a@127.0.0.1:1/b"));
     hook = command.fields().text("hook");
+  }
+
+  /** The saga without its branches. */
+  static <I> Saga<I> begin(Command command, JsonObject fields, Class<I> input) {
+    String name = fields.text("name");
+    int version = (int) fields.number("version");
+    return fields.flag("in_workers")
+        ? Saga.of(name, version, input)
+        : Saga.of(name, version, "service", input).prefix(command.fields().text("prefix"));
   }
 
   static Saga<Order> declare(Command command, JsonObject fields) {
@@ -68,7 +80,13 @@ final class HookedSaga {
         return (fields.flag("undo") ? step.undo(function::undo) : step).needs(needs).with(options);
       }
       case "external" -> {
-        var step = saga.external(name, Object.class, database, call -> function.act(null, call));
+        var step =
+            saga.runsInWorkers()
+                ? saga.external(name, Object.class, call -> function.act(null, call))
+                : saga.external(name, Object.class, database, call -> function.act(null, call));
+        if (fields.get("timeout") instanceof String time) {
+          step.timeout(Duration.parse("PT" + time));
+        }
         if (fields.flag("undo")) {
           step.undo((call, output) -> function.undo(null, call, output.orElse(null)));
         }
