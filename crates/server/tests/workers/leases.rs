@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{World, body, done, ended, first_of, poll, shows, start, step, take};
+use super::{World, body, done, ended, first_of, poll, report, shows, start, step, take};
 
 #[tokio::test]
 async fn a_result_from_a_lost_lease_changes_nothing() {
@@ -53,4 +53,19 @@ async fn running_functions_outlive_a_restart_without_second_attempts() {
             shows(&world, call["gid"].as_str().unwrap(), |it| it["branches"][0]["state"] == "done");
         assert_eq!(shown.await["branches"][0]["output"], 7);
     }
+}
+
+#[tokio::test]
+async fn a_restart_during_the_undo_before_a_fallback_does_not_run_the_step_again() {
+    let world = World::new(&[
+        ("resources.workers.url", "worker:"),
+        ("resources.workers.lease_ms", "600000"),
+    ]);
+    let first = step("a", json!({ "on_refusal": "continue" }));
+    start(&world, "g", json!([first, step("b", json!({}))])).await;
+    report(&world, &take(&world, "do a").await, "refused", json!({ "needs_undo": true })).await;
+    let undo = take(&world, "undo a").await;
+    let world = world.restart().await;
+    done(&world, &undo, Json::Null).await;
+    assert_eq!(ended(&world, "g", "aborted").await["reason"]["code"], "service_refused");
 }

@@ -62,12 +62,16 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
         ("shop", "write", "prefixes", "shop-"),
         ("bank", "write", "prefixes", "bank-"),
         ("runner", "write", "sagas", "order"),
+        ("other", "write", "prefixes", "shop-"),
         ("reader", "read", "prefixes", "shop-"),
     ] {
         let key = |field: &str| format!("auth.tokens.{name}.{field}");
         let digest = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
         flags.extend([(key("role"), role.into()), (key(list), entries.into())]);
         flags.push((key("sha256"), digest));
+    }
+    for (field, value) in [("sagas", "refund"), ("resources", "workers")] {
+        flags.push((format!("auth.tokens.other.{field}"), value.into()));
     }
     let flags: Vec<(&str, &str)> =
         flags.iter().map(|(key, value): &(String, String)| (&**key, &**value)).collect();
@@ -79,7 +83,7 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
         world.send(request.header("content-type", "application/json").body(body).unwrap()).await
     };
     let asks = |name| json!({ "worker": name, "sagas": ["order@1"], "take": 64 });
-    for token in ["runner", "reader"] {
+    for token in ["runner", "other", "reader"] {
         assert_eq!(send(token, POLL, asks(token)).await.status.as_u16(), 403, "{token}");
     }
     let run = json!({ "gid": "shop-1", "wait": "none", "input": {},

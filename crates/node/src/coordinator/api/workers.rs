@@ -59,6 +59,10 @@ impl Scoped<'_> {
         let (api, workers) = (self.api, self.api.workers(resource)?);
         let lease = workers.lease();
         check(&poll)?;
+        if self.scope.sagas().is_some() {
+            let mut names = poll.sagas.iter().filter_map(|saga| saga.rsplit_once('@'));
+            names.try_for_each(|(name, _)| self.scope.check_saga("sagas", name))?;
+        }
         let over_at = Instant::now() + Duration::from_millis(poll.wait_ms).min(lease / 4);
         let (at, mut share, mut is_waiting) = ((resource, self.scope), None, false);
         let mut rounds = 0..ROUNDS_MAX;

@@ -7,7 +7,7 @@ use std::{
 
 use handfast_core::{
     plan::Verb,
-    vote::{Refusal, Reply},
+    vote::{Cause, Refusal, Reply},
 };
 use handfast_runtime::stop_point;
 use tokio::sync::oneshot;
@@ -16,7 +16,7 @@ use super::ReplyOnce;
 use crate::coordinator::{
     execution::moving::BlockPin,
     model::{
-        CallKind, fault,
+        CallKind, SERVICE_REFUSED, fault,
         functions::{Function, RUN},
         unfilled,
     },
@@ -54,7 +54,9 @@ impl ReplyOnce<'_> {
             }
             ending => Some(reply_of(ending)),
         };
-        // The time in the queue does not count against the retries.
+        // The time in the queue does not count against the retries. Nor does that of a refusal,
+        // which the machine would replace with a timeout.
+        let took = if matches!(reply, Some(Reply::InProgress(_))) { Duration::ZERO } else { took };
         self.since = Instant::now().checked_sub(took).unwrap_or(self.since);
         reply.into_iter().for_each(|reply| self.answer(reply));
     }
@@ -161,7 +163,7 @@ impl ReplyOnce<'_> {
         let headers = headers.chain(traces).chain(filling.keep_header(verb, || runs.now_ms()));
         let (of, name) =
             (((run.epoch, run.number), Arc::from(&*branch)), format!("{saga}@{version}"));
-        let timeout_ms = within.as_millis().try_into().unwrap_or(u64::MAX);
+        let timeout_ms = filling.function_timeout_ms(verb, index);
         let call = WorkerCall {
             lease: String::new(),
             gid: gid.to_string(),
@@ -214,6 +216,12 @@ fn without_result(ending: &Ending<Returned>) -> Reply {
         Ending::Overdue(worker) => Reply::Unknown(format!(
             "the function has outrun its timeout, and still runs in the worker {worker}"
         )),
+        // The machine knows that a call may have arrived, so it aborts, and undoes the step.
+        Ending::Undone => Reply::Refused(Refusal {
+            code: SERVICE_REFUSED.into(),
+            message: r#""it has refused before the node restarted, and its undo has begun""#.into(),
+            cause: Cause::Business,
+        }),
         Ending::Withdrawn | Ending::Returned(_) => Reply::Unsent("it waited for a worker".into()),
     }
 }

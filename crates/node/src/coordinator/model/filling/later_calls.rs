@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use handfast_core::{
     limits::REASON_BYTES_MAX,
-    plan::{Call, Kind},
+    plan::{Call, Kind, Verb},
     rules::Time,
     transaction::Index,
     vote::{Proof, Refusal},
@@ -62,6 +62,16 @@ impl Filling {
             checked
         });
         checked.map_err(|why| self.refusal(branch, ("`confirm`", why)))
+    }
+
+    /// The whole timeout of a function. The time of its retries only says whether it may begin.
+    pub(crate) fn function_timeout_ms(&self, verb: Verb, branch: Index) -> u64 {
+        let planned = &self.plan.branches[usize::from(branch)];
+        let is_past = |point| point == branch || self.plan.followers(point).any(|it| it == branch);
+        match verb == Verb::Do && !self.plan.no_return().is_some_and(is_past) {
+            true => planned.patience.call_ms,
+            false => planned.persistence.call_ms,
+        }
     }
 
     /// Leaves out the branch's own output, if that was too long to keep. A function's undo must do

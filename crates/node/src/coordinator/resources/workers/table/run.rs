@@ -27,6 +27,8 @@ pub(crate) enum Ending<R> {
     Overdue(Arc<str>),
     /// No worker has begun it.
     Withdrawn,
+    /// An earlier node has handed out the undo of this step, after its refusal.
+    Undone,
 }
 
 /// Identifies an attempt. Of two attempts of one call, the later is greater.
@@ -284,6 +286,11 @@ fn ending_of<C, R>(
     time: Time,
     workers: &mut Vec<Arc<str>>,
 ) -> Option<Ending<R>> {
+    let is_earlier_undo =
+        |it: &Attempt<R>| it.is_undo && it.serial.term != time.term && it.branch == call.branch;
+    if call.purpose == Purpose::Step && attempts.iter().any(is_earlier_undo) {
+        return Some(Ending::Undone);
+    }
     let newest = attempts.iter().filter(|it| it.is_of(call)).map(|it| it.serial).max();
     for attempt in attempts.iter_mut().filter(|it| it.branch == call.branch) {
         let is_attached = attempt.serial.term != time.term;

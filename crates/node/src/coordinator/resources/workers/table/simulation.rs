@@ -169,6 +169,7 @@ impl World {
                 Ending::Lost(_) => "lost",
                 Ending::Overdue(_) => "overdue",
                 Ending::Withdrawn => "withdrawn",
+                Ending::Undone => unreachable!("no undo comes before an abort here"),
             });
         }
     }
