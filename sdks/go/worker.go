@@ -134,8 +134,8 @@ func (w *Worker) Start(ctx context.Context) error {
 }
 
 // Run is [Worker.Start], but waits for a node that is down, and returns when the worker has ended.
-// The end of the context, SIGTERM or SIGINT stops it as [Worker.Stop] does, and a second signal
-// cancels the functions that still run.
+// After the end of the context, SIGTERM or SIGINT, it takes no more calls and lets its functions
+// finish. A second signal cancels them.
 func (w *Worker) Run(ctx context.Context) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
@@ -158,11 +158,15 @@ func (w *Worker) Run(ctx context.Context) error {
 }
 
 // Stop takes no more calls, and returns when the running functions have finished and their results
-// are reported. It cancels them after the Grace, or when the context is done.
+// are reported. It cancels them after the Grace, or when the context is done. Before that, it works
+// for up to 10 s on the undos and deliveries of runs that are decided.
 //
 // The error is the refusal that has ended the worker before, or says that calls were given up: a
 // cancelled function gets 10 s to return, and a node that is down 30 s to take the last results.
 func (w *Worker) Stop(ctx context.Context) error {
+	if w.isStarted.Load() && w.taking.Err() == nil && ctx.Err() == nil {
+		w.awaitDecidedRuns(ctx)
+	}
 	w.stopTaking()
 	if !w.isStarted.Load() {
 		return nil

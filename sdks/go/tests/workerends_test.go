@@ -122,6 +122,20 @@ func TestAKilledWorkerLosesNothingAndAPausedOneIsToldOfItsLoss(t *testing.T) {
 	}
 }
 
+func TestStopWaitsForTheDeliveriesOfADecidedRun(t *testing.T) {
+	name := rand.Text()
+	saga, _ := oneStep(name, "", returning(""))
+	var delivered atomic.Int32
+	handfast.WorkerDelivery(saga, branch{Name: "b", ForEach: "[1, 2, 3, 4]"},
+		func(context.Context, *orderCall) error {
+			delivered.Add(1)
+			return nil
+		})
+	worker := node.Worker(t, quietWorker, saga)
+	must(saga.Run(t.Context(), hf, name, order{}))
+	check(t, worker.Stop(t.Context()) == nil && delivered.Load() == 4, delivered.Load())
+}
+
 func TestTheGraceEndsFunctions(t *testing.T) {
 	began, seen, name := make(chan struct{}), make(chan error, 1), rand.Text()
 	saga, _ := oneStep(name, "", func(ctx context.Context, _ *orderCall) (string, error) {

@@ -181,5 +181,6 @@ type TransactionPage struct {
 }
 
 type TransactionLine struct {
-	GID string `json:"gid"`
+	GID   string `json:"gid"`
+	Stuck bool   `json:"stuck"`
 }

@@ -69,7 +69,9 @@ class Committed:
         if (view := next((one for one in views if one["name"] == name), None)) is None:
             raise ValueError(f"`{self.gid}` has no branch `{name}`")
         output = nothing.unmarked(output_of(view))
-        if values.is_omitted(output):
+        # The node does not show the outputs of a list that are too long together.
+        has_outputs = view.get("kind") != "deliver" and view.get("items", {}).get("done", 0) > 0
+        if values.is_omitted(output) or (has_outputs and output is None):
             raise ValueError(f"the output of `{name}` was too long to be kept: return a reference")
         if isinstance(step, str) or (output is None and view.keys() & {"skipped", "refusal"}):
             return output

@@ -6,13 +6,16 @@ import asyncio
 import concurrent.futures
 import contextlib
 import math
+import os
 import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypedDict
 
 from ._fields import durations
+from ._io import block
 from ._link.node_calls import Link
+from ._workers import decided_runs
 from ._workers.dispatcher import CONCURRENCY_MAX, Dispatcher
 from ._workers.functions import Functions
 from .saga import Duration, Saga
@@ -54,23 +57,42 @@ class _Base:
             raise ValueError(f"`concurrency` is a whole number from 1 to {CONCURRENCY_MAX}")
         seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
         self._dispatcher = Dispatcher(link.blocking_copy(), self._functions, concurrency, seconds)
+        self._link, self._grace, self._is_stopping = link, seconds, False
 
     def request_stop(self, *, cancel: bool = False) -> None:
-        """As `stop`, but returns at once. Any thread, function or signal handler may call it."""
+        """Stops as SIGTERM does, and returns at once. Any thread or signal handler may call it."""
+        self._is_stopping = True
         self._dispatcher.stop(cancels=cancel)
+
+    def _finish_decided_runs(self) -> None:
+        is_working = self._dispatcher.was_started and not self._dispatcher.ended.done()
+        if not is_working or self._is_stopping or self._grace == 0:
+            return
+        link, sagas = self._link.blocking_copy(), self._functions.sagas
+        within = min(self._grace, decided_runs.WAIT_SECONDS_MAX)
+        try:
+            block(decided_runs.wait_until_finished(link, sagas, within, lambda: self._is_stopping))
+        finally:
+            block(link.io.close())
 
     @contextlib.contextmanager
     def _stopped_by_signals(self) -> Iterator[None]:
-        received = []
+        received, pid, earlier = [], os.getpid(), dict[int, Any]()
 
         def stop(number: int, _: object) -> None:
+            # A process that a function has forked inherits the handler, but not the worker.
+            if os.getpid() != pid:
+                signal.signal(number, earlier[number])
+                signal.raise_signal(number)
+                return
             received.append(number)
             self.request_stop(cancel=len(received) > 1)
 
         with contextlib.ExitStack() as stack:
             if threading.current_thread() is threading.main_thread():
                 for number in (signal.SIGTERM, signal.SIGINT):
-                    stack.callback(signal.signal, number, signal.signal(number, stop))
+                    earlier[number] = signal.signal(number, stop)
+                    stack.callback(signal.signal, number, earlier[number])
             yield
 
 
@@ -87,9 +109,14 @@ class Worker(_Base):
     def stop(self, *, cancel: bool = False) -> None:
         """Takes no more calls, lets the functions finish or `cancel`s them, and reports them.
 
+        Without `cancel`, it first works for up to 10 s on the undos and deliveries of decided runs.
         Raises the node's refusal if that has ended the worker before.
         """
-        self.request_stop(cancel=cancel)
+        try:
+            if not cancel:
+                self._finish_decided_runs()
+        finally:
+            self.request_stop(cancel=cancel)
         if self._dispatcher.was_started:
             self._wait()
 
@@ -131,10 +158,12 @@ class AsyncWorker(_Base):
 
     async def stop(self, *, cancel: bool = False) -> None:
         """As `Worker.stop`. Cancelling it cancels the functions."""
-        self.request_stop(cancel=cancel)
         if not self._dispatcher.was_started:
-            return
+            return self.request_stop(cancel=cancel)
         try:
+            if not (cancel or self._is_stopping):
+                await asyncio.to_thread(self._finish_decided_runs)
+            self.request_stop(cancel=cancel)
             await self._wait()
         except asyncio.CancelledError:
             self.request_stop(cancel=True)
@@ -151,6 +180,7 @@ class AsyncWorker(_Base):
             try:
                 await self._wait()
             except asyncio.CancelledError:
+                self.request_stop()
                 await self.stop()
                 raise
 

@@ -34,6 +34,29 @@ def slow():
 
 Handfast().worker(saga).run()
 """
+FORKING_WORKER = """
+import multiprocessing, time
+from handfast import Handfast, Saga
+
+saga, forking = Saga("fork", version=1), multiprocessing.get_context("fork")
+
+def sleep(began):
+    began.set()
+    for _ in range(600):
+        time.sleep(0.05)
+
+@saga.external
+def convert():
+    began = forking.Event()
+    child = forking.Process(target=sleep, args=[began])
+    child.start()
+    began.wait()
+    child.terminate()
+    child.join()
+    return child.exitcode
+
+Handfast().worker(saga).run()
+"""
 
 
 @contextlib.contextmanager
@@ -51,6 +74,14 @@ def test_the_manual_s_programs(handfast_node, tmp_path):
     (tmp_path / "provider.py").write_text(PROVIDER)
     with running(handfast_node, tmp_path, "".join(examples("python.md", "Workers"))) as process:
         assert (process.wait(120), process.output()) == (0, "visa Decimal('19.90')\n3\n")
+
+
+def test_a_function_can_terminate_a_process_that_it_has_forked(hf, handfast_node, tmp_path):
+    saga = Saga("fork", version=1)
+    convert = saga.external(lambda: None, name="convert")
+    hf.apply_saga(saga.definition(), literal_strings=False)
+    with running(handfast_node, tmp_path, FORKING_WORKER):
+        assert hf.run_saga(saga).output(convert) == -signal.SIGTERM
 
 
 def test_a_step_and_its_caller_outlive_the_node(hf, handfast_node, caplog):

@@ -1,6 +1,7 @@
 """Workers with a real node. The tests share it, so each has sagas of its own."""
 
 import asyncio
+import contextlib
 import contextvars
 import itertools
 import pickle
@@ -242,6 +243,33 @@ def test_a_stop_lets_functions_finish_and_takes_no_more(hf, saga):
     assert (first.wait(PATIENCE).outputs, began.empty()) == ({"slow": True}, True)
     with hf.worker(saga):
         second.wait(PATIENCE)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_the_end_of_a_block_waits_for_undos_and_deliveries(hf, saga, is_refused):
+    seen, items = [], {"for_each": "[1, 2, 3, 4, 5]"}
+    saga.external(lambda: None, name="charge", **items).undo(lambda item: seen.append(item))
+    saga.wait("check", require="false" if is_refused else "true")
+    saga.after_commit(lambda item: seen.append(item), name="tell", **items)
+    with contextlib.suppress(Aborted), hf.worker(saga):
+        hf.run_saga(saga)
+    assert sorted(seen) == [1, 2, 3, 4, 5]
+
+
+def test_a_function_that_returns_while_its_task_is_cancelled_is_done(hf, saga):
+    @saga.external
+    async def charge():
+        return next(attempts) or not asyncio.current_task().cancel()
+
+    attempts = itertools.count()
+    with hf.worker(saga):
+        assert hf.run_saga(saga).output("charge") is False
+
+
+def test_outputs_of_a_list_that_were_not_kept_are_not_none(hf, saga):
+    saga.external(lambda: "x" * 60_000, name="long", for_each=str([0] * 20), at_once=20)
+    with hf.worker(saga), pytest.raises(ValueError, match="too long to be kept"):
+        hf.run_saga(saga).output("long")
 
 
 def test_no_more_functions_run_than_the_concurrency(hf, saga):

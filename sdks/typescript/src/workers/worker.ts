@@ -12,6 +12,7 @@ import { outsideTransaction } from "../session/scope.js";
 import type { Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { runAttempt } from "./attempt.js";
+import { awaitDecidedRuns } from "./decided-runs.js";
 import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink } from "./link.js";
 import { Reporter } from "./reporter.js";
 import { RunningFunctions } from "./running.js";
@@ -49,6 +50,7 @@ export class Worker implements AsyncDisposable {
   readonly #end = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
   #hasStarted = false;
+  #isWorking = false;
   #ended: Promise<void> = Promise.resolve();
   /** While a request may bring calls, it must not be abandoned. */
   #isTaking = false;
@@ -128,10 +130,15 @@ export class Worker implements AsyncDisposable {
 
   /**
    * Takes no more calls, and returns when the running functions have ended and the node has their
-   * results. After `graceMs` it cancels them, and waits for 5 s more at most.
+   * results. After `graceMs` it cancels them, and waits for 5 s more at most. Before that, it
+   * works for up to 10 s on the undos and deliveries of runs that are decided.
    */
   async stop({ graceMs = this.#graceMs }: Pick<WorkerOptions, "graceMs"> = {}): Promise<void> {
-    this.#beginStop(checkGrace(graceMs));
+    const isStopping = () => this.#link.isStopping || this.#end.signal.aborted;
+    if (checkGrace(graceMs) > 0 && this.#isWorking && !isStopping()) {
+      await awaitDecidedRuns(this.#transport, [...this.#sagas.byLabel.keys()], graceMs, isStopping);
+    }
+    this.#beginStop(graceMs);
     await this.#ended;
   }
 
@@ -150,6 +157,7 @@ export class Worker implements AsyncDisposable {
 
   async #work(): Promise<void> {
     const { signal } = this.#end;
+    this.#isWorking = true;
     try {
       if (!signal.aborted) this.#link.startThread((notices) => this.#functions.stop(notices));
       for (const backoff = new Backoff(20, PAUSE_MS_MAX); !signal.aborted;) {

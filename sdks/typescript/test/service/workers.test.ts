@@ -392,6 +392,17 @@ suite("with a node", () => {
     assert.equal((await late.result()).output("a"), 1);
   });
 
+  test("a stop waits for the deliveries of a decided run", async () => {
+    let delivered = 0;
+    const told = saga("last", V1)
+      .external("a", { do: () => 1 })
+      .afterCommit("tell", { for_each: "[1, 2, 3, 4]", do: () => void (delivered += 1) });
+    const worker = await node.worker(told);
+    await hf.saga(told, { input: {} });
+    await worker.stop();
+    assert.equal(delivered, 4);
+  });
+
   test("a stop cancels functions after its grace", async () => {
     const began = gate();
     const graced = saga("graced", V1).external("a", {

@@ -87,9 +87,12 @@ class Executor:
             self._on_end(attempt, result)
 
     def _start_task(self, attempt: Attempt) -> None:
-        def report(task: asyncio.Task[Result]) -> None:
-            # `run` turns a cancellation into a result, unless it comes before the first step.
-            self._on_end(attempt, results.NOT_STARTED if task.cancelled() else task.result())
+        # A task can end as cancelled before its first step, and also after its function's return.
+        result = results.NOT_STARTED
 
-        attempt.task = asyncio.create_task(self._functions.run(attempt))
-        attempt.task.add_done_callback(report)
+        async def run() -> None:
+            nonlocal result
+            result = await self._functions.run(attempt)
+
+        attempt.task = asyncio.create_task(run())
+        attempt.task.add_done_callback(lambda _: self._on_end(attempt, result))

@@ -8,7 +8,6 @@ import java.lang.reflect.Type;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.stream.Stream;
 import org.jspecify.annotations.NullMarked;
@@ -76,7 +75,12 @@ public final class Result {
    */
   @NullUnmarked
   public <T> List<T> outputs(Output<T> branch) {
-    Object tree = Objects.requireNonNullElse(Json.parse(outputJson(branch.name())), List.of());
+    Object tree = Json.parse(outputJson(branch.name()));
+    if (tree == null) {
+      // The node does not show the outputs of a list that are too long together.
+      JsonObject counts = Outcome.branchOf(view, branch.name()).object("items");
+      tree = counts != null && counts.number("done") > 0 ? Json.parse(Outputs.OMITTED) : List.of();
+    }
     checkIsWhole(tree, branch);
     if (!(tree instanceof List<?> items)) {
       throw new IllegalArgumentException("`" + branch.name() + "` has no forEach: use output()");

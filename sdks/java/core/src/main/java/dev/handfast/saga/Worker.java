@@ -182,8 +182,8 @@ public final class Worker implements AutoCloseable {
   }
 
   /**
-   * Starts as soon as the node is there, works until SIGTERM or SIGINT, and then ends as {@link
-   * #close} does. A second signal, or an interrupt of this thread, interrupts the functions.
+   * Starts as soon as the node is there, works until SIGTERM or SIGINT, and then lets its functions
+   * finish. A second signal, or an interrupt of this thread, interrupts the functions.
    */
   public void run() {
     WorkerLifetime started = newLifetime();
@@ -193,7 +193,12 @@ public final class Worker implements AutoCloseable {
             started.cancel();
           }
         };
-    var signals = new StopSignals(onSignal, this::close);
+    Runnable onShutdown =
+        () -> {
+          started.stop();
+          awaitEnd(started);
+        };
+    var signals = new StopSignals(onSignal, onShutdown);
     try (signals) {
       begin(started, () -> connectWhenReachable(started));
       awaitEnd(started);
@@ -215,7 +220,8 @@ public final class Worker implements AutoCloseable {
   /**
    * Takes no more calls, waits for the running functions, and reports their results. After the
    * grace, or an interrupt of this thread, it interrupts them and waits 5 s more. It can then start
-   * again.
+   * again. Unless it is stopping already, it first works for up to 10 s on the undos and deliveries
+   * of runs that are decided.
    *
    * @throws dev.handfast.ProblemException if the worker had ended because the node refused it
    */
@@ -226,6 +232,9 @@ public final class Worker implements AutoCloseable {
       started = lifetime;
     }
     if (started != null) {
+      if (!started.isStopping()) {
+        new DecidedRuns(client, definitions.keySet()).await(grace, started::isStopping);
+      }
       started.stop();
       awaitEnd(started);
     }

@@ -2,6 +2,7 @@ package dev.handfast.tests.sagas;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.Branch;
@@ -17,6 +18,7 @@ import dev.handfast.service.Service;
 import java.io.IOException;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
@@ -49,6 +51,27 @@ class WorkerLifetimeTest extends WorkerTestBase {
     assertEquals(List.of(name), seen);
     node.worker(saga);
     second.await();
+  }
+
+  @Test
+  void closingWaitsForTheDeliveriesOfADecidedRun() {
+    saga.external("a", call -> {});
+    saga.afterCommit("tell", call -> seen.add(call.gid())).with(it -> it.forEach("[1, 2, 3, 4]"));
+    Worker worker = Worker.of(hf, saga).start();
+    try (worker) {
+      saga.run(hf, name, new Job(List.of()));
+    }
+    assertEquals(4, seen.size());
+  }
+
+  @Test
+  void outputsOfAListThatWereNotKeptAreNoEmptyList() {
+    var step =
+        saga.external("a", String.class, call -> "x".repeat(60_000))
+            .with(it -> it.forEach("input.items"));
+    node.worker(saga);
+    Run run = saga.submit(hf, name, new Job(Collections.nCopies(20, 0)));
+    assertThrows(IllegalStateException.class, () -> run.outputs(step));
   }
 
   @Test
