@@ -80,7 +80,8 @@ fn body(call: &Json) -> Json {
 #[tokio::test]
 async fn a_call_waits_for_a_worker_of_its_version_and_its_exception_is_shown() {
     let world = World::new(&[]);
-    let twice = json!({ "retry": { "attempts": 2, "first_ms": 1, "call_ms": 7_200_000, "within_ms": 900_000 } });
+    let twice = json!({ "retry": { "attempts": 2, "first_ms": 1,
+        "call_ms": 7_200_000, "within_ms": 900_000 } });
     start(&world, "g", json!([step("a", json!({})), step("b", twice)])).await;
     let lacking = json!("a worker that has order@1; none is running");
     shows(&world, "g", |it| it["branches"][0]["waits_for"] == lacking).await;
