@@ -28,6 +28,8 @@ interface Report {
 /** The results that the node has not settled. */
 export class Reporter {
   #queue: Report[] = [];
+  /** The results in the request that is under way. */
+  #sent: Report[] = [];
   #isSending = false;
 
   /**
@@ -49,9 +51,10 @@ export class Reporter {
     return this.#queue.length;
   }
 
-  /** The leases of those results, which are still renewed. */
+  /** A lease is renewed until its result is settled, because a report may take longer than it. */
   leases(): string[] {
-    return this.#queue.filter(({ isLost }) => !isLost).map(({ result }) => result.lease);
+    const unsettled = [...this.#queue, ...this.#sent];
+    return unsettled.filter(({ isLost }) => !isLost).map(({ result }) => result.lease);
   }
 
   /** Stops renewing these leases, or the node would answer each waiting request at once. */
@@ -59,7 +62,9 @@ export class Reporter {
     const lost = new Set(
       notices.filter(({ reason }) => reason === "lost").map(({ lease }) => lease),
     );
-    for (const report of this.#queue) report.isLost ||= lost.has(report.result.lease);
+    for (const report of [...this.#queue, ...this.#sent]) {
+      report.isLost ||= lost.has(report.result.lease);
+    }
   }
 
   add(result: wire.WorkerResult, subject: string): void {
@@ -82,7 +87,9 @@ export class Reporter {
         continue;
       }
       const results = batch.map(({ result }) => result);
+      this.#sent = batch;
       const call = await this.link.send({ take: 0, wait_ms: 0, results }, this.signal);
+      this.#sent = [];
       if ([400, 413, 422].includes(call.answer?.status ?? 0)) {
         this.#afterRefusal(batch, call.why);
         continue;
