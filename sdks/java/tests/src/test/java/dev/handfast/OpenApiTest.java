@@ -92,6 +92,7 @@ class OpenApiTest {
                 "Transaction",
                 "TransactionPage",
                 "BranchView",
+                "ItemsView",
                 "AbortReason",
                 "Waiting",
                 "ResultSet",
