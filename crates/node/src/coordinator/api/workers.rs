@@ -22,7 +22,7 @@ use self::shares::ListWorkers;
 use super::{Api, Scoped};
 use crate::{
     coordinator::resources::workers::{
-        Lease, PollContext, Workers,
+        CallLease, PollContext, Workers,
         protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
     },
     platform::{context::Permit, scope::Scope},
@@ -123,7 +123,7 @@ impl Api {
         poll: &mut WorkerPoll,
     ) -> Result<Exchanged, Problem> {
         let workers = self.workers(resource)?;
-        let is_here = |lease: &str| self.role.holds(Lease::gid_in(lease));
+        let is_here = |lease: &str| self.role.holds(CallLease::gid_in(lease));
         let (results, elsewhere): (Vec<_>, Vec<_>) =
             std::mem::take(&mut poll.results).into_iter().partition(|it| is_here(&it.lease));
         poll.running.retain(|lease| is_here(lease));

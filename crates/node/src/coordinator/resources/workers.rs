@@ -26,13 +26,13 @@ use handfast_participants::{
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::table::{Call, Ending, Lease, Purpose};
+pub(crate) use self::table::{CallEnding, CallLease, FunctionCall, Purpose};
 use self::{
     protocol::{
         WorkerCall, WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue, WorkerResult,
         WorkerStop, WorkerStopReason,
     },
-    table::{Claim, Renewal, StopReason, Table},
+    table::{CallTable, LeaseHolder, Renewal, StopReason},
 };
 use crate::{
     config::Scope,
@@ -61,21 +61,21 @@ pub(crate) struct Returned {
 pub(crate) type Receipt = mpsc::Sender<()>;
 
 /// The end of a call.
-pub(crate) struct Ended {
-    pub(crate) ending: Ending<Returned>,
+pub(crate) struct EndedCall {
+    pub(crate) ending: CallEnding<Returned>,
     /// The time since a worker took it.
     pub(crate) took: Duration,
     pub(crate) receipt: Option<Receipt>,
 }
 
 /// The task that waits for a call.
-pub(crate) struct Caller {
+pub(crate) struct WaitingTask {
     pub(crate) index: Index,
     /// Without its lease.
     pub(crate) call: WorkerCall,
     /// When it began to wait, and later when a worker took it.
     pub(crate) since: Instant,
-    pub(crate) sender: oneshot::Sender<Ended>,
+    pub(crate) sender: oneshot::Sender<EndedCall>,
 }
 
 struct Worker {
@@ -97,8 +97,8 @@ struct WaitingPoll {
     wake: oneshot::Sender<()>,
 }
 
-struct State {
-    table: Table<Caller, Returned>,
+struct CallsAndWorkers {
+    table: CallTable<WaitingTask, Returned>,
     workers: HashMap<Arc<str>, Worker>,
     polls: VecDeque<WaitingPoll>,
 }
@@ -106,7 +106,7 @@ struct State {
 /// The calls and the workers of one resource, as far as this node holds their runs.
 pub(crate) struct Workers {
     lease: Duration,
-    state: Mutex<State>,
+    state: Mutex<CallsAndWorkers>,
 }
 
 /// What only the rest of the node knows of a request.
@@ -124,8 +124,8 @@ fn new_term() -> u64 {
 
 impl Workers {
     pub(crate) fn new(lease: Duration) -> Self {
-        let table = Table::new(lease.as_millis() as u64, new_term(), block);
-        let state = State { table, workers: HashMap::new(), polls: VecDeque::new() };
+        let table = CallTable::new(lease.as_millis() as u64, new_term(), block);
+        let state = CallsAndWorkers { table, workers: HashMap::new(), polls: VecDeque::new() };
         Self { lease, state: Mutex::new(state) }
     }
 
@@ -151,7 +151,7 @@ impl Workers {
             if ownership.check_for_open_work().await.is_err() {
                 continue;
             }
-            self.change(None, |State { table, workers, polls }| {
+            self.change(None, |CallsAndWorkers { table, workers, polls }| {
                 table.pass(tick.as_millis() as u64);
                 workers.retain(|_, worker| table.now() <= worker.seen_at + lease_ms);
                 polls.retain(|poll| !poll.wake.is_closed());
@@ -159,7 +159,7 @@ impl Workers {
         }
     }
 
-    pub(crate) fn add(&self, gid: &Arc<str>, call: Call<Caller>) {
+    pub(crate) fn add(&self, gid: &Arc<str>, call: FunctionCall<WaitingTask>) {
         self.change(None, |state| state.table.add(gid, call));
     }
 
@@ -204,10 +204,11 @@ impl Workers {
     ) -> Result<(WorkerOrders, bool), Problem> {
         let (worker, lease_ms) = (Arc::from(&*poll.worker), self.lease.as_millis() as u64);
         let claimed = |text: &str| {
-            let (lease, run) = Lease::parse(text).filter(|it| context.scope.has_name(&it.0.gid))?;
+            let (lease, run) =
+                CallLease::parse(text).filter(|it| context.scope.has_name(&it.0.gid))?;
             let is_taken_over = (context.is_taken_over)(&lease.gid, run);
             let was_silent = poll.silent_ms >= lease_ms;
-            Some((lease, Claim { worker: &worker, is_taken_over, was_silent }))
+            Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent }))
         };
         let results =
             results.into_iter().filter_map(|it| Some((claimed(&it.lease)?, it.returned())));
@@ -215,15 +216,15 @@ impl Workers {
             (results.collect(), poll.running.iter().map(|text| (text, claimed(text))).collect());
         self.change(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
-            for ((lease, claim), returned) in results {
+            for ((lease, holder), returned) in results {
                 let is_done = |it: &Returned| matches!(it.reply, Reply::Done(_));
                 let result = returned.map(|it| (is_done(&it), it)).map(|(done, it)| (it, done));
-                state.table.report(&lease, claim, result);
+                state.table.report(&lease, holder, result);
             }
             let (mut orders, mut has_news) =
                 (WorkerOrders { lease_ms, ..Default::default() }, false);
             for (text, claimed) in running {
-                let renewal = claimed.map(|(lease, claim)| state.table.renew(&lease, claim));
+                let renewal = claimed.map(|(lease, holder)| state.table.renew(&lease, holder));
                 let (reason, is_news) = match renewal.unwrap_or(Renewal::Lost) {
                     Renewal::Running => continue,
                     Renewal::Lost => (WorkerStopReason::Lost, true),
@@ -242,7 +243,7 @@ impl Workers {
     /// Hands out calls to a worker that was heard.
     pub(crate) fn take(&self, poll: &WorkerPoll, scope: &Scope, now_ms: u64) -> Vec<WorkerCall> {
         let (mut calls, mut bytes) = (Vec::new(), 0);
-        self.change(None, |State { table, workers, .. }| {
+        self.change(None, |CallsAndWorkers { table, workers, .. }| {
             let worker = workers.get_key_value(&*poll.worker).filter(|it| !it.1.is_stopping);
             let Some((name, worker)) = worker else { return };
             let may_take = |gid: &str| scope.has_name(gid);
@@ -262,7 +263,7 @@ impl Workers {
         // A worker that is not known here waits in vain, until its request ends.
         let mut wake_up = Some(wake);
         'known: {
-            let State { table, workers, polls } = &mut *self.state.lock();
+            let CallsAndWorkers { table, workers, polls } = &mut *self.state.lock();
             let Some((name, worker)) = workers.get_key_value(name) else { break 'known };
             if worker.has_function_to_stop {
                 return true;
@@ -330,7 +331,11 @@ impl Workers {
     }
 
     /// Changes the state, and wakes whom that concerns.
-    fn change<T>(&self, receipt: Option<&Receipt>, change: impl FnOnce(&mut State) -> T) -> T {
+    fn change<T>(
+        &self,
+        receipt: Option<&Receipt>,
+        change: impl FnOnce(&mut CallsAndWorkers) -> T,
+    ) -> T {
         let mut state = self.state.lock();
         let changed = change(&mut state);
         let changes = state.table.changes();
@@ -343,8 +348,9 @@ impl Workers {
             woken.into_iter().for_each(|poll| _ = poll.wake.send(()));
         }
         drop(state);
-        for (Caller { since, sender, .. }, ending) in changes.ended {
-            let _ = sender.send(Ended { ending, took: since.elapsed(), receipt: receipt.cloned() });
+        for (WaitingTask { since, sender, .. }, ending) in changes.ended {
+            let _ =
+                sender.send(EndedCall { ending, took: since.elapsed(), receipt: receipt.cloned() });
         }
         changed
     }
@@ -360,7 +366,7 @@ impl Worker {
     }
 }
 
-impl State {
+impl CallsAndWorkers {
     fn note_worker(
         &mut self,
         name: &Arc<str>,
@@ -370,7 +376,9 @@ impl State {
     ) -> Result<(), Problem> {
         if self.workers.len() >= WORKERS_MAX && !self.workers.contains_key(name) {
             let detail = format!("the resource has {WORKERS_MAX} workers, which is the limit");
-            return Err(Problem::new(&codes::BUSY, detail).cure("Run fewer and larger workers."));
+            return Err(
+                Problem::new(&codes::BUSY, detail).cure("CallsOfRun fewer and larger workers.")
+            );
         }
         let worker = self.workers.entry(Arc::clone(name)).or_insert_with(|| Worker {
             sagas: Vec::new(),

@@ -18,7 +18,7 @@ use super::Exchanged;
 use crate::{
     coordinator::{
         api::Api,
-        resources::workers::{Lease, protocol::WorkerPoll},
+        resources::workers::{CallLease, protocol::WorkerPoll},
     },
     platform::{
         cluster::{
@@ -109,7 +109,7 @@ pub(super) async fn exchange(
         (std::mem::take(&mut poll.results), std::mem::take(&mut poll.running));
     let mut calls = Vec::new();
     for (at, share) in asked.iter().enumerate() {
-        let is_there = |lease: &str| share.blocks.holds(Lease::gid_in(lease));
+        let is_there = |lease: &str| share.blocks.holds(CallLease::gid_in(lease));
         let own = WorkerPoll {
             take: poll.take / asked.len() + usize::from(at < poll.take % asked.len()),
             running: running.iter().filter(|lease| is_there(lease)).cloned().collect(),

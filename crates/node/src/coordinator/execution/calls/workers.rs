@@ -23,14 +23,15 @@ use crate::coordinator::{
     resources::{
         Resource,
         workers::{
-            Call, Caller, Ended, Ending, Purpose, Receipt, Returned, Workers, protocol::WorkerCall,
+            CallEnding, EndedCall, FunctionCall, Purpose, Receipt, Returned, WaitingTask, Workers,
+            protocol::WorkerCall,
         },
     },
     telemetry::AttemptSpan,
 };
 
 /// A call that is ready for the queue, and where its end arrives.
-type Prepared = (Call<Caller>, oneshot::Receiver<Ended>);
+type Prepared = (FunctionCall<WaitingTask>, oneshot::Receiver<EndedCall>);
 
 impl ReplyOnce<'_> {
     /// `pin` keeps the run's block here until the call is in the queue, which a move then empties.
@@ -47,9 +48,9 @@ impl ReplyOnce<'_> {
         let Some(ended) = self.attempt((resource, workers), self.request.verb, pin).await else {
             return;
         };
-        let Ended { ending, took, mut receipt } = ended;
+        let EndedCall { ending, took, mut receipt } = ended;
         let reply = match ending {
-            Ending::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
+            CallEnding::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
                 self.refused_with_effect((resource, workers), refusal, &mut receipt).await
             }
             ending => Some(reply_of(ending)),
@@ -95,7 +96,7 @@ impl ReplyOnce<'_> {
         (resource, workers): (&Arc<Resource>, &Workers),
         verb: Verb,
         pin: Option<BlockPin>,
-    ) -> Option<Ended> {
+    ) -> Option<EndedCall> {
         let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
         let (table, kind) = (self.execution.runs.table(), CallKind::from(verb));
         let mut span =
@@ -103,8 +104,8 @@ impl ReplyOnce<'_> {
         let (call, end) = match self.prepare(verb, &mut span) {
             Ok(prepared) => prepared,
             Err(reply) => {
-                let ending = Ending::Returned(Returned { reply, needs_undo: false });
-                return Some(Ended { ending, took: Duration::ZERO, receipt: None });
+                let ending = CallEnding::Returned(Returned { reply, needs_undo: false });
+                return Some(EndedCall { ending, took: Duration::ZERO, receipt: None });
             }
         };
         if verb == Verb::Do && workers.has_kept(gid, &call.branch) {
@@ -126,7 +127,7 @@ impl ReplyOnce<'_> {
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let described;
         let reply = match &ended.ending {
-            Ending::Returned(returned) => &returned.reply,
+            CallEnding::Returned(returned) => &returned.reply,
             other => {
                 described = without_result(other);
                 &described
@@ -183,8 +184,8 @@ impl ReplyOnce<'_> {
             Verb::Deliver | Verb::Confirm | Verb::Ask => Purpose::Delivery,
         };
         let (sender, end) = oneshot::channel();
-        let caller = Caller { index, call, since: Instant::now(), sender };
-        let mut call = Call::new(of, (name.into(), purpose), timeout_ms, caller);
+        let caller = WaitingTask { index, call, since: Instant::now(), sender };
+        let mut call = FunctionCall::new(of, (name.into(), purpose), timeout_ms, caller);
         // A step whose turn has come on this node cannot have been handed out by another.
         let is_new = self.request.verb == Verb::Do && !filling.is_repeated();
         call.may_be_running =
@@ -201,27 +202,29 @@ impl ReplyOnce<'_> {
     }
 }
 
-fn reply_of(ending: Ending<Returned>) -> Reply {
+fn reply_of(ending: CallEnding<Returned>) -> Reply {
     match ending {
-        Ending::Returned(returned) => returned.reply,
+        CallEnding::Returned(returned) => returned.reply,
         other => without_result(&other),
     }
 }
 
-fn without_result(ending: &Ending<Returned>) -> Reply {
+fn without_result(ending: &CallEnding<Returned>) -> Reply {
     match ending {
-        Ending::Lost(worker) => Reply::Unknown(format!(
+        CallEnding::Lost(worker) => Reply::Unknown(format!(
             "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
         )),
-        Ending::Overdue(worker) => Reply::Unknown(format!(
+        CallEnding::Overdue(worker) => Reply::Unknown(format!(
             "the function has outrun its timeout, and still runs in the worker {worker}"
         )),
         // The machine knows that a call may have arrived, so it aborts, and undoes the step.
-        Ending::Undone => Reply::Refused(Refusal {
+        CallEnding::Undone => Reply::Refused(Refusal {
             code: SERVICE_REFUSED.into(),
             message: r#""it has refused before the node restarted, and its undo has begun""#.into(),
             cause: Cause::Business,
         }),
-        Ending::Withdrawn | Ending::Returned(_) => Reply::Unsent("it waited for a worker".into()),
+        CallEnding::Withdrawn | CallEnding::Returned(_) => {
+            Reply::Unsent("it waited for a worker".into())
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The calls that wait for workers, and the leases of their attempts.
 //!
-//! It has no clock and does no I/O: time passes by [`Table::pass`], and what others must do is left
-//! in [`Table::changes`]. `docs/internals/workers.md` states its rules.
+//! It has no clock and does no I/O: time passes by [`CallTable::pass`], and what others must do is
+//! left in [`CallTable::changes`]. `docs/internals/workers.md` states its rules.
 
 mod run;
 #[cfg(test)]
@@ -12,8 +12,8 @@ use std::{
     sync::Arc,
 };
 
-use self::run::{Attempt, Run, Standing, Time};
-pub(crate) use self::run::{Call, Ending, Purpose, Serial, StopReason};
+pub(crate) use self::run::{CallEnding, FunctionCall, Purpose, Serial, StopReason};
+use self::run::{CallsOfRun, FunctionAttempt, Standing, Time};
 
 /// Most attempts of one branch that attach after a start.
 const ATTACHED_MAX: usize = 16;
@@ -22,7 +22,7 @@ const KEPT: u64 = u64::MAX;
 
 /// Names an attempt, and its call, so that a later node can find both.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Lease {
+pub(crate) struct CallLease {
     pub(crate) gid: Arc<str>,
     /// The id of the branch or item.
     pub(crate) branch: Arc<str>,
@@ -32,7 +32,7 @@ pub(crate) struct Lease {
 
 /// A worker that names a lease.
 #[derive(Clone, Copy)]
-pub(crate) struct Claim<'a> {
+pub(crate) struct LeaseHolder<'a> {
     pub(crate) worker: &'a Arc<str>,
     /// Whether the lease's run has come from an earlier node, and is still open.
     pub(crate) is_taken_over: bool,
@@ -50,7 +50,7 @@ pub(crate) enum Renewal {
 
 /// What the owner of the table has to pass on.
 pub(crate) struct Changes<C, R> {
-    pub(crate) ended: Vec<(C, Ending<R>)>,
+    pub(crate) ended: Vec<(C, CallEnding<R>)>,
     /// The saga and the gid of each call that can be taken now.
     pub(crate) ready: Vec<(Arc<str>, Arc<str>)>,
     /// The workers that have a function to stop.
@@ -77,20 +77,20 @@ struct Term {
 }
 
 /// `C` is whoever waits for a call, and `R` the result of a function.
-pub(crate) struct Table<C, R> {
+pub(crate) struct CallTable<C, R> {
     lease_ms: u64,
     now: u64,
     count: u64,
     block_of: fn(&str) -> u8,
     terms: Vec<Term>,
-    runs: HashMap<Arc<str>, Run<C, R>>,
+    runs: HashMap<Arc<str>, CallsOfRun<C, R>>,
     /// The runs that time can change. Calls that only wait for a worker cost nothing.
     timed: BTreeSet<Arc<str>>,
     queues: Queues,
     changes: Changes<C, R>,
 }
 
-impl<C, R> Table<C, R> {
+impl<C, R> CallTable<C, R> {
     /// `term` must differ from every earlier one.
     pub(crate) fn new(lease_ms: u64, term: u64, block_of: fn(&str) -> u8) -> Self {
         Self {
@@ -131,7 +131,7 @@ impl<C, R> Table<C, R> {
     }
 
     /// Adds a call. Its branch must have no other.
-    pub(crate) fn add(&mut self, gid: &Arc<str>, mut call: Call<C>) {
+    pub(crate) fn add(&mut self, gid: &Arc<str>, mut call: FunctionCall<C>) {
         self.count += 1;
         call.number = self.count;
         self.runs.entry(Arc::clone(gid)).or_default().calls.push(call);
@@ -141,7 +141,8 @@ impl<C, R> Table<C, R> {
     /// Keeps a result for the next do of a branch, for one lease's time.
     pub(crate) fn keep(&mut self, gid: &Arc<str>, branch: Arc<str>, result: R) {
         let serial = self.next_serial(gid, KEPT);
-        let mut attempt = Attempt::new(branch, false, serial, Arc::default(), self.time(gid));
+        let mut attempt =
+            FunctionAttempt::new(branch, false, serial, Arc::default(), self.time(gid));
         attempt.result = Some(result);
         self.runs.entry(Arc::clone(gid)).or_default().attempts.push(attempt);
         self.settle(gid);
@@ -154,7 +155,7 @@ impl<C, R> Table<C, R> {
         (worker, sagas, most): (&Arc<str>, &[String], usize),
         may_take: impl Fn(&str) -> bool,
         time_of_day_ms: u64,
-        mut hand_out: impl FnMut(Lease, &mut Call<C>) -> bool,
+        mut hand_out: impl FnMut(CallLease, &mut FunctionCall<C>) -> bool,
     ) {
         let queues = sagas.iter().filter_map(|saga| self.queues.get(saga.as_str()));
         let each = queues.flat_map(|queue| queue.iter().filter(|it| may_take(it.1)).take(most));
@@ -164,7 +165,8 @@ impl<C, R> Table<C, R> {
             let Some(run) = self.runs.get_mut(&gid) else { continue };
             let Some(call) = run.begin(number, serial, worker, time) else { continue };
             let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
-            let goes_on = hand_out(Lease { gid: Arc::clone(&gid), branch, is_undo, serial }, call);
+            let goes_on =
+                hand_out(CallLease { gid: Arc::clone(&gid), branch, is_undo, serial }, call);
             self.settle(&gid);
             if !goes_on {
                 return;
@@ -188,13 +190,13 @@ impl<C, R> Table<C, R> {
         queues.flat_map(BTreeMap::values).any(|gid| may_take(gid))
     }
 
-    pub(crate) fn renew(&mut self, lease: &Lease, claim: Claim<'_>) -> Renewal {
+    pub(crate) fn renew(&mut self, lease: &CallLease, holder: LeaseHolder<'_>) -> Renewal {
         let ends_at = self.now + self.lease_ms;
-        if self.attach(lease, claim) {
+        if self.attach(lease, holder) {
             self.settle(&lease.gid);
         }
         let Some(attempt) = self.running(lease) else { return Renewal::Lost };
-        (attempt.ends_at, attempt.worker) = (ends_at, Arc::clone(claim.worker));
+        (attempt.ends_at, attempt.worker) = (ends_at, Arc::clone(holder.worker));
         attempt.stop.map_or(Renewal::Running, |reason| Renewal::Stop {
             reason,
             is_news: !std::mem::replace(&mut attempt.is_told, true),
@@ -202,8 +204,13 @@ impl<C, R> Table<C, R> {
     }
 
     /// Ends an attempt with its result, and whether that is a success; `None` if it has not begun.
-    pub(crate) fn report(&mut self, lease: &Lease, claim: Claim<'_>, result: Option<(R, bool)>) {
-        self.attach(lease, claim);
+    pub(crate) fn report(
+        &mut self,
+        lease: &CallLease,
+        holder: LeaseHolder<'_>,
+        result: Option<(R, bool)>,
+    ) {
+        self.attach(lease, holder);
         let Some(attempt) = self.running(lease) else { return };
         attempt.returned(result);
         self.settle(&lease.gid);
@@ -237,19 +244,22 @@ impl<C, R> Table<C, R> {
     }
 
     /// All calls, each with its gid, and with its worker if it has one.
-    pub(crate) fn calls(&self) -> impl Iterator<Item = (&str, &Call<C>, Option<&str>)> {
+    pub(crate) fn calls(&self) -> impl Iterator<Item = (&str, &FunctionCall<C>, Option<&str>)> {
         self.runs.keys().flat_map(|gid| self.calls_of(gid).map(|(call, by)| (&**gid, call, by)))
     }
 
-    pub(crate) fn calls_of(&self, gid: &str) -> impl Iterator<Item = (&Call<C>, Option<&str>)> {
+    pub(crate) fn calls_of(
+        &self,
+        gid: &str,
+    ) -> impl Iterator<Item = (&FunctionCall<C>, Option<&str>)> {
         let run = self.runs.get(gid).into_iter();
         run.flat_map(|run| run.calls.iter().map(|call| (call, run.worker_of(call))))
     }
 
     /// Adds an attempt that an earlier term has handed out. Returns whether it was new.
-    fn attach(&mut self, lease: &Lease, claim: Claim<'_>) -> bool {
+    fn attach(&mut self, lease: &CallLease, holder: LeaseHolder<'_>) -> bool {
         let time = self.time(&lease.gid);
-        if !time.is_unsure || !claim.is_taken_over || lease.serial.term == time.term {
+        if !time.is_unsure || !holder.is_taken_over || lease.serial.term == time.term {
             return false;
         }
         let attempts = &mut self.runs.entry(Arc::clone(&lease.gid)).or_default().attempts;
@@ -257,16 +267,17 @@ impl<C, R> Table<C, R> {
         if of_branch().any(|it| it.serial == lease.serial) || of_branch().count() >= ATTACHED_MAX {
             return false;
         }
-        let (branch, worker) = (Arc::clone(&lease.branch), Arc::clone(claim.worker));
-        let mut attempt = Attempt::new(branch, lease.is_undo, lease.serial, worker, time);
-        attempt.may_be_replaced = claim.was_silent;
+        let (branch, worker) = (Arc::clone(&lease.branch), Arc::clone(holder.worker));
+        let mut attempt = FunctionAttempt::new(branch, lease.is_undo, lease.serial, worker, time);
+        attempt.may_be_replaced = holder.was_silent;
         attempts.push(attempt);
         true
     }
 
-    fn running(&mut self, lease: &Lease) -> Option<&mut Attempt<R>> {
+    fn running(&mut self, lease: &CallLease) -> Option<&mut FunctionAttempt<R>> {
         let attempts = &mut self.runs.get_mut(&lease.gid)?.attempts;
-        let is_it = |it: &&mut Attempt<R>| it.serial == lease.serial && it.branch == lease.branch;
+        let is_it =
+            |it: &&mut FunctionAttempt<R>| it.serial == lease.serial && it.branch == lease.branch;
         attempts.iter_mut().find(is_it).filter(|attempt| attempt.is_running())
     }
 
@@ -316,7 +327,7 @@ impl<C, R> Table<C, R> {
     }
 }
 
-fn leave<C>(queues: &mut Queues, call: &Call<C>) {
+fn leave<C>(queues: &mut Queues, call: &FunctionCall<C>) {
     let Some(queue) = queues.get_mut(&call.saga) else { return };
     queue.remove(&(call.run, call.number));
     if queue.is_empty() {

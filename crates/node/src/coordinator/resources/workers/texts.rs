@@ -9,14 +9,14 @@ use handfast_core::{
 use super::{
     Returned,
     protocol::{WorkerException, WorkerOutcome, WorkerResult},
-    table::{Lease, Serial},
+    table::{CallLease, Serial},
 };
 use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX};
 
 /// So that a long message leaves room for the stack.
 const MESSAGE_BYTES_MAX: usize = 900;
 
-impl Lease {
+impl CallLease {
     /// No gid and no id of a branch has a `/`.
     pub(crate) fn text(&self) -> String {
         let Self { gid, branch, is_undo, serial: Serial { time_of_day_ms, number, term } } = self;

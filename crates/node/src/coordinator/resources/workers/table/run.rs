@@ -19,7 +19,7 @@ pub(crate) enum StopReason {
 
 /// How a call has ended.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Ending<R> {
+pub(crate) enum CallEnding<R> {
     Returned(R),
     /// The lease of this worker has ended.
     Lost(Arc<str>),
@@ -50,7 +50,7 @@ pub(super) struct Time {
 }
 
 /// A call that the machine waits for.
-pub(crate) struct Call<C> {
+pub(crate) struct FunctionCall<C> {
     /// The id of the branch or item.
     pub(crate) branch: Arc<str>,
     pub(crate) purpose: Purpose,
@@ -66,7 +66,7 @@ pub(crate) struct Call<C> {
     pub(super) is_recalled: bool,
 }
 
-impl<C> Call<C> {
+impl<C> FunctionCall<C> {
     /// A call of the run with this epoch and number.
     pub(crate) fn new(
         (run, branch): ((u32, u64), Arc<str>),
@@ -108,7 +108,7 @@ pub(super) enum Standing {
     Ended,
 }
 
-pub(super) struct Attempt<R> {
+pub(super) struct FunctionAttempt<R> {
     pub(super) branch: Arc<str>,
     pub(super) serial: Serial,
     pub(super) worker: Arc<str>,
@@ -124,7 +124,7 @@ pub(super) struct Attempt<R> {
     timeout_at: u64,
 }
 
-impl<R> Attempt<R> {
+impl<R> FunctionAttempt<R> {
     pub(super) fn new(
         branch: Arc<str>,
         is_undo: bool,
@@ -165,11 +165,11 @@ impl<R> Attempt<R> {
         }
     }
 
-    fn is_of<C>(&self, call: &Call<C>) -> bool {
+    fn is_of<C>(&self, call: &FunctionCall<C>) -> bool {
         self.is_undo == (call.purpose == Purpose::Undo) && self.branch == call.branch
     }
 
-    fn claim<C>(&mut self, call: &Call<C>, time: Time) {
+    fn claim<C>(&mut self, call: &FunctionCall<C>, time: Time) {
         self.standing = Standing::Current;
         self.timeout_at = time.now.saturating_add(call.timeout_ms);
     }
@@ -187,17 +187,17 @@ impl<R> Attempt<R> {
     }
 
     /// How the call of a current attempt ends now, if it does.
-    fn ending(&mut self, time: Time) -> Option<Ending<R>> {
+    fn ending(&mut self, time: Time) -> Option<CallEnding<R>> {
         // Until then, a newer attempt may attach.
         if self.result.is_some() && self.may_be_replaced && time.is_unsure {
             return None;
         }
         let worker = || Arc::clone(&self.worker);
         let (ending, standing) = match self.result.take() {
-            Some(result) => (Ending::Returned(result), Standing::Ended),
-            None if time.now > self.ends_at => (Ending::Lost(worker()), Standing::Ended),
+            Some(result) => (CallEnding::Returned(result), Standing::Ended),
+            None if time.now > self.ends_at => (CallEnding::Lost(worker()), Standing::Ended),
             None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
-                (Ending::Overdue(worker()), Standing::Overdue)
+                (CallEnding::Overdue(worker()), Standing::Overdue)
             }
             None => return None,
         };
@@ -206,18 +206,18 @@ impl<R> Attempt<R> {
     }
 }
 
-pub(super) struct Run<C, R> {
-    pub(super) calls: Vec<Call<C>>,
-    pub(super) attempts: Vec<Attempt<R>>,
+pub(super) struct CallsOfRun<C, R> {
+    pub(super) calls: Vec<FunctionCall<C>>,
+    pub(super) attempts: Vec<FunctionAttempt<R>>,
 }
 
-impl<C, R> Default for Run<C, R> {
+impl<C, R> Default for CallsOfRun<C, R> {
     fn default() -> Self {
         Self { calls: Vec::new(), attempts: Vec::new() }
     }
 }
 
-impl<C, R> Run<C, R> {
+impl<C, R> CallsOfRun<C, R> {
     /// Begins an attempt of the call with this number.
     pub(super) fn begin(
         &mut self,
@@ -225,23 +225,23 @@ impl<C, R> Run<C, R> {
         serial: Serial,
         worker: &Arc<str>,
         time: Time,
-    ) -> Option<&mut Call<C>> {
+    ) -> Option<&mut FunctionCall<C>> {
         let call = self.calls.iter_mut().find(|call| call.number == number && call.is_queued)?;
         let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
-        let mut attempt = Attempt::new(branch, is_undo, serial, Arc::clone(worker), time);
+        let mut attempt = FunctionAttempt::new(branch, is_undo, serial, Arc::clone(worker), time);
         attempt.claim(call, time);
         self.attempts.push(attempt);
         Some(call)
     }
 
-    pub(super) fn worker_of(&self, call: &Call<C>) -> Option<&str> {
+    pub(super) fn worker_of(&self, call: &FunctionCall<C>) -> Option<&str> {
         let mut all = self.attempts.iter();
         all.find(|it| it.standing == Standing::Current && it.is_of(call)).map(|it| &*it.worker)
     }
 
     /// Whether a worker may take a call now.
-    pub(super) fn is_ready(&self, call: &Call<C>, time: Time) -> bool {
-        let is_in_the_way = |it: &Attempt<R>| match it.standing {
+    pub(super) fn is_ready(&self, call: &FunctionCall<C>, time: Time) -> bool {
+        let is_in_the_way = |it: &FunctionAttempt<R>| match it.standing {
             Standing::Current => it.branch == call.branch,
             // The machine orders the undos of other steps only after attempts that it knows.
             _ if call.purpose == Purpose::Undo => it.is_running() && !it.is_undo,
@@ -255,7 +255,7 @@ impl<C, R> Run<C, R> {
         &mut self,
         time: Time,
         workers: &mut Vec<Arc<str>>,
-    ) -> Vec<(Call<C>, Ending<R>)> {
+    ) -> Vec<(FunctionCall<C>, CallEnding<R>)> {
         let (mut ended, mut at) = (Vec::new(), 0);
         for attempt in self.attempts.iter_mut().filter(|it| time.now > it.timeout_at) {
             attempt.ask_to_stop(StopReason::Timeout, workers);
@@ -281,15 +281,16 @@ impl<C, R> Run<C, R> {
 
 /// Finds the attempt that counts for a call, and returns how the call ends now, if it does.
 fn ending_of<C, R>(
-    call: &Call<C>,
-    attempts: &mut [Attempt<R>],
+    call: &FunctionCall<C>,
+    attempts: &mut [FunctionAttempt<R>],
     time: Time,
     workers: &mut Vec<Arc<str>>,
-) -> Option<Ending<R>> {
-    let is_earlier_undo =
-        |it: &Attempt<R>| it.is_undo && it.serial.term != time.term && it.branch == call.branch;
+) -> Option<CallEnding<R>> {
+    let is_earlier_undo = |it: &FunctionAttempt<R>| {
+        it.is_undo && it.serial.term != time.term && it.branch == call.branch
+    };
     if call.purpose == Purpose::Step && attempts.iter().any(is_earlier_undo) {
-        return Some(Ending::Undone);
+        return Some(CallEnding::Undone);
     }
     let newest = attempts.iter().filter(|it| it.is_of(call)).map(|it| it.serial).max();
     for attempt in attempts.iter_mut().filter(|it| it.branch == call.branch) {
@@ -308,19 +309,20 @@ fn ending_of<C, R>(
             _ => {}
         }
     }
-    let is_done = |it: &&mut Attempt<R>| it.standing == Standing::Overdue && it.result.is_some();
+    let is_done =
+        |it: &&mut FunctionAttempt<R>| it.standing == Standing::Overdue && it.result.is_some();
     let own = || attempts.iter().filter(|it| it.is_of(call));
     let has_current = own().any(|it| it.standing == Standing::Current);
     let ending = match attempts.iter_mut().filter(|it| it.is_of(call)).find(is_done) {
         Some(overdue) => {
             overdue.standing = Standing::Ended;
-            Ending::Returned(overdue.result.take()?)
+            CallEnding::Returned(overdue.result.take()?)
         }
         None if has_current => {
             let current = attempts.iter_mut().filter(|it| it.standing == Standing::Current);
             current.filter(|it| it.is_of(call)).find_map(|it| it.ending(time))?
         }
-        None => return call.is_recalled.then_some(Ending::Withdrawn),
+        None => return call.is_recalled.then_some(CallEnding::Withdrawn),
     };
     for other in attempts.iter_mut().filter(|it| it.standing == Standing::Current) {
         if other.is_of(call) {

@@ -5,14 +5,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Call, Claim, Ending, Lease, Purpose, Renewal, Table};
+use super::{CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal};
 
 const LEASE_MS: u64 = 10;
 const RUNS: usize = 3;
 
 /// An attempt, as its worker and an observer of everything see it.
 struct Function {
-    lease: Lease,
+    lease: CallLease,
     run: usize,
     began: u64,
     /// When its worker last had a response.
@@ -42,7 +42,7 @@ struct World {
     now: u64,
     timeout_ms: u64,
     /// The caller is the run. The result is the function's place, and whether it is done.
-    table: Table<usize, (usize, bool)>,
+    table: CallTable<usize, (usize, bool)>,
     machines: [Machine; RUNS],
     functions: Vec<Function>,
     /// The functions whose results came when their leases had been lost.
@@ -66,7 +66,7 @@ impl World {
             seed,
             now: 0,
             timeout_ms: [5, 1000][seed as usize % 2],
-            table: Table::new(LEASE_MS, 0, |_| 0),
+            table: CallTable::new(LEASE_MS, 0, |_| 0),
             machines: Default::default(),
             functions: Vec::new(),
             late: BTreeSet::new(),
@@ -87,14 +87,14 @@ impl World {
         let purpose = if machine.is_aborted { Purpose::Undo } else { Purpose::Step };
         machine.call = Some(purpose);
         let (of, saga) = (((1, run as u64), "step".into()), ("saga@1".into(), purpose));
-        let mut call = Call::new(of, saga, self.timeout_ms, run);
+        let mut call = FunctionCall::new(of, saga, self.timeout_ms, run);
         call.may_be_running = machine.is_taken_over;
         self.table.add(&gid(run), call);
     }
 
     fn take(&mut self) {
         let (mut taken, sagas) = (Vec::new(), ["saga@1".to_owned()]);
-        let hand_out = |lease, call: &mut Call<usize>| {
+        let hand_out = |lease, call: &mut FunctionCall<usize>| {
             taken.push((lease, call.caller));
             true
         };
@@ -131,7 +131,7 @@ impl World {
             _ => {}
         }
         let (worker, machine) = ("worker".into(), self.machines[function.run]);
-        let claim = Claim {
+        let holder = LeaseHolder {
             worker: &worker,
             is_taken_over: machine.is_taken_over && !machine.is_finished,
             was_silent: self.now - function.confirmed >= LEASE_MS,
@@ -139,10 +139,10 @@ impl World {
         let is_over = match function.is_done {
             Some(is_done) => {
                 self.late.extend(function.is_lost.then_some(at));
-                self.table.report(&function.lease, claim, Some(((at, is_done), is_done)));
+                self.table.report(&function.lease, holder, Some(((at, is_done), is_done)));
                 true
             }
-            None => self.table.renew(&function.lease, claim) == Renewal::Lost,
+            None => self.table.renew(&function.lease, holder) == Renewal::Lost,
         };
         assert!(!is_over || !function.keeps_its_lease() || machine.is_finished, "lost too early");
         function.unheard_ms = 0;
@@ -157,7 +157,7 @@ impl World {
             let machine = &mut self.machines[run];
             let purpose = machine.call.take().expect("a call ends once");
             self.seen.insert(match ending {
-                Ending::Returned((at, is_done)) => {
+                CallEnding::Returned((at, is_done)) => {
                     let is_undo = self.functions[at].lease.is_undo;
                     assert_eq!(is_undo, purpose == Purpose::Undo, "the result of another call");
                     let mut later = self.functions[at + 1..].iter().filter(|it| it.run == run);
@@ -166,17 +166,17 @@ impl World {
                     machine.is_finished = is_done && is_undo == machine.is_aborted;
                     if machine.is_taken_over { "returned after a restart" } else { "returned" }
                 }
-                Ending::Lost(_) => "lost",
-                Ending::Overdue(_) => "overdue",
-                Ending::Withdrawn => "withdrawn",
-                Ending::Undone => unreachable!("no undo comes before an abort here"),
+                CallEnding::Lost(_) => "lost",
+                CallEnding::Overdue(_) => "overdue",
+                CallEnding::Withdrawn => "withdrawn",
+                CallEnding::Undone => unreachable!("no undo comes before an abort here"),
             });
         }
     }
 
     fn restart(&mut self, down_ms: u64) {
         self.now += down_ms;
-        self.table = Table::new(LEASE_MS, self.seed, |_| 0);
+        self.table = CallTable::new(LEASE_MS, self.seed, |_| 0);
         self.machines.iter_mut().for_each(|it| (it.call, it.is_taken_over) = (None, true));
         self.functions.iter_mut().for_each(|it| it.unheard_ms = 0);
     }
@@ -218,7 +218,7 @@ fn no_attempt_runs_beside_one_that_keeps_its_lease_and_all_runs_end() {
         (0..150).for_each(|_| world.step(true));
         (0..200).for_each(|_| world.step(false));
         assert!(world.machines.iter().all(|it| it.is_finished), "seed {seed}: a run hangs");
-        let Table { runs, timed, queues, .. } = &world.table;
+        let CallTable { runs, timed, queues, .. } = &world.table;
         assert!(runs.is_empty() && timed.is_empty() && queues.is_empty(), "seed {seed}: a leak");
         seen.append(&mut world.seen);
     }
