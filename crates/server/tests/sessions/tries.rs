@@ -62,12 +62,16 @@ async fn a_try_waits_for_the_undos_of_earlier_ones() {
 
 #[tokio::test]
 async fn no_try_follows_one_that_is_stuck_or_may_commit() {
-    let (world, _service) = over(undo_gets(400)).await;
+    let (world, service) = over(undo_gets(400)).await;
     abort_after_step(&world, "stuck").await;
     shows(&world, "stuck", |shown| shown["stuck"] == true).await;
     let refused = open(&world, "stuck:try2", &[]).await;
     assert_eq!((refused.status.as_u16(), refused.code()), (409, "undo_stuck"));
     assert!(refused.body["detail"].as_str().unwrap().contains("handfast tx show stuck"));
+    service.answer(well);
+    world.post("/v1/transactions/stuck:retry", "{}").await;
+    ends(&world, "stuck", "aborted").await;
+    assert_ne!(open(&world, "stuck:try2", &[]).await.code(), "undo_stuck");
 
     for (key, base) in keys() {
         assert_eq!(open(&world, &key, &[]).await.status, 202);

@@ -18,6 +18,7 @@ use crate::{
     platform::{
         backoff::Backoff,
         retry_gids::{BLOCK_TRIES_MAX, BusinessKey, split},
+        scope::Scope,
     },
     problem::{Problem, codes},
 };
@@ -53,7 +54,7 @@ impl Scoped<'_> {
         if looks_first
             && !is_new
             && !api.runs.is_repeated(&begin).await?
-            && let Some(later) = api.wait_for_earlier_tries(&gid).await?
+            && let Some(later) = self.wait_for_earlier_tries(&gid).await?
         {
             // Without the request's branches, whose undos could hit the work of the later try.
             let (name, owner) = (Some(gid.clone()), Some("superseded".into()));
@@ -88,19 +89,23 @@ impl Scoped<'_> {
             _ => Ok(view::unknown(gid)),
         }
     }
-}
 
-impl Api {
     /// Waits briefly until a new try may begin. Returns the gid of a later try if there is one.
-    async fn wait_for_earlier_tries(&self, gid: &str) -> Result<Option<String>, Problem> {
+    async fn wait_for_earlier_tries(self, gid: &str) -> Result<Option<String>, Problem> {
         let (number, mut backoff) = (split(gid).1, Backoff::new());
         loop {
-            let StoredTries { key, states } = self.stored_tries(gid).await?;
+            let StoredTries { key, states } = self.api.stored_tries(gid).await?;
             // Another request has begun it meanwhile, and its machine responds.
             if states.iter().any(|(other, _)| *other == number) {
                 return Ok(None);
             }
-            match judge(number, &states) {
+            let mut verdict = judge(number, &states);
+            if let TryVerdict::Blocked(earlier, state @ TryState::Stuck) = &mut verdict
+                && Box::pin(self.is_repaired(&key.gid(*earlier))).await
+            {
+                *state = TryState::Undoing;
+            }
+            match verdict {
                 TryVerdict::Run if number > BLOCK_TRIES_MAX => {
                     let last = key.gid(BLOCK_TRIES_MAX);
                     let detail =
@@ -119,6 +124,14 @@ impl Api {
         }
     }
 
+    /// Whether a try is no longer stuck. The log learns that a moment later than its holder.
+    async fn is_repaired(self, gid: &str) -> bool {
+        let shown = Scoped::new(self.api, self.rules, &Scope::ALL).show(gid, false).await;
+        shown.is_ok_and(|it| it.state == wire::State::Aborted && !it.stuck)
+    }
+}
+
+impl Api {
     async fn stored_tries(&self, gid: &str) -> Result<StoredTries, Rejected> {
         let gid = gid.to_owned();
         self.runs.read_unless_store_is_down(move |reader| StoredTries::read(reader, &gid)).await
