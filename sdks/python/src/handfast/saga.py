@@ -48,7 +48,7 @@ class Step(Generic[P, T]):
         *,
         is_external: bool,
         database: Any,
-        in_workers: bool,
+        in_workers: bool = False,
     ) -> None:
         functools.update_wrapper(self, work, updated=())
         self.name = name
