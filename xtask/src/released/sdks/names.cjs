@@ -32,6 +32,49 @@ function alternatives(node) {
   return ts.isUnionTypeNode(node) ? node.types.flatMap(alternatives) : [node];
 }
 
+/** @param {ts.Node} name @returns {ts.Declaration | undefined} */
+function declarationOf(name) {
+  const symbol = checker.getSymbolAtLocation(name);
+  const isAlias = symbol && symbol.flags & ts.SymbolFlags.Alias;
+  return (isAlias ? checker.getAliasedSymbol(symbol) : symbol)?.declarations?.[0];
+}
+
+/**
+ * A type may gain a last parameter with a default. Where that is inferred, the type also counts
+ * without it.
+ * @param {ts.TypeNode} node @returns {string[]}
+ */
+function spellings(node) {
+  const [name, given] = [node.typeName ?? node.expression, node.typeArguments ?? []];
+  const last = given.at(-1);
+  const isInferred = last && checker.getTypeFromTypeNode(last).isTypeParameter();
+  const hasDefault = name && declarationOf(name)?.typeParameters?.[given.length - 1]?.default;
+  if (!isInferred || !hasDefault) return [text(node)];
+  const others = given.slice(0, -1).map(text).join(", ");
+  return [text(node), others ? `${text(name)}<${others}>` : text(name)];
+}
+
+/**
+ * An object of a class is also one of each type that the class extends or implements.
+ * @param {ts.TypeNode} node @returns {string[]}
+ */
+function resultTypes(node) {
+  if (!ts.isTypeReferenceNode(node)) return [text(node)];
+  if (text(node.typeName) === "Promise") {
+    return resultTypes(node.typeArguments[0]).map((it) => `Promise<${it}>`);
+  }
+  const clauses = declarationOf(node.typeName)?.heritageClauses ?? [];
+  const bases = clauses.flatMap((it) => it.types).filter((it) => !it.typeArguments);
+  return [...spellings(node), ...bases.map(text)];
+}
+
+/** @param {ts.HeritageClause} clause @returns {string[]} */
+function heritage(clause) {
+  const word = ts.tokenToString(clause.token);
+  const shorter = clause.types.flatMap((it) => spellings(it).slice(1));
+  return [text(clause).trim(), ...shorter.map((it) => `${word} ${it}`)];
+}
+
 /** @param {ts.Declaration} node @returns {boolean} */
 function isPublic(node) {
   const isPrivate = ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Private;
@@ -57,7 +100,7 @@ class Export {
       if (ts.isTypeLiteralNode(part) && part.members.every((it) => it.name)) {
         this.properties(member + label, checker.getTypeFromTypeNode(part), true);
       } else {
-        this.emit(member, `${label}: ${text(part)}`);
+        this.emit(member, ...spellings(part).map((it) => `${label}: ${it}`));
       }
     }
   }
@@ -70,7 +113,8 @@ class Export {
       if (!parameter.questionToken && !parameter.dotDotDotToken) required.push(label);
       if (parameter.type) this.type(member, label, parameter.type);
     });
-    this.emit(member, requires(required), ...(node.type ? [`=> ${text(node.type)}`] : []));
+    const results = node.type ? resultTypes(node.type) : [];
+    this.emit(member, requires(required), ...results.map((it) => `=> ${it}`));
   }
 
   /** @param {string} member @param {ts.Declaration} node */
@@ -106,7 +150,7 @@ class Export {
     for (const node of symbol.declarations ?? []) {
       if (ts.isClassDeclaration(node)) {
         const statics = checker.getTypeOfSymbol(symbol);
-        this.emit("", "class", ...(node.heritageClauses ?? []).map((it) => text(it).trim()));
+        this.emit("", "class", ...(node.heritageClauses ?? []).flatMap(heritage));
         this.properties("", declared, false);
         this.properties(".constructor", statics, false);
         for (const { declaration } of statics.getConstructSignatures()) {

@@ -40,7 +40,20 @@ def alternatives(annotation: Any) -> list[str]:
     return split(ast.parse(text.strip("'"), mode="eval").body)
 
 
+def result_types(function: Any) -> Iterator[str]:
+    """The declared result. An object of a subclass is also one of each of its bases."""
+    declared = " | ".join(sorted(alternatives(inspect.signature(function).return_annotation)))
+    yield declared
+    if inspect.isclass(cls := function.__globals__.get(declared)):
+        yield from public_bases(cls)
+
+
 def signature_facts(function: Any) -> Iterator[str]:
+    for variant in [function, *typing.get_overloads(function)]:
+        yield from overload_facts(getattr(variant, "__func__", variant))
+
+
+def overload_facts(function: Any) -> Iterator[str]:
     signature = inspect.signature(function)
     parameters = [it for it in signature.parameters.values() if it.name not in ("self", "cls")]
     required = []
@@ -58,9 +71,9 @@ def signature_facts(function: Any) -> Iterator[str]:
         elif parameter.default is Parameter.empty and "*" not in name:
             required.append(name)
     yield " ".join(["requires", *required])
-    result = " | ".join(sorted(alternatives(signature.return_annotation)))
     is_async = inspect.iscoroutinefunction(function)
-    yield f"-> Coroutine[Any, Any, {result}]" if is_async else f"-> {result}"
+    for result in result_types(function):
+        yield f"-> Coroutine[Any, Any, {result}]" if is_async else f"-> {result}"
 
 
 def is_ours(value: Any) -> bool:
@@ -101,10 +114,14 @@ def list_class(name: str, cls: type) -> None:
         # What a subclass, a typed dictionary, an unpacked tuple or a `match` must have.
         kinds = ("__abstractmethods__", "__required_keys__", "_fields", "__members__")
         required = [member for kind in kinds for member in getattr(cls, kind, ())]
-    bases = [base.__name__ for base in cls.__mro__[1:-1] if not is_private(base)]
-    emit(name, "", " ".join(["requires", *sorted(required)]), *(f"is {base}" for base in bases))
+    bases = [f"is {base}" for base in public_bases(cls)]
+    emit(name, "", " ".join(["requires", *sorted(required)]), *bases)
     for member, facts in members.items():
         emit(name, f".{member}", *facts)
+
+
+def public_bases(cls: type) -> list[str]:
+    return [base.__name__ for base in cls.__mro__[1:-1] if not is_private(base)]
 
 
 def is_private(cls: type) -> bool:
