@@ -163,12 +163,25 @@ groups:
             The latest transactions of {{ or $labels.saga $labels.resource $labels.job }} all failed
           runbook: docs/how-to/runbook.md#runs-keep-failing
 
+      # The concern lacks `waits_for`, so the counters of all nodes say which value applies.
       - alert: HandfastOverloaded
-        expr: handfast_concerns{kind="overloaded", saga=""}
+        expr: |
+          (
+            label_replace(
+              handfast_concerns{kind="overloaded", saga=""}, "waits_for", "row", "", ""
+            )
+            or label_replace(
+              handfast_concerns{kind="overloaded", saga=""}, "waits_for", "connection", "", ""
+            )
+          )
+          and on (job, waits_for) rate(handfast_queue_refusals_total[3m]) > 0
+          or ignoring (waits_for) handfast_concerns{kind="overloaded", saga=""}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Transactions keep being refused while they wait for a row or a connection"
+          summary: >-
+            Transactions keep being refused while they wait for a
+            {{ or $labels.waits_for "row or a connection" }}
           runbook: docs/how-to/runbook.md#transactions-are-refused-as-busy
 
       - alert: HandfastNoWorker
@@ -252,28 +265,41 @@ groups:
           summary: "The flow {{ $labels.flow }} cannot go on"
           runbook: docs/how-to/runbook.md#a-flow-is-late-or-blocked
 
+      # The concerns of projections lack `version`, so these rules prefer each version's metrics.
       - alert: HandfastProjectionFailing
-        expr: handfast_concerns{kind="projection_failing"}
+        expr: |
+          handfast_projection_failing == 1
+          or ignoring (kind, version) handfast_concerns{kind="projection_failing"}
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, kind: projection_failing}
         annotations:
-          summary: "The projection {{ $labels.projection }} reports an error"
+          summary: >-
+            The projection {{ $labels.projection }}{{ with $labels.version }} {{ . }}{{ end }}
+            reports an error
           runbook: docs/how-to/runbook.md#a-projection-is-stale
 
       - alert: HandfastProjectionSilent
-        expr: handfast_concerns{kind="projection_silent"}
+        expr: |
+          handfast_projection_silent_seconds > 60
+          or ignoring (kind, version) handfast_concerns{kind="projection_silent"}
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, kind: projection_silent}
         annotations:
-          summary: "The projection {{ $labels.projection }} does not report"
+          summary: >-
+            The projection {{ $labels.projection }}{{ with $labels.version }} {{ . }}{{ end }}
+            does not report
           runbook: docs/how-to/runbook.md#a-projection-is-stale
 
       - alert: HandfastProjectionBehind
-        expr: handfast_concerns{kind="projection_behind"}
+        expr: |
+          handfast_projection_lag_seconds > 60 and handfast_projection_live == 1
+          or ignoring (kind, version) handfast_concerns{kind="projection_behind"}
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, kind: projection_behind}
         annotations:
-          summary: "The projection {{ $labels.projection }} is behind"
+          summary: >-
+            The projection {{ $labels.projection }}{{ with $labels.version }} {{ . }}{{ end }}
+            is behind
           runbook: docs/how-to/runbook.md#a-projection-is-stale
 
       - alert: HandfastUnchecked

@@ -78,6 +78,12 @@ def dashboard_problems(prometheus: Prometheus, dashboard: Any) -> list[str]:
     return problems
 
 
+def label_problems(prometheus: Prometheus, alert: str, label: str) -> list[str]:
+    found = [labels for labels in prometheus.alerts() if labels["alertname"] == alert]
+    is_right = found and all(label in labels for labels in found)
+    return [] if is_right else [f"{alert} must have the label {label}: {found}"]
+
+
 def alert_problems(prometheus: Prometheus, expected: set[str]) -> list[str]:
     active = {labels["alertname"] for labels in prometheus.alerts()}
     # The disk is that of whoever runs this.
@@ -101,7 +107,11 @@ def check(servers: Servers) -> None:
 
     def after_more_work() -> list[str]:
         work.more()
-        return alert_problems(prometheus, expected) or dashboard_problems(prometheus, dashboard)
+        return (
+            alert_problems(prometheus, expected)
+            or label_problems(prometheus, "HandfastOverloaded", "waits_for")
+            or dashboard_problems(prometheus, dashboard)
+        )
 
     until_none(after_more_work, pause=0.5)
     servers.processes["owner"].terminate()
@@ -110,6 +120,7 @@ def check(servers: Servers) -> None:
     expected.remove("HandfastOverloaded")
     until_none(lambda: alert_problems(prometheus, expected))
     Health(servers, prometheus, work, dashboard).check()
+    until_none(lambda: label_problems(prometheus, "HandfastProjectionFailing", "version"))
     until_none(lambda: rule_problems(prometheus))
     queries = sum(len(panel.get("targets", [])) for panel in dashboard["panels"])
     print(f"{len(prometheus.rules())} rules and {queries} queries work on real nodes")
