@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Literal
 
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig
-from django.core.signals import request_started
 from django.db import connections
 from django.db.transaction import atomic, non_atomic_requests
 from django.http import HttpRequest, HttpResponse
-from django.urls import path
+from django.urls import Resolver404, get_urlconf, path, resolve
 from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
@@ -22,7 +21,8 @@ from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._serving.database import GuardedWork
-from ._steps.handlers import BODY_BYTES_MAX, BaseSteps, Work
+from ._steps.handlers import BODY_BYTES_MAX, STEPS_ATTRIBUTE, BaseSteps, Work
+from ._waiting import deadlock
 from .barrier import Settled
 from .client import Handfast
 from .joining import require_kind
@@ -51,14 +51,17 @@ class Steps(BaseSteps):
         A body above `body_bytes_max` is not read, and gets 413.
         """
         super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)
-        self._has_one_thread = False
-        request_started.connect(self._note_server)
+        deadlock.add_route(self)
 
-    def _note_server(self, environ: Mapping[str, Any] | None = None, **_: object) -> None:
-        self._has_one_thread = environ is not None and not environ.get("wsgi.multithread")
+    def _is_in_request(self) -> bool:
+        # The signal `request_started` would miss the first request, which imports the views.
+        return get_urlconf() is not None
 
-    def _is_only_request(self) -> bool:
-        return self._has_one_thread
+    def _has_handler(self, method: str, path: str) -> bool:
+        try:
+            return getattr(resolve(path).func, STEPS_ATTRIBUTE, None) is self
+        except Resolver404:
+            return False
 
     def handler(self, work: Callable[..., object]) -> View:
         """Makes a view of `work(call, db, **path_parameters)`; `db` is Django's connection.
@@ -70,6 +73,7 @@ class Steps(BaseSteps):
         def view(request: HttpRequest, *args: Any, **arguments: Any) -> HttpResponse:
             return self._view(request, lambda call, db: work(call, db, *args, **arguments))
 
+        vars(view)[STEPS_ATTRIBUTE] = self
         return self._exempt(view)
 
     def mount(self, urlpatterns: list[Any], *sagas: Saga) -> None:

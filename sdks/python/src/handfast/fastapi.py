@@ -23,7 +23,7 @@ from ._frameworks.fastapi_joins import Background, mark_error_response, read_bod
 from ._frameworks.joined_request import respond
 from ._http import declared_length, of_asgi
 from ._io import block
-from ._steps.handlers import BaseSteps, Work
+from ._steps.handlers import STEPS_ATTRIBUTE, BaseSteps, Work
 from .client import AsyncHandfast, Handfast
 from .joining import require_kind
 from .saga import Saga
@@ -32,9 +32,6 @@ __all__ = ["Steps", "joins"]
 
 Endpoint = Callable[..., Awaitable[Response]]
 _Exchange = tuple[Request, Response, BackgroundTasks]
-
-# The attribute of a handler's endpoint that holds its `Steps`.
-_STEPS = "_handfast_steps"
 
 # The dependencies of an endpoint inherit it, also when they go on after their `yield`.
 _serving: ContextVar[object] = ContextVar("handfast_request", default=None)
@@ -67,7 +64,7 @@ class Steps(BaseSteps):
 
         endpoint.__name__, endpoint.__doc__ = work.__name__, work.__doc__
         vars(endpoint)["__signature__"] = _signature(work)
-        vars(endpoint)[_STEPS] = self
+        vars(endpoint)[STEPS_ATTRIBUTE] = self
         _limit_bodies_in_routes()
         return endpoint
 
@@ -127,7 +124,7 @@ def _limit_bodies_in_routes() -> None:
     @functools.wraps(original)
     def get_route_handler(route: APIRoute) -> Endpoint:
         handler = original(route)
-        steps = getattr(route.endpoint, _STEPS, None)
+        steps = getattr(route.endpoint, STEPS_ATTRIBUTE, None)
         if not isinstance(steps, Steps):
             return handler
 

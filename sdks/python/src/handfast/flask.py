@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 import flask
-from werkzeug.exceptions import RequestEntityTooLarge
+from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from ._blocks.late_work import LateWork
 from ._frameworks import streamed_body
@@ -17,7 +17,8 @@ from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._local.watch import Misuse
-from ._steps.handlers import BaseSteps, Work
+from ._steps.handlers import STEPS_ATTRIBUTE, BaseSteps, Work
+from ._waiting import deadlock
 from .client import Handfast
 from .joining import require_kind
 from .saga import Saga
@@ -42,6 +43,8 @@ class Steps(BaseSteps):
         def view(**arguments: Any) -> flask.Response:
             return self._view(lambda call, db: _without_status(work(call, db, **arguments)))
 
+        vars(view)[STEPS_ATTRIBUTE] = self
+        deadlock.add_route(self)
         return view
 
     def mount(self, app: flask.Flask, *sagas: Saga) -> None:
@@ -51,6 +54,7 @@ class Steps(BaseSteps):
             return self._serve(lambda read: self._respond_saga_blocking(read, f"{prefix}/{rest}"))
 
         self._app = app
+        deadlock.add_route(self)
         for prefix, name in self._add_sagas(sagas, [*app.view_functions]).items():
             route = functools.partial(view, prefix)
             app.add_url_rule(f"{prefix}/<path:rest>", name, route, methods=["POST"])
@@ -68,8 +72,16 @@ class Steps(BaseSteps):
             return _response(self._too_long())
         return _response(respond(of_wsgi(flask.request.environ, body)))
 
-    def _is_only_request(self) -> bool:
-        return flask.has_request_context() and not flask.request.environ.get("wsgi.multithread")
+    def _is_in_request(self) -> bool:
+        return flask.has_request_context()
+
+    def _has_handler(self, method: str, path: str) -> bool:
+        app = flask.current_app
+        try:
+            endpoint, _ = app.url_map.bind("").match(path, method)
+        except HTTPException:
+            return False
+        return getattr(app.view_functions.get(endpoint), STEPS_ATTRIBUTE, None) is self
 
     def _new_scope(self) -> AbstractContextManager[object]:
         return (flask.current_app if flask.has_app_context() else self._app).app_context()

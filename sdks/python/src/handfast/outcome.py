@@ -17,6 +17,7 @@ from ._fields.templates import DefinitionStrings, Strings
 from ._io import Backoff, ReceivedResponse
 from ._link.node_calls import Call, Link, escape, present
 from ._sagas import nothing, values
+from ._waiting import deadlock
 from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, BadRequest, Busy, NotFound, NotHandfast, Unknown, Unreachable
@@ -110,7 +111,13 @@ async def begin(
 
     A gid that the client has made gets the token's prefix, if the node refuses it without.
     """
-    gid, call = body["gid"], await link.call("POST", path, body, **options)
+
+    async def send(gid: str) -> Call:
+        request = link.call("POST", path, {**body, "gid": gid}, **options)
+        waits = not body.get("open") and body.get("wait") != "none"
+        return await (deadlock.watched(link, gid, request) if waits else request)
+
+    gid, call = body["gid"], await send(body["gid"])
     last = call.last
     if (
         not is_made
@@ -125,7 +132,7 @@ async def begin(
         return gid, call
     link.gid_prefix = prefixes[0]
     gid = gid_or_new(link, None)
-    return gid, await link.call("POST", path, {**body, "gid": gid}, **options)
+    return gid, await send(gid)
 
 
 def path_of(gid: str) -> str:
@@ -194,13 +201,16 @@ async def wait(
 ) -> Committed:
     """Asks until the outcome is known or the time is over."""
     backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
-    while seen is None or seen["outcome"] == "unknown":
-        try:
-            seen = await link.json("GET", path_of(gid), patience=backoff.left())
-        except (Unreachable, Busy, NotHandfast) as error:
-            why = str(error)
-        if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
-            raise unknown(link, gid, why, seen)
+    with deadlock.watching(link, gid) as watch:
+        while seen is None or seen["outcome"] == "unknown":
+            if watch:
+                await watch.check()
+            try:
+                seen = await link.json("GET", path_of(gid), patience=backoff.left())
+            except (Unreachable, Busy, NotHandfast) as error:
+                why = str(error)
+            if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
+                raise unknown(link, gid, why, seen)
     return committed(link, seen)
 
 
@@ -256,8 +266,8 @@ async def run_to_commit(
 ) -> Committed:
     """A run in workers may take hours, so it is awaited beyond the request that starts it."""
     if not (isinstance(name, Saga) and name._in_workers):
-        if isinstance(name, Saga):
-            name._before_waiting()
+        saga = name.name if isinstance(name, Saga) else name
+        await deadlock.refuse_after_deadlock(link, saga, fields["gid"])
         within = _RUN_SECONDS if within is None else within
         return committed(link, await run_saga(link, name, within, traceparent, **fields))
     backoff = Backoff(0.05, 1, math.inf if within is None else within)

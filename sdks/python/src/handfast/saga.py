@@ -177,8 +177,6 @@ class Saga(Adds[None]):
         self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
-        self._before_waiting: Callable[[], None] = lambda: None
-        """Set by the route that serves it in this process."""
 
     def __repr__(self) -> str:
         return f"{self.name}@{self.version}"

@@ -1,4 +1,4 @@
-"""The route beside busy pools, waiting views, proxies and other processes that start."""
+"""The route beside busy pools, proxies and other processes that start."""
 
 import asyncio
 import contextlib
@@ -101,9 +101,7 @@ async def test_steps_run_while_endpoints_hold_all_threads_of_fastapi(database):
     assert await endpoint
 
 
-def test_start_up_names_a_missing_resource_and_a_waiting_view_its_danger(
-    database, handfast_sagas, caplog
-):
+def test_start_up_names_a_missing_resource(database, handfast_sagas):
     app, saga, other = (
         flask.Flask(__name__),
         new_saga(),
@@ -118,10 +116,6 @@ def test_start_up_names_a_missing_resource_and_a_waiting_view_its_danger(
     hf = handfast_sagas(steps).hf
     with pytest.raises(BadRequest, match=r"`a` of `b@1` needs the resource `x`.*resources\.x"):
         other_steps.register(hf)
-    for has_threads, warnings in [(True, 0), (False, 1), (False, 1)]:
-        with app.test_request_context(environ_overrides={"wsgi.multithread": has_threads}):
-            hf.run_saga(saga)
-        assert caplog.text.count("a request waits for `order@1`") == warnings
 
 
 def signed(path):

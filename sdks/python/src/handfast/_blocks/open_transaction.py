@@ -12,6 +12,7 @@ from .. import wire
 from .._db.driver_errors import is_conflict, is_of_a_database
 from .._io import Backoff, ReceivedResponse
 from .._link.node_calls import Call, Link, present
+from .._waiting import deadlock
 from ..branches import refuse_rounded
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import (
@@ -127,7 +128,9 @@ class Open(Work):
         backoff = Backoff(0.02, 1, own + link.timeout)
         was_doubtful = name in self._doubtful
         self._doubtful.add(name)
-        call = await self._post(body, own)
+        request = self._post(body, own)
+        is_step = addition.kind == "step"
+        call = await (deadlock.watched(link, self.gid, request) if is_step else request)
         try:
             seen = seen_in(link, self.gid, call)
         except HandfastError:

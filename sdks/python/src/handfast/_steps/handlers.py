@@ -25,13 +25,14 @@ from .._sagas.functions import Function
 from .._serving import deployment
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
+from .._waiting.deadlock import BarrierRead
 from .._warnings import warn
 from ..errors import OpenRuns, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
 from . import responses
 from .external_call import ExternalCall
-from .row_lease import InProgress, RowLease, spawn
+from .row_lease import InProgress, RowLease, has_begun, spawn
 
 if TYPE_CHECKING:
     from ..client import AsyncHandfast, Handfast
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
 Work = Callable[[Call, Any], Any]
 
 BODY_BYTES_MAX = 2 << 20
+STEPS_ATTRIBUTE = "_handfast_steps"
+"""The attribute of a handler's view that holds its `Steps`."""
 
 _log = logging.getLogger("handfast")
 
@@ -164,26 +167,28 @@ class BaseSteps:
                 is not saga
             ):
                 raise ValueError(f"two sagas are called `{saga}`: raise the version of one")
-            saga._before_waiting = functools.partial(self._warn_of_waiting, saga)
         # Flask allows no dot in the name of a route.
         names = {saga.prefix: f"handfast{saga.prefix.replace('.', '~')}" for saga in sagas}
         if taken := [prefix for prefix, name in names.items() if name in routes]:
             raise ValueError(f"`{taken[0]}` is mounted already: mount all its sagas in one call")
         return names
 
-    def _is_only_request(self) -> bool:
-        """Whether the caller is a request, beside which this process serves no other."""
-        return False
+    def _barrier_read(self, resource: str, call: str) -> BarrierRead | None:
+        """`None` if the call, such as `POST /charges`, is not for these steps."""
+        method, _, target = call.partition(" ")
+        path = target.partition("?")[0]
+        version, _, name = path.rpartition("/")
+        saga = self._sagas.get(version)
+        if saga and saga.resource == resource and name in saga._steps:
+            source = saga._steps[name]._database or self._database
+        elif self._has_handler(method, path):
+            source = self._database
+        else:
+            return None
+        return functools.partial(has_begun, source, self._new_scope())
 
-    def _warn_of_waiting(self, saga: Saga) -> None:
-        if self._is_only_request():
-            saga._before_waiting = lambda: None
-            _log.warning(
-                "a request waits for `%s`, and so keeps this process from serving its steps: when "
-                "all processes do that, the runs stall. Use `start_saga`, or declare a new version "
-                "without `resource`, and run it in a worker",
-                saga,
-            )
+    def _has_handler(self, method: str, path: str) -> bool:
+        return False
 
     async def _respond_saga(self, request: Request, path: str) -> Response:
         """With a blocking database, this never suspends."""
