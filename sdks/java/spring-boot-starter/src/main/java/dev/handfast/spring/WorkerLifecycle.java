@@ -39,11 +39,30 @@ final class WorkerLifecycle implements SmartLifecycle {
   /** It blocks, so only the worker's grace limits it, and not Spring's timeout for a phase. */
   @Override
   public void stop() {
-    started.forEach(Worker::stop);
-    // The functions of every worker need their beans, also if `close` throws for one.
-    started.forEach(worker -> worker.ended().exceptionally(failure -> null).join());
-    while (!started.isEmpty()) {
-      started.remove(0).close();
+    // After SIGTERM no more calls are taken. Otherwise `close` first finishes decided runs.
+    if (isJvmEnding()) {
+      started.forEach(Worker::stop);
+    }
+    closeAll();
+  }
+
+  /** The functions of every worker need their beans, also if `close` throws for one. */
+  private void closeAll() {
+    if (!started.isEmpty()) {
+      try {
+        started.remove(0).close();
+      } finally {
+        closeAll();
+      }
+    }
+  }
+
+  private static boolean isJvmEnding() {
+    try {
+      Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+      return false;
+    } catch (IllegalStateException shutdownInProgress) {
+      return true;
     }
   }
 

@@ -3,10 +3,14 @@ package dev.handfast.spring.worker;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import dev.handfast.AbortedException;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
+import dev.handfast.service.Refused;
 import dev.handfast.test.HandfastNode;
+import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -27,6 +31,11 @@ class WorkerApplicationTest {
 
   static final class Mailer {
     final CountDownLatch begun = new CountDownLatch(1);
+    final List<String> after = new CopyOnWriteArrayList<>();
+
+    String refuse() {
+      throw new Refused("no such address");
+    }
 
     String send(Letter letter, String key) {
       begun.countDown();
@@ -48,6 +57,15 @@ class WorkerApplicationTest {
       saga.external("send", String.class, call -> mailer.send(call.input(), call.key()));
       return saga;
     }
+
+    @Bean
+    Saga<Letter> bounce(Mailer mailer) {
+      Saga<Letter> saga = Saga.of("bounce", 1, Letter.class);
+      saga.external("send", String.class, call -> mailer.refuse())
+          .undo(call -> mailer.after.add("undone"));
+      saga.afterAbort("tell", call -> mailer.after.add("told"));
+      return saga;
+    }
   }
 
   /** Hides the libraries of the other tests that would bring or need a database. */
@@ -65,15 +83,27 @@ class WorkerApplicationTest {
     }
   }
 
+  private final SpringApplicationBuilder application =
+      new SpringApplicationBuilder(Application.class)
+          .resourceLoader(new DefaultResourceLoader(new WithoutDatabases()))
+          .web(WebApplicationType.NONE)
+          .registerShutdownHook(false)
+          .properties(
+              Map.<String, Object>of("spring.config.name", "worker", "NODE_URL", node.url()));
+
+  @Test
+  void aProgramThatClosesItsContextFirstFinishesDecidedRuns() {
+    Mailer mailer;
+    try (var context = application.run()) {
+      mailer = context.getBean(Mailer.class);
+      Run run = new Application().bounce(null).submit(node.client(), "bounce-1", new Letter("x"));
+      assertThrows(AbortedException.class, run::await);
+    }
+    assertEquals(List.of("undone", "told"), mailer.after);
+  }
+
   @Test
   void aSagaBeanIsServedUntilTheContextCloses() throws InterruptedException {
-    var application =
-        new SpringApplicationBuilder(Application.class)
-            .resourceLoader(new DefaultResourceLoader(new WithoutDatabases()))
-            .web(WebApplicationType.NONE)
-            .registerShutdownHook(false)
-            .properties(
-                Map.<String, Object>of("spring.config.name", "worker", "NODE_URL", node.url()));
     Run run;
     try (var context = application.run("--handfast.worker.grace=1ms")) {
       assertEquals(0, context.getBeanNamesForType(DataSource.class).length);
