@@ -244,10 +244,10 @@ func Example_worker() {
 	if err := worker.Start(ctx); err != nil { // or worker.Run(ctx), until SIGTERM
 		log.Fatal(err)
 	}
-	defer worker.Stop(ctx)
 
 	result, err := order.Run(ctx, hf, "order-1", Order{Card: "visa", Cents: 1990})
-	if err != nil {
+	// Stop first runs the undos of an aborted run, and log.Fatal would skip a defer.
+	if err := errors.Join(err, worker.Stop(ctx)); err != nil {
 		log.Fatal(err) // an abort shows the function's last error
 	}
 	fmt.Println(charge.From(result))
