@@ -138,8 +138,12 @@ export function decode(body: Uint8Array): unknown {
 /** Returns the value of a function, unless it shows that the work was not done. */
 export function checkReturned(value: unknown, kind: CallKind): unknown {
   if (value instanceof Refusal) throw new UsageError("the function returns a `Refusal`: throw it");
+  const type = Object.prototype.toString.call(value);
+  if (type === "[object Generator]" || type === "[object AsyncGenerator]") {
+    throw new UsageError("the function returns a generator, which nobody runs: remove its `*`");
+  }
   // Libraries have their own classes for the result of `fetch`.
-  if (Object.prototype.toString.call(value) !== "[object Response]") return value;
+  if (type !== "[object Response]") return value;
   const { status } = value as Response;
   const isGone = ["undo", "cancel"].includes(kind) && [404, 410].includes(status);
   if (status < 400 || isGone) return value;

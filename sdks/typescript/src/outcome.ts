@@ -70,7 +70,9 @@ function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome
   if (outcome === "committed") return new Committed(gid, transaction);
   if (outcome === "aborted") return new AbortedError(transaction);
   const at = transaction.waiting?.[0]?.branch;
-  const why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
+  let why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
+  const failing = transaction.branches?.find((one) => one.state === "working" && one.last_answer);
+  if (failing) why += `; the last answer of \`${failing.name}\`: ${failing.last_answer}`;
   return unknown(transport, gid, why, { transaction });
 }
 

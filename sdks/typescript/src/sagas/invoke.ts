@@ -119,12 +119,18 @@ async function invoke(
     signal.throwIfAborted();
     onBegin?.();
     const work = served[kind];
-    const value = await withFault(served.faults[kind], () =>
-      around((more) => work?.({ ...given, ...more } as never)),
-    );
+    const hasOutput = kind === "do" && served.kind !== "delivery";
+    const run = async (more: object) => {
+      const returned: unknown = await work?.({ ...given, ...more } as never);
+      // As in `items.map(refund)`. In an output, a promise is refused.
+      if (!hasOutput && Array.isArray(returned)) {
+        for (const one of await Promise.all(returned)) checkReturned(one, kind);
+      }
+      return returned;
+    };
+    const value = await withFault(served.faults[kind], () => around(run));
     checkReturned(value, kind);
     if (value === LATER) return value;
-    const hasOutput = kind === "do" && served.kind !== "delivery";
     if (!hasOutput) return null;
     if (value === undefined) return saga.outputForUndefined(name);
     return writeOutput(value, name, saga.isRead(name));

@@ -1,0 +1,58 @@
+// Functions that return before their work is done, and what an impatient caller learns of them.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+
+import { Refusal, saga } from "../../src/index.js";
+import { type TestNode, startNode } from "../../src/testing.js";
+import { until } from "../support/http.js";
+
+const V1 = { version: 1 };
+const QUIET = { onError: () => undefined };
+
+let node: TestNode;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+test("a generator has not run, so its step is not done", async () => {
+  const order = saga("generator", V1).external("charge", {
+    retry: { attempts: 1 },
+    *do() {
+      yield 1;
+    },
+  });
+  await node.worker(order, QUIET);
+  await assert.rejects(node.client.saga(order, { gid: "generator", input: {} }), /a generator/);
+});
+
+test("an undo that returns a list of promises is done only when all of them are", async () => {
+  const refunded: number[] = [];
+  const order = saga("promises", V1)
+    .external("charge", {
+      do: () => 1,
+      undo: ({ attempt }) => {
+        const refund = attempt === 1 ? Promise.reject(new Error("later")) : Promise.resolve();
+        const recorded = refund.then(() => refunded.push(attempt));
+        // Without this, an ignored rejection would end the process.
+        recorded.catch(() => undefined);
+        return [recorded];
+      },
+    })
+    .external("ship", { do: () => Promise.reject(new Refusal("no")) });
+  await node.worker(order, QUIET);
+  await node.client.startSaga(order, { gid: "promises", input: {} });
+  assert.equal((await node.settle("promises")).state, "aborted");
+  assert.equal(refunded.length, 1);
+});
+
+test("a caller that gives up sees the last error", async () => {
+  const order = saga("impatient", V1).external("charge", {
+    do: () => Promise.reject(new RangeError("no such card")),
+  });
+  await node.worker(order, QUIET);
+  const run = await node.client.startSaga(order, { gid: "impatient", input: {} });
+  await until(async () => {
+    const error = await run.result({ timeoutMs: 100 }).catch(String);
+    return typeof error === "string" && error.includes("`charge`: RangeError: no such card");
+  });
+});
