@@ -71,6 +71,12 @@ func (o outcome) result() (Result, error) {
 		why = "it waits at `" + o.view.Waiting[0].Branch + "`"
 	case o.view != nil:
 		why = "it is not decided yet, but " + o.view.State
+		for _, branch := range o.view.Branches {
+			if branch.State == "working" && branch.LastAnswer != "" {
+				why += "; the last answer of `" + branch.Name + "`: " + branch.LastAnswer
+				break
+			}
+		}
 	}
 	return Result{GID: o.gid}, &UnknownError{GID: o.gid, Why: why}
 }

@@ -78,6 +78,25 @@ func startWorkerProgram(t *testing.T, name, workers string) workerProgram {
 	return program
 }
 
+func TestACallerThatGivesUpSeesTheLastError(t *testing.T) {
+	name := rand.Text()
+	saga, _ := oneStep(name, "workers", func(context.Context, *orderCall) (string, error) {
+		return "", errors.New("no such card")
+	})
+	config, _ := loggedWorker()
+	node.Worker(t, config, saga)
+	must(saga.Start(t.Context(), hf, name, order{}))
+	var err error
+	for within := 20 * time.Millisecond; !strings.Contains(fmt.Sprint(err), "no such card"); {
+		if within *= 2; within > time.Minute {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		_, err = hf.Wait(ctx, name)
+		cancel()
+	}
+}
+
 func TestASignalLetsFunctionsFinishAndASecondCancelsThem(t *testing.T) {
 	for signals, expected := range map[int]string{1: "from the program", 2: "from the next"} {
 		name := rand.Text()

@@ -66,6 +66,7 @@ type BranchView struct {
 	Refusal       *AbortReason    `json:"refusal"`
 	Output        json.RawMessage `json:"output"`
 	OutputJSON    string          `json:"output_json"`
+	LastAnswer    string          `json:"last_answer"`
 	NextAttemptAt int64           `json:"next_attempt_at_ms"`
 }
 

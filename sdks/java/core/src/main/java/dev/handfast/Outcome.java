@@ -97,6 +97,15 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
           gid, "it waits at `" + view.objects("waiting").get(0).text("branch") + "`");
     }
     return new UnknownOutcomeException(
-        gid, view == null ? why : "it is not decided yet, but " + view.text("state"));
+        gid,
+        view == null ? why : "it is not decided yet, but " + view.text("state") + lastFailure());
+  }
+
+  private String lastFailure() {
+    return view.objects("branches").stream()
+        .filter(it -> it.text("state").equals("working") && !it.text("last_answer").isEmpty())
+        .map(it -> "; the last answer of `" + it.text("name") + "`: " + it.text("last_answer"))
+        .findFirst()
+        .orElse("");
   }
 }

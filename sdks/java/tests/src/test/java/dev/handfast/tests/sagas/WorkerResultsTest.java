@@ -11,6 +11,7 @@ import dev.handfast.Handfast;
 import dev.handfast.ProblemException;
 import dev.handfast.Retry;
 import dev.handfast.SagaRun;
+import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Run;
@@ -264,6 +265,19 @@ class WorkerResultsTest extends WorkerTestBase {
     assertHas(assertThrows(AbortedException.class, run::await), "no longer wanted");
     assertEquals("aborted", node.settle(name));
     assertEquals(List.of(Optional.of(StopReason.ABORTED)), seen);
+  }
+
+  @Test
+  void aCallerThatGivesUpSeesTheLastException() {
+    saga.external("charge", Integer.class, call -> Integer.valueOf("no number"));
+    node.worker(saga);
+    Run run = submit();
+    awaitTrue(
+        () ->
+            assertThrows(UnknownOutcomeException.class, () -> run.await(Duration.ofMillis(100)))
+                .getMessage()
+                .matches("(?s).*last answer of `charge`: .*NumberFormatException.*"));
+    run.cancel();
   }
 
   @Test
