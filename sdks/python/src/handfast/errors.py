@@ -34,7 +34,12 @@ class Unknown(_Picklable):
         ask_at: str | None = None,
         transaction: Transaction | None = None,
     ) -> None:
-        super().__init__(f"the outcome of `{gid}` is not known: {why}" if gid else why)
+        message = f"the outcome of `{gid}` is not known: {why}" if gid else why
+        for one in transaction.get("branches", ()) if transaction else ():
+            if one.get("state") == "working" and (answer := one.get("last_answer")):
+                message += f"; the last answer of `{one['name']}`: {answer}"
+                break
+        super().__init__(message)
         self.why = why
         self.gid = gid
         self.ask_at = ask_at

@@ -263,6 +263,7 @@ class Saga(Adds[None]):
         if kind in ("committed", "aborted"):
             when: wire.When | None = "aborted" if is_after_abort else None
             self.deliver(self.resource, call, name=name, when=when, **options)
+            step._functions["do"].is_delivery = True
         else:
             if not in_workers:
                 options["retry"] = self._retry(options.get("retry") or {})

@@ -17,7 +17,7 @@ from .._db.connection import resolved
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..template import Template
-from . import defaults, losses, nothing, values
+from . import defaults, losses, nothing, returned, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _UNTYPED = ("db", "key", "gid", "call")
@@ -52,6 +52,7 @@ class Function:
         signature = inspect.signature(work)
         self.returns = self._hint("return", signature.return_annotation, Any)
         self.readers: list[values.Reader] = []
+        self.is_delivery = False
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.output_for_nothing: Callable[[], Any] = lambda: None
@@ -121,7 +122,7 @@ class Function:
         except _types.Misfit as misfit:
             # The same body would come with every retry.
             raise BadInput({"code": "bad_input", "detail": str(misfit)[:1000]}) from misfit
-        result = await resolved(self.work(**arguments))
+        result = await self._result(arguments)
         if result is LATER:
             raise Misuse(
                 f"`{self.name}` has returned LATER, which a function of a saga cannot do: return "
@@ -132,9 +133,34 @@ class Function:
         try:
             place = f"the result of {self.name}"
             return values.write_output(self.returns, result, self.readers, place).encode()
-        except losses.Loss as loss:
-            # Its text has no values, so the node may show it.
-            raise Misuse(str(loss)) from loss
+        except Exception as error:
+            # Nobody reads what an undo or a delivery returns, such as its provider's response.
+            is_undo = call.kind == "undo"
+            is_unread = is_undo or self.is_delivery
+            if is_unread and not returned.may_be_unfinished(result, is_undo=is_undo):
+                return b"null"
+            if isinstance(error, losses.Loss):
+                # Its text has no values, so the node may show it.
+                raise Misuse(str(error)) from error
+            raise
+
+    async def _result(self, arguments: dict[str, Any]) -> Any:
+        result = None
+        try:
+            result = self.work(**arguments)
+            return await resolved(result)
+        except Refused:
+            raise
+        except Exception as error:
+            if refusal := returned.refusal_in(error):
+                raise refusal from None
+            has_no_loop = inspect.iscoroutine(result) and not self.is_async
+            if has_no_loop and isinstance(error, RuntimeError):
+                raise Misuse(
+                    f"`{self.name}` has returned a coroutine, which has no event loop: declare "
+                    "the function, and the wrappers of its decorators, with `async def`"
+                ) from error
+            raise
 
     @cached_property
     def _instead_of_null(self) -> bytes | None:

@@ -1,7 +1,7 @@
 """Takes calls, reports their results, and stops, each in a thread of its own.
 
-The threads never run the application's code, so a function that blocks a thread or the event loop
-stops no renewal.
+The threads never run the application's code, so a function that blocks a thread or the event loop,
+or waits at a breakpoint, stops no renewal.
 """
 
 from __future__ import annotations
@@ -77,8 +77,8 @@ class Dispatcher:
             self.ended.set_result(None)
             raise
         for work in (self._take_calls, self._report_results):
-            start_thread(functools.partial(self._end_on_error, work))
-        start_thread(self._keep_time)
+            start_thread(functools.partial(self._end_on_error, work), ignores_breakpoints=True)
+        start_thread(self._keep_time, ignores_breakpoints=True)
 
     def stop(self, *, cancels: bool = False) -> None:
         """Returns at once. With `cancels`, the grace is over."""

@@ -10,14 +10,19 @@ from collections.abc import Callable
 
 from .._db.connection import finish, is_async_source, release
 from . import results
+from .abandoned_threads import Threads
 from .attempt import Attempt
 from .functions import Functions
 from .results import Result
 
 
-def start_thread(work: Callable[[], object]) -> None:
+def start_thread(work: Callable[[], object], *, ignores_breakpoints: bool = False) -> None:
     """A daemon, so that a function which ignores its cancellation cannot keep the process."""
-    threading.Thread(target=work, name="handfast-worker", daemon=True).start()
+    thread = threading.Thread(target=work, name="handfast-worker", daemon=True)
+    if ignores_breakpoints:
+        # Without these marks, the debuggers of VS Code and PyCharm pause every thread.
+        vars(thread).update(pydev_do_not_trace=True, is_pydev_daemon_thread=True)
+    thread.start()
 
 
 class Executor:
@@ -92,7 +97,11 @@ class Executor:
 
         async def run() -> None:
             nonlocal result
+            threads = Threads()
+            threads.watch()
             result = await self._functions.run(attempt)
+            if attempt.cancellation.is_set():
+                await threads.wait()
 
         attempt.task = asyncio.create_task(run())
         attempt.task.add_done_callback(lambda _: self._on_end(attempt, result))

@@ -84,6 +84,8 @@ def _stack(error: BaseException, limit: int) -> str:
         (f"Caused by {type(one).__name__}: {_cut(_message(one), _CAUSE_BYTES_MAX)}", _frames(one))
         for one in _with_causes(error)
     ]
+    if len(parts) == 1 and not parts[0][1]:
+        return ""
     parts[0] = "Traceback (most recent call last):", parts[0][1]
     for count in (16, 6, 3, 2, 1):
         text = "".join(f"{title}\n{_shortened(frames, count)}" for title, frames in parts).rstrip()

@@ -1,0 +1,32 @@
+"""How a function of a saga has ended, where Python does not say so by a value or an exception."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import inspect
+from typing import Any
+
+from ..barrier import Refused
+
+
+def refusal_in(error: BaseException) -> Refused | None:
+    """The first refusal of a group, as `asyncio.TaskGroup` raises it, that has only refusals."""
+    if isinstance(error, Refused):
+        return error
+    if not any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__):
+        return None
+    refusals = [*map(refusal_in, getattr(error, "exceptions", [None]))]
+    return None if None in refusals else refusals[0]
+
+
+def may_be_unfinished(result: Any, *, is_undo: bool) -> bool:
+    """Whether a value stands for work that has not run yet, or that has failed."""
+    if isinstance(result, list | tuple | set):
+        return any(may_be_unfinished(one, is_undo=is_undo) for one in result)
+    if isinstance(result, BaseException | concurrent.futures.Future | map):
+        return True
+    if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.isawaitable(result):
+        return True
+    status = getattr(result, "status_code", None) or getattr(result, "status", None)
+    is_gone = is_undo and status in (404, 410)
+    return isinstance(status, int) and status >= 400 and not is_gone
