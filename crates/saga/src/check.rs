@@ -10,6 +10,7 @@ use crate::{
     REASON, conditions,
     fields::{check_among, check_branch},
     finding,
+    functions::RUN,
     items::{INDEX, ITEM},
     order::{Misplaced, Order, kind},
     schema::Schema,
@@ -17,8 +18,7 @@ use crate::{
 };
 
 const NAME_BYTES_MAX: usize = 64;
-/// `RUN` calls a function in a worker.
-const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", "RUN"];
+const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN];
 
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.

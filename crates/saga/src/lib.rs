@@ -12,6 +12,8 @@ pub mod durations;
 mod expression;
 mod fallbacks;
 mod fields;
+#[doc(hidden)]
+pub mod functions;
 mod graph;
 mod headers;
 #[doc(hidden)]

@@ -17,6 +17,7 @@ pub use self::services::call_limits;
 use crate::{
     check::validate,
     conditions, finding,
+    functions::runs_function,
     order::{Order, kind},
     template::{self, Use},
 };
@@ -51,10 +52,6 @@ fn warning(
 ) -> SagaFinding {
     let branch = branch.map(|branch| branch.name.as_str());
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
-}
-
-fn runs_function(branch: &Branch) -> bool {
-    branch.act.as_ref().is_some_and(|call| call.call.starts_with("RUN "))
 }
 
 fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {

@@ -18,6 +18,7 @@ use handfast_client::{
     wire::Branch,
 };
 use handfast_participants::Secret;
+use handfast_saga::functions::is_function_call;
 use serde_json::{Value, json};
 
 use crate::{
@@ -31,7 +32,7 @@ use crate::{
 const SERVICE: &str = "service";
 
 pub async fn run(args: CheckService, output: &Output) -> Result<Exit, Failure> {
-    let is_function = |call: &String| call.starts_with("RUN ");
+    let is_function = |call: &String| is_function_call(call);
     if args.url.starts_with("worker:") || args.act.iter().chain(&args.undo).any(is_function) {
         return Err(Failure::new(
             Exit::Usage,

@@ -1,12 +1,9 @@
 //! The branches that are functions in workers. Their exceptions have a stack after the first line.
 
 use handfast_client::wire::{BranchView, Transaction};
+pub use handfast_saga::functions::is_function;
 
 use crate::output::clean;
-
-pub fn is_function(b: &BranchView) -> bool {
-    b.calls.iter().any(|call| call.call.starts_with("RUN "))
-}
 
 /// The part of a branch's answer that belongs into a line or a table, and the stack after it. The
 /// answer of a service is all of the first kind.

@@ -1,0 +1,21 @@
+//! Calls of functions in workers: `RUN /SAGA/VERSION/STEP`.
+
+use handfast_wire::{Branch, BranchView};
+
+/// The method of a call that a worker takes.
+pub const RUN: &str = "RUN";
+
+/// Whether a worker takes a call, which is given as `METHOD PATH`.
+pub fn is_function_call(call: &str) -> bool {
+    call.split_once(' ').is_some_and(|(method, _)| method == RUN)
+}
+
+/// Whether the do of a branch is a function in a worker.
+pub fn runs_function(branch: &Branch) -> bool {
+    branch.act.as_ref().is_some_and(|act| is_function_call(&act.call))
+}
+
+/// Whether workers take the calls of a branch of a transaction.
+pub fn is_function(branch: &BranchView) -> bool {
+    branch.calls.iter().any(|it| is_function_call(&it.call))
+}
