@@ -21,7 +21,8 @@ use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{fill_own_call, first_body, other_values};
 use super::{
-    items, marked_calls::is_function_of, messages, replies::missing_output, trace_id::traceparent,
+    functions::has_undo_before_fallback, items, marked_calls::is_function_of, messages,
+    replies::missing_output, trace_id::traceparent,
 };
 use crate::{
     events::BranchWork,
@@ -33,7 +34,7 @@ use crate::{
 const KEEP_MS_MIN: u64 = 3_600_000;
 
 /// The values that the calls of a branch may use now.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Filling {
     plan: Arc<Plan>,
     /// Outputs, by the names of their branches; then the other values that templates can name.
@@ -46,6 +47,8 @@ pub(crate) struct Filling {
     null_outputs: Box<[Index]>,
     /// The branches with an output or a response of which a part was too long to be kept.
     partial_outputs: Box<[Index]>,
+    /// The refused steps whose undo before their fallback may have begun.
+    undone_before_fallback: Box<[Index]>,
     is_undecided: bool,
     cannot_abort: bool,
     /// The call undoes a SQL step that is recorded as done.
@@ -89,6 +92,8 @@ impl Filling {
                 || outputs.iter().any(|(of, output)| of == at && output.is_partial())
         };
         let partial_outputs: Box<[_]> = all().filter(is_partial).collect();
+        let is_undone = |at: &Index| known.is_some_and(|it| has_undo_before_fallback(it, *at));
+        let undone_before_fallback = all().filter(is_undone).collect();
         // The point of no return checks all later branches, with the outputs that they use.
         if null_outputs.len() + partial_outputs.len() > 0 && plan.no_return().is_some() {
             let output = |at: Index| {
@@ -115,6 +120,7 @@ impl Filling {
             names,
             null_outputs,
             partial_outputs,
+            undone_before_fallback,
             is_undecided,
             cannot_abort: known.is_some_and(cannot_abort),
             is_known_done: false,
@@ -157,6 +163,10 @@ impl Filling {
     /// Whether an earlier try of this call may have arrived, and has had no final answer.
     pub(crate) fn is_repeated(&self) -> bool {
         self.is_repeated
+    }
+
+    pub(crate) fn has_undo_before_fallback(&self, branch: Index) -> bool {
+        self.undone_before_fallback.contains(&branch)
     }
 
     pub(crate) fn item(&self) -> Option<ItemIndex> {

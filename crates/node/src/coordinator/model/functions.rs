@@ -5,10 +5,13 @@ use handfast_core::{
     transaction::{Index, Known},
     work::Work,
 };
+use handfast_saga::functions::{self, is_function_call};
+pub(crate) use handfast_saga::functions::{RUN, runs_function};
 use handfast_wire as wire;
 
-/// The method of a call that a worker takes.
-pub(crate) const RUN: &str = "RUN";
+/// The values of the response that is recorded for a refused step, before the undo that precedes
+/// its fallback. From then on the step's function is never run again.
+pub(crate) const UNDO_BEFORE_FALLBACK: &str = r#"{"needs_undo":true}"#;
 /// The longest text of an exception, with its stack.
 pub(crate) const EXCEPTION_BYTES_MAX: usize = 4_000;
 
@@ -27,13 +30,13 @@ impl<'a> Function<'a> {
     }
 }
 
-/// Whether the do of a branch is a function in a worker.
-pub(crate) fn runs_function(branch: &wire::Branch) -> bool {
-    branch.act.as_ref().is_some_and(is_function)
+pub(crate) fn is_function(call: &wire::Call) -> bool {
+    is_function_call(&call.call)
 }
 
-pub(crate) fn is_function(call: &wire::Call) -> bool {
-    call.call.split_once(' ').is_some_and(|(method, _)| method == RUN)
+/// Whether the undo that precedes a step's fallback may have begun.
+pub(crate) fn has_undo_before_fallback(known: &Known, at: Index) -> bool {
+    known.response(at).is_some_and(|values| values.0 == UNDO_BEFORE_FALLBACK)
 }
 
 /// Whether workers take the calls of a branch.
@@ -50,9 +53,7 @@ pub(crate) fn without_stack<'a>(known: &Known, at: Index, answer: &'a str) -> &'
 
 /// The same for a text that may quote the answer of one of these branches.
 pub(crate) fn quote_without_stack<'a>(branches: &[wire::BranchView], text: &'a str) -> &'a str {
-    let mut calls = branches.iter().flat_map(|branch| &branch.calls);
-    let has_function = calls.any(|it| it.call.split(' ').next() == Some(RUN));
-    if has_function { first_line(text) } else { text }
+    if branches.iter().any(functions::is_function) { first_line(text) } else { text }
 }
 
 /// Of an exception: its type and the beginning of its message.

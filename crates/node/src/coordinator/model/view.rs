@@ -171,7 +171,7 @@ pub(crate) fn reason_in_brief(reason: &Reason, entries: &[Entry]) -> String {
 }
 
 /// Cuts a text to `bytes_max` bytes. An ellipsis at its end shows the cut.
-fn shortened(mut text: String, bytes_max: usize) -> String {
+pub(crate) fn shortened(mut text: String, bytes_max: usize) -> String {
     if text.len() > bytes_max {
         text.truncate(text.floor_char_boundary(bytes_max - '…'.len_utf8()));
         text.push('…');

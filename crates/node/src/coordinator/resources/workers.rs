@@ -36,7 +36,7 @@ use self::{
 };
 use crate::{
     config::Scope,
-    coordinator::role::Role,
+    coordinator::{model::Filling, role::Role},
     platform::cluster::ownership::Ownership,
     problem::{Problem, codes},
 };
@@ -73,9 +73,25 @@ pub(crate) struct WaitingTask {
     pub(crate) index: Index,
     /// Without its lease.
     pub(crate) call: WorkerCall,
+    /// The values of an undo whose step has no recorded output.
+    pub(crate) without_output: Option<Box<Filling>>,
     /// When it began to wait, and later when a worker took it.
     pub(crate) since: Instant,
     pub(crate) sender: oneshot::Sender<EndedCall>,
+}
+
+impl WaitingTask {
+    /// The call for a worker. `late` is a success of its step that the machine has not learned.
+    fn call_with(&self, lease: &CallLease, late: Option<&Returned>) -> WorkerCall {
+        let mut call = WorkerCall { lease: lease.text(), ..self.call.clone() };
+        if let (Some(filling), Some(Returned { reply: Reply::Done(output), .. })) =
+            (&self.without_output, late)
+            && let Some(body) = filling.clone().undo_body_with(self.index, output.clone())
+        {
+            call.body = body;
+        }
+        call
+    }
 }
 
 struct Worker {
@@ -247,10 +263,11 @@ impl Workers {
             let worker = workers.get_key_value(&*poll.worker).filter(|it| !it.1.is_stopping);
             let Some((name, worker)) = worker else { return };
             let may_take = |gid: &str| scope.has_name(gid);
-            table.take((name, &worker.sagas, poll.take), may_take, now_ms, |lease, call| {
-                call.caller.since = Instant::now();
-                bytes += call.caller.call.body.len();
-                calls.push(WorkerCall { lease: lease.text(), ..call.caller.call.clone() });
+            table.take((name, &worker.sagas, poll.take), may_take, now_ms, |lease, task, late| {
+                task.since = Instant::now();
+                let call = task.call_with(&lease, late);
+                bytes += call.body.len();
+                calls.push(call);
                 bytes < BODIES_BYTES_MAX
             });
         });
@@ -376,9 +393,7 @@ impl CallsAndWorkers {
     ) -> Result<(), Problem> {
         if self.workers.len() >= WORKERS_MAX && !self.workers.contains_key(name) {
             let detail = format!("the resource has {WORKERS_MAX} workers, which is the limit");
-            return Err(
-                Problem::new(&codes::BUSY, detail).cure("CallsOfRun fewer and larger workers.")
-            );
+            return Err(Problem::new(&codes::BUSY, detail).cure("Run fewer and larger workers."));
         }
         let worker = self.workers.entry(Arc::clone(name)).or_insert_with(|| Worker {
             sagas: Vec::new(),

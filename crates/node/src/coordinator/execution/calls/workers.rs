@@ -7,7 +7,8 @@ use std::{
 
 use handfast_core::{
     plan::Verb,
-    vote::{Cause, Refusal, Reply},
+    transaction::{Input, Response},
+    vote::{Cause, Proof, Refusal, Reply},
 };
 use handfast_runtime::stop_point;
 use tokio::sync::oneshot;
@@ -17,7 +18,7 @@ use crate::coordinator::{
     execution::moving::BlockPin,
     model::{
         CallKind, SERVICE_REFUSED, fault,
-        functions::{Function, RUN},
+        functions::{Function, RUN, UNDO_BEFORE_FALLBACK, has_undo_before_fallback},
         unfilled,
     },
     resources::{
@@ -29,6 +30,10 @@ use crate::coordinator::{
     },
     telemetry::AttemptSpan,
 };
+
+/// The refusal of a step whose own refusal is no longer in memory, as JSON.
+const UNDO_INTERRUPTED: &str = "\"it has refused, and the undo before its fallback was interrupted \
+    or has failed, so the step is not run again\"";
 
 /// A call that is ready for the queue, and where its end arrives.
 type Prepared = (FunctionCall<WaitingTask>, oneshot::Receiver<EndedCall>);
@@ -53,6 +58,15 @@ impl ReplyOnce<'_> {
             CallEnding::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
                 self.refused_with_effect((resource, workers), refusal, &mut receipt).await
             }
+            ending @ CallEnding::Returned(Returned { reply: Reply::Refused(_), .. }) => {
+                Some(reply_of(ending))
+            }
+            // The machine knows that a call may have had an effect, so it undoes the step.
+            _ if self.may_be_undone() => Some(Reply::Refused(Refusal {
+                code: SERVICE_REFUSED.into(),
+                message: UNDO_INTERRUPTED.into(),
+                cause: Cause::Business,
+            })),
             ending => Some(reply_of(ending)),
         };
         // The time in the queue does not count against the retries. Nor does that of a refusal,
@@ -62,9 +76,16 @@ impl ReplyOnce<'_> {
         reply.into_iter().for_each(|reply| self.answer(reply));
     }
 
+    /// Whether this is the do of a step whose undo may have begun. Its function must not run again:
+    /// it could return what its provider remembers for the key, and count as done without effect.
+    fn may_be_undone(&self) -> bool {
+        let request = &self.request;
+        request.verb == Verb::Do && request.filling.has_undo_before_fallback(request.branch)
+    }
+
     /// The machine undoes a refused step only if an earlier call may have had an effect. So it is
     /// told "in progress" first, and its next call gets the refusal. A fallback needs a certain
-    /// refusal, so there the step is undone before the machine learns anything.
+    /// refusal, so there the step is undone before the machine learns of it.
     async fn refused_with_effect(
         &self,
         at: (&Arc<Resource>, &Workers),
@@ -77,7 +98,8 @@ impl ReplyOnce<'_> {
         if request.verb != Verb::Do || !has_undo || filling.is_repeated() {
             return Some(refused);
         }
-        if filling.rules(branch).is_some_and(|rules| rules.continues_on_refusal) {
+        let has_fallback = filling.rules(branch).is_some_and(|rules| rules.continues_on_refusal);
+        if has_fallback && self.record_undo_before_fallback().await {
             // The worker's report must not wait for the undo.
             *receipt = None;
             let undone = self.attempt(at, Verb::Undo, None).await?;
@@ -88,6 +110,18 @@ impl ReplyOnce<'_> {
         }
         at.1.keep(&request.gid, self.branch_id().into(), refused);
         Some(Reply::InProgress(0))
+    }
+
+    /// Returns whether the record is on disk. Only then may the undo begin.
+    async fn record_undo_before_fallback(&self) -> bool {
+        let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
+        let mut response = Box::<Response>::default();
+        response.values = Proof(UNDO_BEFORE_FALLBACK.into());
+        self.execution.runs.send(gid, Input::Responded { run, branch, response });
+        // Unlike a look, this waits for a store that is down.
+        let _ = self.execution.runs.ask(|_| ()).await;
+        let known = self.execution.runs.known(gid).await.ok().flatten();
+        known.is_some_and(|known| known.run == run && has_undo_before_fallback(&known, branch))
     }
 
     /// `None` if the run has left this node.
@@ -108,9 +142,9 @@ impl ReplyOnce<'_> {
                 return Some(EndedCall { ending, took: Duration::ZERO, receipt: None });
             }
         };
-        if verb == Verb::Do && workers.has_kept(gid, &call.branch) {
+        if verb == Verb::Do && (self.may_be_undone() || workers.has_kept(gid, &call.branch)) {
             // No function runs for it, so it is no attempt to show or to count.
-            workers.add(gid, call);
+            workers.add(gid, call.never_handed_out());
             drop(pin);
             return end.await.ok();
         }
@@ -184,7 +218,9 @@ impl ReplyOnce<'_> {
             Verb::Deliver | Verb::Confirm | Verb::Ask => Purpose::Delivery,
         };
         let (sender, end) = oneshot::channel();
-        let caller = WaitingTask { index, call, since: Instant::now(), sender };
+        let lacks_output = self.request.verb == Verb::Undo && !filling.is_known_done();
+        let without_output = lacks_output.then(|| Box::new(filling.clone()));
+        let caller = WaitingTask { index, call, without_output, since: Instant::now(), sender };
         let mut call = FunctionCall::new(of, (name.into(), purpose), timeout_ms, caller);
         // A step whose turn has come on this node cannot have been handed out by another.
         let is_new = self.request.verb == Verb::Do && !filling.is_repeated();
@@ -217,12 +253,6 @@ fn without_result(ending: &CallEnding<Returned>) -> Reply {
         CallEnding::Overdue(worker) => Reply::Unknown(format!(
             "the function has outrun its timeout, and still runs in the worker {worker}"
         )),
-        // The machine knows that a call may have arrived, so it aborts, and undoes the step.
-        CallEnding::Undone => Reply::Refused(Refusal {
-            code: SERVICE_REFUSED.into(),
-            message: r#""it has refused before the node restarted, and its undo has begun""#.into(),
-            cause: Cause::Business,
-        }),
         CallEnding::Withdrawn | CallEnding::Returned(_) => {
             Reply::Unsent("it waited for a worker".into())
         }

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use handfast_core::{
     limits::REASON_BYTES_MAX,
     plan::{Call, Kind, Verb},
-    rules::Time,
+    rules::{Rules, Time},
     transaction::Index,
     vote::{Proof, Refusal},
     work::Param,
@@ -81,6 +81,20 @@ impl Filling {
         self.outputs.retain(|(of, output)| Some(of) != name || !output.is_partial());
     }
 
+    /// Whether the step or item of this undo is recorded as done.
+    pub(crate) fn is_known_done(&self) -> bool {
+        self.is_known_done
+    }
+
+    /// The body of a function's undo, with an output of its step that came too late to be recorded.
+    pub(crate) fn undo_body_with(mut self, branch: Index, late: Proof) -> Option<String> {
+        let own = (self.names.get(usize::from(branch))?.clone(), self.output(branch, late));
+        self.outputs.retain(|(of, _)| *of != own.0);
+        self.outputs.push(own);
+        self.drop_partial_output(branch);
+        self.call(Verb::Undo, branch, false).ok().map(|call| call.body)
+    }
+
     fn own_output(&self, branch: Index) -> Option<&(String, Proof)> {
         let name = self.names.get(usize::from(branch))?;
         self.outputs.iter().find(|(of, _)| of == name)
@@ -105,15 +119,54 @@ impl Filling {
             _ => {
                 let Some(calls) = self.calls(branch) else { return Ok(()) };
                 let undo = if self.plan.reserves(branch) { "`cancel`" } else { "`undo`" };
-                let undo = calls.undo.iter().map(|call| (undo, call));
+                if let Some(call) = &calls.undo
+                    && let Err(unusable) = self.check_call(branch, undo, call)
+                    && !self.may_run_without_undo(branch)
+                {
+                    return Err(self.refusal(branch, unusable));
+                }
                 let confirm = calls.confirm.iter().map(|call| ("`confirm`", call));
                 let poll = calls.poll.iter().map(|poll| ("`poll`", &poll.call));
-                let mut later = undo.chain(confirm).chain(poll);
+                let mut later = confirm.chain(poll);
                 let checked =
                     later.try_for_each(|(field, call)| self.check_call(branch, field, call));
                 checked.map_err(|unusable| self.refusal(branch, unusable))
             }
         }
+    }
+
+    /// Whether a branch is called although its undo or cancel lacks a field of a null output.
+    ///
+    /// Sagas of the first release rely on that after a skip or a timeout, and `lint` warns of it.
+    /// Nothing warns the caller of a plain transaction, and that release had no fallbacks.
+    fn may_run_without_undo(&self, branch: Index) -> bool {
+        let has_fallback = |at: &Index| {
+            self.null_outputs.contains(at)
+                && self.rules(*at).is_some_and(|rules| rules.continues_on_refusal)
+        };
+        self.plan.terms.saga.is_some()
+            && !self.uses_partial_output(branch)
+            && !self.plan.branches[usize::from(branch)].uses.iter().any(has_fallback)
+            && !self.must_fail_after(branch)
+    }
+
+    /// Whether the values that exist now show that a delivery, or a later branch, will fail.
+    fn must_fail_after(&self, branch: Index) -> bool {
+        (0..).zip(&self.plan.branches).any(|(at, planned): (Index, _)| {
+            let rules = self.rules(at);
+            let is_later = planned.kind == Kind::Deliver || planned.after.contains(&branch);
+            is_later
+                && rules.is_none_or(|rules| !rules.on_abort)
+                && (self.check_ahead(at).is_err() || rules.is_some_and(|it| self.is_unmet(it)))
+        })
+    }
+
+    /// Whether a `require` is certain to be evaluated, and to be false or to fail.
+    fn is_unmet(&self, rules: &Rules) -> bool {
+        rules.require.as_ref().is_some_and(|require| {
+            rules.only_if.as_ref().is_none_or(|it| self.is_certainly_true(it) == Ok(true))
+                && self.is_certainly_true(&format!("!({})", require.that)) != Ok(false)
+        })
     }
 
     /// Refuses a do or try whose undo, cancel or confirm could not take the values that exist now.

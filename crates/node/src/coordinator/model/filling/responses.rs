@@ -15,7 +15,7 @@ use handfast_saga::{
 use handfast_wire::template::escape;
 use serde_json::{Value, json, value::RawValue};
 
-use super::Filling;
+use super::{Filling, has_undo_before_fallback};
 use crate::template::{TemplateError, Used, may_use_responses, reads_location, reads_the_same};
 
 /// A longer header is not kept.
@@ -36,7 +36,8 @@ pub(crate) fn other_values(
     let responses = branches().filter_map(move |(at, branch)| {
         let known = known?;
         let skipped = || known.skipped(at).map(|_| Proof("null".into()));
-        let response = known.response(at).cloned().or_else(skipped)?;
+        let recorded = known.response(at).filter(|_| !has_undo_before_fallback(known, at));
+        let response = recorded.cloned().or_else(skipped)?;
         Some((response_name(&branch.name), response))
     });
     let is_taken = branches().any(|(_, branch)| branch.name == GID);

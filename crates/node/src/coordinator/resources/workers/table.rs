@@ -149,13 +149,13 @@ impl<C, R> CallTable<C, R> {
     }
 
     /// Hands out the oldest calls of these sagas, until `hand_out` returns false. `time_of_day_ms`
-    /// orders the attempts of different terms.
+    /// orders the attempts of different terms. An undo comes with its step's late output, if any.
     pub(crate) fn take(
         &mut self,
         (worker, sagas, most): (&Arc<str>, &[String], usize),
         may_take: impl Fn(&str) -> bool,
         time_of_day_ms: u64,
-        mut hand_out: impl FnMut(CallLease, &mut FunctionCall<C>) -> bool,
+        mut hand_out: impl FnMut(CallLease, &mut C, Option<&R>) -> bool,
     ) {
         let queues = sagas.iter().filter_map(|saga| self.queues.get(saga.as_str()));
         let each = queues.flat_map(|queue| queue.iter().filter(|it| may_take(it.1)).take(most));
@@ -163,10 +163,10 @@ impl<C, R> CallTable<C, R> {
         for ((_, number), gid) in oldest.into_iter().take(most) {
             let (serial, time) = (self.next_serial(&gid, time_of_day_ms), self.time(&gid));
             let Some(run) = self.runs.get_mut(&gid) else { continue };
-            let Some(call) = run.begin(number, serial, worker, time) else { continue };
+            let Some((call, late)) = run.begin(number, serial, worker, time) else { continue };
             let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
-            let goes_on =
-                hand_out(CallLease { gid: Arc::clone(&gid), branch, is_undo, serial }, call);
+            let lease = CallLease { gid: Arc::clone(&gid), branch, is_undo, serial };
+            let goes_on = hand_out(lease, &mut call.caller, late);
             self.settle(&gid);
             if !goes_on {
                 return;

@@ -11,7 +11,7 @@ use super::{
     protocol::{WorkerException, WorkerOutcome, WorkerResult},
     table::{CallLease, Serial},
 };
-use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX};
+use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX, view::shortened};
 
 /// So that a long message leaves room for the stack.
 const MESSAGE_BYTES_MAX: usize = 900;
@@ -58,7 +58,9 @@ impl WorkerResult {
                 let message = match unreadable().is_none() && body.len() <= OUTPUT_BYTES_MAX {
                     true => body,
                     // As a string, each byte may take six.
-                    false => serde_json::Value::from(cut(&body, OUTPUT_BYTES_MAX / 8)).to_string(),
+                    false => {
+                        serde_json::Value::from(shortened(body, OUTPUT_BYTES_MAX / 8)).to_string()
+                    }
                 };
                 let (code, cause) = (SERVICE_REFUSED.into(), Cause::Business);
                 Reply::Refused(Refusal { code, message, cause })
@@ -76,17 +78,10 @@ impl WorkerException {
             "" => kind.into(),
             message => format!("{kind}: {message}"),
         };
-        let whole = [&cut(&head, MESSAGE_BYTES_MAX), "\n", &self.stack].concat();
+        let whole = [&shortened(head, MESSAGE_BYTES_MAX), "\n", &self.stack].concat();
         // PostgreSQL stores no NUL, and terminals obey other control characters.
         let is_plain = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
         let whole = whole.replace("\r\n", "\n").replace(|c| !is_plain(c), " ");
-        cut(whole.trim_end(), EXCEPTION_BYTES_MAX)
-    }
-}
-
-fn cut(text: &str, bytes_max: usize) -> String {
-    match text.len() <= bytes_max {
-        true => text.into(),
-        false => format!("{}…", &text[..text.floor_char_boundary(bytes_max - '…'.len_utf8())]),
+        shortened(whole.trim_end().into(), EXCEPTION_BYTES_MAX)
     }
 }

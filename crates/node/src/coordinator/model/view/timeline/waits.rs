@@ -6,7 +6,7 @@ use handfast_wire::{BranchKind, BranchView};
 
 use super::bounded;
 use crate::{
-    coordinator::model::replies::refusal_text,
+    coordinator::model::{functions::UNDO_BEFORE_FALLBACK, replies::refusal_text},
     platform::stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
 };
 
@@ -84,7 +84,10 @@ fn replied(undo: bool, refused: Option<String>, late: bool) -> KindAndDetail {
     (if late { "replied too late" } else { "replied" }, format!("its {} {result}", call(undo)))
 }
 
-fn responded(Response { status, rule, begins_polling, .. }: Response) -> KindAndDetail {
+fn responded(Response { status, rule, values, begins_polling, .. }: Response) -> KindAndDetail {
+    if values.0 == UNDO_BEFORE_FALLBACK {
+        return ("responded", "with a refusal; it is undone before the run goes on".into());
+    }
     let rule = rule.map(|rule| format!(", which matches `{rule}`")).unwrap_or_default();
     let polled = if begins_polling { "; its result is polled" } else { "" };
     ("responded", format!("{status}{rule}{polled}"))

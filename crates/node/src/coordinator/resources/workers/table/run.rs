@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+/// For so many leases after the last call of a step, its late output is kept for its undo.
+pub(super) const LATE_OUTPUT_LEASES: u64 = 60;
+
 /// What a call is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -27,8 +30,6 @@ pub(crate) enum CallEnding<R> {
     Overdue(Arc<str>),
     /// No worker has begun it.
     Withdrawn,
-    /// An earlier node has handed out the undo of this step, after its refusal.
-    Undone,
 }
 
 /// Identifies an attempt. Of two attempts of one call, the later is greater.
@@ -89,6 +90,11 @@ impl<C> FunctionCall<C> {
         }
     }
 
+    /// It ends with an attempt or a result that the table has already, or else as withdrawn.
+    pub(crate) fn never_handed_out(self) -> Self {
+        Self { is_recalled: true, ..self }
+    }
+
     /// Whether it lacks only a worker.
     pub(crate) fn is_queued(&self) -> bool {
         self.is_queued
@@ -119,7 +125,11 @@ pub(super) struct FunctionAttempt<R> {
     pub(super) is_told: bool,
     /// Whether an earlier node may have ended its lease, and handed its call out again.
     pub(super) may_be_replaced: bool,
+    /// Until a call ends with it.
     pub(super) result: Option<R>,
+    is_done: bool,
+    /// Whether this is a do, and no call of its branch has succeeded since it began.
+    is_output_needed: bool,
     is_undo: bool,
     timeout_at: u64,
 }
@@ -142,6 +152,8 @@ impl<R> FunctionAttempt<R> {
             is_told: false,
             may_be_replaced: false,
             result: None,
+            is_done: false,
+            is_output_needed: !is_undo,
             is_undo,
             timeout_at: u64::MAX,
         }
@@ -152,15 +164,25 @@ impl<R> FunctionAttempt<R> {
     }
 
     /// An ended attempt of an earlier term must not attach again, nor one that it has replaced.
+    /// And an undo may still come for a late output.
     pub(super) fn is_remembered(&self, time: Time) -> bool {
+        let kept_until = self.ends_at + LATE_OUTPUT_LEASES * time.lease_ms;
         time.is_unsure && self.serial.term != time.term
+            || self.late_output().is_some() && time.now <= kept_until
+    }
+
+    /// The result of a do that is done, if no call has ended with it.
+    fn late_output(&self) -> Option<&R> {
+        self.result.as_ref().filter(|_| self.is_done && self.is_output_needed)
     }
 
     /// `result` comes with whether the function is done.
     pub(super) fn returned(&mut self, result: Option<(R, bool)>) {
-        match (self.standing, result) {
-            (Standing::Current | Standing::Unclaimed, Some((result, _)))
-            | (Standing::Overdue, Some((result, true))) => self.result = Some(result),
+        self.is_done = matches!(result, Some((_, true)));
+        self.result = result.map(|(result, _)| result);
+        match self.standing {
+            Standing::Current | Standing::Unclaimed if self.result.is_some() => {}
+            Standing::Overdue if self.is_done => {}
             _ => self.standing = Standing::Ended,
         }
     }
@@ -218,20 +240,22 @@ impl<C, R> Default for CallsOfRun<C, R> {
 }
 
 impl<C, R> CallsOfRun<C, R> {
-    /// Begins an attempt of the call with this number.
+    /// Begins an attempt of the call with this number. An undo comes with its step's late output.
     pub(super) fn begin(
         &mut self,
         number: u64,
         serial: Serial,
         worker: &Arc<str>,
         time: Time,
-    ) -> Option<&mut FunctionCall<C>> {
+    ) -> Option<(&mut FunctionCall<C>, Option<&R>)> {
         let call = self.calls.iter_mut().find(|call| call.number == number && call.is_queued)?;
         let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
         let mut attempt = FunctionAttempt::new(branch, is_undo, serial, Arc::clone(worker), time);
         attempt.claim(call, time);
         self.attempts.push(attempt);
-        Some(call)
+        let mut of_step = self.attempts.iter().filter(|it| is_undo && it.branch == call.branch);
+        let late = of_step.find_map(FunctionAttempt::late_output);
+        Some((call, late))
     }
 
     pub(super) fn worker_of(&self, call: &FunctionCall<C>) -> Option<&str> {
@@ -286,12 +310,6 @@ fn ending_of<C, R>(
     time: Time,
     workers: &mut Vec<Arc<str>>,
 ) -> Option<CallEnding<R>> {
-    let is_earlier_undo = |it: &FunctionAttempt<R>| {
-        it.is_undo && it.serial.term != time.term && it.branch == call.branch
-    };
-    if call.purpose == Purpose::Step && attempts.iter().any(is_earlier_undo) {
-        return Some(CallEnding::Undone);
-    }
     let newest = attempts.iter().filter(|it| it.is_of(call)).map(|it| it.serial).max();
     for attempt in attempts.iter_mut().filter(|it| it.branch == call.branch) {
         let is_attached = attempt.serial.term != time.term;
@@ -299,6 +317,8 @@ fn ending_of<C, R>(
             attempt.ask_to_stop(StopReason::Aborted, workers);
         }
         match attempt.standing {
+            // The time for which its late output is kept begins again.
+            Standing::Ended => attempt.ends_at = time.now,
             _ if !attempt.is_of(call) => {}
             Standing::Unclaimed | Standing::Current
                 if is_attached && Some(attempt.serial) < newest =>
@@ -324,8 +344,10 @@ fn ending_of<C, R>(
         }
         None => return call.is_recalled.then_some(CallEnding::Withdrawn),
     };
-    for other in attempts.iter_mut().filter(|it| it.standing == Standing::Current) {
-        if other.is_of(call) {
+    let is_done = attempts.iter().any(|it| it.is_of(call) && it.is_done && it.result.is_none());
+    for other in attempts.iter_mut().filter(|it| it.branch == call.branch) {
+        other.is_output_needed &= !is_done;
+        if other.standing == Standing::Current && other.is_of(call) {
             other.replace(StopReason::Timeout, workers);
         }
     }

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal};
+use super::{
+    CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal,
+    run::{LATE_OUTPUT_LEASES, Standing},
+};
 
 const LEASE_MS: u64 = 10;
 const RUNS: usize = 3;
@@ -94,12 +97,17 @@ impl World {
 
     fn take(&mut self) {
         let (mut taken, sagas) = (Vec::new(), ["saga@1".to_owned()]);
-        let hand_out = |lease, call: &mut FunctionCall<usize>| {
-            taken.push((lease, call.caller));
+        let hand_out = |lease, run: &mut usize, late: Option<&(usize, bool)>| {
+            taken.push((lease, *run, late.copied()));
             true
         };
         self.table.take((&"worker".into(), &sagas, 2), |_| true, self.now, hand_out);
-        for (lease, run) in taken {
+        for (lease, run, late) in taken {
+            if let Some((at, is_done)) = late {
+                let step = &self.functions[at];
+                assert!(lease.is_undo && is_done && !step.lease.is_undo && step.run == run);
+                self.seen.insert("an undo with a late output");
+            }
             for old in self.functions.iter().filter(|it| it.run == run && it.keeps_its_lease()) {
                 assert_eq!(old.lease.is_undo, lease.is_undo, "an undo begins beside its do");
                 assert!(self.now > old.began + self.timeout_ms + LEASE_MS, "a second attempt");
@@ -169,7 +177,6 @@ impl World {
                 CallEnding::Lost(_) => "lost",
                 CallEnding::Overdue(_) => "overdue",
                 CallEnding::Withdrawn => "withdrawn",
-                CallEnding::Undone => unreachable!("no undo comes before an abort here"),
             });
         }
     }
@@ -218,9 +225,13 @@ fn no_attempt_runs_beside_one_that_keeps_its_lease_and_all_runs_end() {
         (0..150).for_each(|_| world.step(true));
         (0..200).for_each(|_| world.step(false));
         assert!(world.machines.iter().all(|it| it.is_finished), "seed {seed}: a run hangs");
+        let mut left = world.table.runs.values().flat_map(|run| &run.attempts);
+        let has_only_outputs = left.all(|it| it.standing == Standing::Ended && it.result.is_some());
+        assert!(has_only_outputs && world.table.calls().next().is_none(), "seed {seed}: a leak");
+        world.table.pass(LATE_OUTPUT_LEASES * LEASE_MS);
         let CallTable { runs, timed, queues, .. } = &world.table;
         assert!(runs.is_empty() && timed.is_empty() && queues.is_empty(), "seed {seed}: a leak");
         seen.append(&mut world.seen);
     }
-    assert_eq!(seen.len(), 6, "{seen:?}");
+    assert_eq!(seen.len(), 7, "{seen:?}");
 }
