@@ -46,7 +46,7 @@ pub struct Resource {
     pub connect_timeout_ms: u64,
     /// The time limit for a statement, if the branch does not set one.
     pub statement_timeout_ms: u64,
-    /// The time limit for a lock, if the branch does not set one. For workers: that of a lease.
+    /// The time limit for a lock, if the branch does not set one.
     pub lock_timeout_ms: u64,
     /// For databases: the table for the marks of branches.
     pub marker_table: String,
@@ -150,11 +150,7 @@ impl Resource {
             connections_max: count(from, &key("connections_max")),
             connect_timeout_ms: from.number(&key("connect_timeout_ms")),
             statement_timeout_ms: from.number(&key("statement_timeout_ms")),
-            lock_timeout_ms: from.number(&key(if url == WORKER_URL {
-                "lease_ms"
-            } else {
-                "lock_timeout_ms"
-            })),
+            lock_timeout_ms: from.number(&key("lock_timeout_ms")),
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
@@ -166,7 +162,10 @@ impl Resource {
             client_tls: TlsFiles::read(from, &key("client_cert_file"), &key("client_key_file")),
             health_path: from.text(&key("health_path")),
             replies,
-            calls: services::read(from, name, url.starts_with("service+")),
+            calls: match url == WORKER_URL {
+                true => services::read_for_workers(from, name),
+                false => services::read(from, name, url.starts_with("service+")),
+            },
             url: Hidden::new(url),
         };
         if resource.is_broker() {

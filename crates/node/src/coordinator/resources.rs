@@ -13,6 +13,7 @@ use handfast_brokers::Broker;
 use handfast_core::{transaction::Branch, work::Work};
 use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
 
+use self::pace::Pace;
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
 use self::workers::Workers;
 use super::{
@@ -22,7 +23,6 @@ use super::{
     telemetry::{ServerAddress, Telemetry},
 };
 use crate::{
-    config::WORKER_URL,
     coordinator::resources::brokers::{MESSAGES_PER_CONNECTION, Publisher},
     problem::{Problem, codes},
 };
@@ -58,6 +58,28 @@ pub(crate) struct NewResource {
     pub(crate) service: ServiceSettings,
     pub(crate) server: Option<ServerAddress>,
     pub(crate) workers: Option<Arc<Workers>>,
+    pace: Pace,
+}
+
+/// The settings of a resource that the node applies, and its participant does not know.
+#[derive(Default)]
+pub(crate) struct ResourceOptions {
+    /// Given for a broker, with its destination for replies.
+    broker: Option<Option<String>>,
+    /// Whether a 429 pauses the other calls too. By default it does if a rate is stated.
+    pauses_resource: Option<bool>,
+    /// Given if workers take its calls.
+    lease: Option<Duration>,
+}
+
+impl ResourceOptions {
+    pub(crate) fn of(configured: &crate::config::Resource) -> Self {
+        Self {
+            broker: configured.is_broker().then(|| configured.replies.clone()),
+            pauses_resource: configured.calls.pauses_resource,
+            lease: configured.calls.lease,
+        }
+    }
 }
 
 impl NewResource {
@@ -67,8 +89,17 @@ impl NewResource {
         participant: Arc<dyn Participant>,
         calls: (usize, Duration),
     ) -> Self {
-        let service = ServiceSettings::default();
-        Self { name, participant, calls, receiver: None, service, server: None, workers: None }
+        let (service, pace) = (ServiceSettings::default(), Pace::new(None, false));
+        Self {
+            name,
+            participant,
+            calls,
+            receiver: None,
+            service,
+            server: None,
+            workers: None,
+            pace,
+        }
     }
 
     pub(crate) fn of_workers(name: String, lease: Duration) -> Self {
@@ -77,23 +108,24 @@ impl NewResource {
         Self { workers: Some(workers), ..bare }
     }
 
-    /// `broker` is given for a broker, with its destination for replies.
     pub(crate) fn open(
         settings: Settings,
-        broker: Option<Option<String>>,
+        options: ResourceOptions,
         claimant: &Claimant,
     ) -> Result<Self, String> {
         let name = settings.name.clone();
-        if settings.url == WORKER_URL {
-            return Ok(Self::of_workers(name, settings.lock_timeout));
+        if let Some(lease) = options.lease {
+            return Ok(Self::of_workers(name, lease));
         }
         let calls = (settings.connections_max, settings.statement_timeout);
         let (service, server) = (settings.service.clone(), ServerAddress::of(&settings.url));
-        let Some(replies) = broker else {
+        let Some(replies) = options.broker else {
             let calls =
                 (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
             let participant = handfast_participants::open_as(settings, claimant)?;
-            return Ok(Self { service, server, ..Self::of(name, participant, calls) });
+            let pauses_resource = options.pauses_resource.unwrap_or(service.interval.is_some());
+            let pace = Pace::new(service.interval, pauses_resource);
+            return Ok(Self { service, server, pace, ..Self::of(name, participant, calls) });
         };
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);

@@ -66,6 +66,54 @@ async fn a_service_that_fails_does_not_fill_the_node_for_others() {
 }
 
 #[tokio::test]
+async fn a_429_pauses_other_calls_only_as_the_settings_say_and_never_an_undo_or_cancel() {
+    const MAILS: usize = 8;
+    for (settings, is_paused) in [
+        (&[][..], false),
+        (&[("resources.svc.rate", "1000/s"), ("resources.svc.pause_on_429", "call")], false),
+        (&[("resources.svc.rate", "1000/s")], true),
+        (&[("resources.svc.pause_on_429", "resource")], true),
+    ] {
+        let limited = json!({ "@headers": { "retry-after": "60" } });
+        let service = answering("POST /mail", 429, limited).await;
+        let gate = answering("POST /gate", 0, Json::Null).await;
+        // One paused mail then takes the only place for a call.
+        let one_call = ("resources.svc.connections_max", "1");
+        let urls = [("resources.svc.url", &*service.url), ("resources.gate.url", &gate.url)];
+        let world = World::new(&[&urls[..], &[one_call], settings].concat());
+        let reservation = |name: &str, resource: &str| {
+            json!({ "name": name, "resource": resource, "try": format!("POST /{name}"),
+                "confirm": format!("PUT /{name}"), "cancel": format!("DELETE /{name}"),
+                "retry": { "first": "10ms", "attempts": 2 } })
+        };
+        for (gid, branches) in [
+            ("undo", [step("card", json!({})), step("gate", json!({ "resource": "gate" }))]),
+            ("cancel", [reservation("seat", "svc"), reservation("gate", "gate")]),
+        ] {
+            let request = json!({ "gid": gid, "wait": "none", "branches": branches });
+            let answer = world.post("/v1/transactions", request).await;
+            assert!(answer.status.is_success(), "{}", answer.body);
+        }
+        service.hears(2).await;
+        for at in 0..MAILS {
+            let gid = format!("m{at}");
+            assert_eq!(run(&world, &gid, &[mail(json!({}))]).await.status, 200);
+            if at == 0 || !is_paused {
+                until(&world, &gid, |it| it["branches"][0]["last_answer"].is_string()).await;
+            }
+        }
+        gate.answer(|heard| (if heard.call == "POST /gate" { 422 } else { 200 }, Json::Null));
+        gate.release();
+        ends(&world, "undo", "aborted").await;
+        ends(&world, "cancel", "aborted").await;
+        let calls = service.calls();
+        let count = |call: &str| calls.iter().filter(|it| *it == call).count();
+        assert!(count("undo DELETE /card") > 0 && count("cancel DELETE /seat") > 0, "{calls:?}");
+        assert_eq!(count("do POST /mail") < MAILS, is_paused, "{settings:?}: {calls:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_token_is_fetched_once_and_renewed_once_after_a_401() {
     let issued = AtomicUsize::new(0);
     let issuer = Service::start(move |_| {
@@ -183,19 +231,26 @@ fn wrong_settings_of_a_service_are_all_named() {
         [resources."pay.eu"]
         url = "service+http://127.0.0.1:1"
         rate = "25/fortnight"
+        pause_on_429 = "path"
         responses = { refused = [402, "body.a in [1, 2]"], done = [402] }
         oauth2 = { token_url = "http://127.0.0.1:1" }
         [resources.db]
         url = "postgres://127.0.0.1:1/db"
         rate = 5
+        pause_on_429 = "call"
     "#;
     std::fs::write(&file, settings).unwrap();
     let faults = Config::load(Some(&file), std::iter::empty(), &[]).unwrap_err().0;
     let mut keys = Vec::from_iter(faults.iter().map(|fault| fault.key.replace("resources.", "")));
     keys.sort();
-    let of_pay = ["oauth2.client_id", "oauth2.secret_file", "rate", "responses.done"];
+    let of_pay =
+        ["oauth2.client_id", "oauth2.secret_file", "pause_on_429", "rate", "responses.done"];
     assert_eq!(
         keys[..],
-        [&["db.rate".into()], &of_pay.map(|it| format!("pay.eu.{it}"))[..]].concat()
+        [
+            &["db.pause_on_429".into(), "db.rate".into()],
+            &of_pay.map(|it| format!("pay.eu.{it}"))[..]
+        ]
+        .concat()
     );
 }

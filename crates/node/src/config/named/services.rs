@@ -10,15 +10,19 @@ use handfast_wire::{ResponseRule, duration_ms};
 use super::{Layers, secrets};
 use crate::config::proxy;
 
-/// What the settings say about calling a service.
+/// What the settings say about calling a service, or the functions of workers.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct CallSettings {
     pub(super) oauth2: Option<OAuth2Settings>,
     pub(super) responses: Responses,
     pub(super) interval: Option<Duration>,
+    /// Whether a 429 pauses the other calls too. `None` leaves that to `interval`.
+    pub(crate) pauses_resource: Option<bool>,
     pub(super) has_default_timeout: bool,
     pub(super) proxy: Option<OutboundProxy>,
+    /// Only workers have it.
+    pub(crate) lease: Option<Duration>,
 }
 
 impl std::fmt::Debug for CallSettings {
@@ -40,19 +44,29 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
         keys.filter(is_in).collect()
     };
     if !is_service {
-        for key in ["rate", "responses.", "oauth2."].map(|table| given(from, table)).concat() {
+        let of_services = ["rate", "pause_on_429", "responses.", "oauth2."];
+        for key in of_services.map(|table| given(from, table)).concat() {
             from.fault(&key, "only a service has this setting: remove it");
         }
         return CallSettings::default();
     }
     let has_oauth2 = !given(from, "oauth2.").is_empty();
+    let paused = from.choice(&key("pause_on_429")).filter(|word| word != "auto");
     CallSettings {
         oauth2: has_oauth2.then(|| oauth2(from, name)).flatten(),
         responses: responses(from, name),
         interval: from.parsed(&key("rate"), |rate| interval(rate).map(Some)),
+        pauses_resource: paused.map(|word| word == "resource"),
         has_default_timeout: !from.is_given(&key("call_timeout_ms")),
         proxy: proxy::read(from),
+        lease: None,
     }
+}
+
+/// Reads the settings of the resource `name`, whose calls workers take.
+pub(super) fn read_for_workers(from: &mut Layers, name: &str) -> CallSettings {
+    let lease = Duration::from_millis(from.number(&format!("resources.{name}.lease_ms")));
+    CallSettings { lease: Some(lease), ..read(from, name, false) }
 }
 
 /// The time between two calls at a rate such as `25/s`. A number alone is for a second.

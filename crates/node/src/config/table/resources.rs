@@ -94,8 +94,15 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.rate",
         "calls for each second, minute or hour, such as `25/s`, `600/m` or `1000/h`",
         "",
-        "Services: the most calls that all nodes together make. They are spread evenly. With or \
-         without it, all calls slow down after a 429.",
+        "Services: the most calls that all nodes together make. They are spread evenly.",
+    ),
+    choice(
+        "resources.<name>.pause_on_429",
+        &["auto", "call", "resource"],
+        "auto",
+        "Services: what waits after a 429. `call`: only the call that got it, for a service that \
+         limits each path or customer. `resource`: all calls except undos and cancels. `auto`: \
+         `resource` if `rate` is set, and otherwise `call`.",
     ),
     secret(
         "resources.<name>.headers",

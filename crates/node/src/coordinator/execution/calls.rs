@@ -117,25 +117,51 @@ pub(crate) struct QueuedCall {
     pub(crate) since: Instant,
 }
 
+/// What ends the wait of a call for the resource's pace.
+enum WaitEnd {
+    Turn,
+    Timeout,
+    /// The call gives its place among the running calls to an undo.
+    UndoWaits,
+}
+
 impl QueuedCall {
     pub(crate) fn gid(&self) -> &str {
         &self.request.gid
     }
 
-    /// Waits until the resource's pace lets the call leave. False if its time is over first: a step
-    /// must not wait behind a backlog for longer than its caller allows.
-    async fn wait_for_turn(&self, resource: &Resource) -> bool {
+    /// Whether it is an undo or a cancel.
+    pub(super) fn is_undo(&self) -> bool {
+        matches!(self.request.verb, Verb::Undo | Verb::Cancel)
+    }
+
+    /// Waits until the resource's pace lets the call leave. A step must not wait behind a backlog
+    /// for longer than its caller allows.
+    async fn wait_for_turn(&self, resource: &Resource, queue: &CallQueue) -> WaitEnd {
         let CallRequest { verb, within, .. } = self.request;
-        if !matches!(verb, Verb::Do | Verb::Try) {
-            resource.pace.turn().await;
-            return true;
-        }
+        let is_timed = matches!(verb, Verb::Do | Verb::Try);
         let left = within.saturating_sub(self.since.elapsed());
-        !left.is_zero() && tokio::time::timeout(left, resource.pace.turn()).await.is_ok()
+        if is_timed && left.is_zero() {
+            return WaitEnd::Timeout;
+        }
+        tokio::select! {
+            biased;
+            () = resource.pace.turn(self.is_undo()) => WaitEnd::Turn,
+            () = tokio::time::sleep(left), if is_timed => WaitEnd::Timeout,
+            () = queue.until_undo_waits(), if !self.is_undo() => WaitEnd::UndoWaits,
+        }
     }
 
     pub(crate) async fn run(self, execution: &Arc<Execution>, resource: &Arc<Resource>) {
-        let has_waited = resource.pace.is_limited() && Box::pin(self.wait_for_turn(resource)).await;
+        let mut has_waited = false;
+        if resource.pace.is_limited() {
+            let queue = &execution.queues(resource).calls;
+            match Box::pin(self.wait_for_turn(resource, queue)).await {
+                WaitEnd::Turn => has_waited = true,
+                WaitEnd::Timeout => {}
+                WaitEnd::UndoWaits => return queue.put_back(self),
+            }
+        }
         let Some((Self { request, since }, under_way)) = execution.unless_moving(resource, self)
         else {
             return;
@@ -331,7 +357,7 @@ impl ReplyOnce<'_> {
             let Some(path) = received.redirected_poll(&resource.responses) else { break };
             if resource.pace.is_limited() {
                 let too_late = |_| Reply::Unknown("no time was left to follow a 303".into());
-                tokio::time::timeout(left(), resource.pace.turn()).await.map_err(too_late)?;
+                tokio::time::timeout(left(), resource.pace.turn(false)).await.map_err(too_late)?;
             }
             (call.call.method, call.call.path, call.within) = ("GET".into(), path, left());
             response = service.send(call.clone(), options).await?;

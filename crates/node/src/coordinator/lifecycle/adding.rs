@@ -14,7 +14,7 @@ use crate::coordinator::{
     execution::Shard,
     model::{GROWTHS_MAX, Growing, checks::Rules},
     recovery::orphans,
-    resources::{NewResource, Resource},
+    resources::{NewResource, Resource, ResourceOptions},
 };
 
 /// What later resources have in common with those of the start.
@@ -60,8 +60,8 @@ impl Lifecycle {
                 continue;
             }
             let shard = Shard::open(&settings, self.role.tasks())?;
-            let broker = one.is_broker().then(|| one.replies.clone());
-            new.push((one.clone(), NewResource::open(settings, broker, claimant)?, shard));
+            let options = ResourceOptions::of(one);
+            new.push((one.clone(), NewResource::open(settings, options, claimant)?, shard));
         }
         if added.len() + new.len() > GROWTHS_MAX {
             return Err(format!("at most {GROWTHS_MAX} resources can be added without a restart"));

@@ -24,7 +24,7 @@ use crate::coordinator::{
     execution::{self, Protocols, dispatch, ordered},
     isolation::gates,
     recovery::{Recovery, orphans},
-    resources::{NewResource, Resources},
+    resources::{NewResource, ResourceOptions, Resources},
     role::Role,
     runs::{LoadedTransactionLog, Runs, sleep},
     telemetry::{Spans, Telemetry},
@@ -83,8 +83,7 @@ pub struct NodeSettings {
     pub on_broken: Box<dyn FnOnce(LogError) + Send>,
 }
 
-/// The configured resources that are brokers, each with its destination for replies.
-type Brokers = BTreeMap<String, Option<String>>;
+type OptionsByResource = BTreeMap<String, ResourceOptions>;
 
 /// All that a coordinator is made of, in whichever way it starts.
 struct StartSettings {
@@ -93,7 +92,7 @@ struct StartSettings {
     /// `None` at a share, which uses those of the owner.
     locks_and_events: Option<(Locks, Events)>,
     configured: Vec<Settings>,
-    brokers: Brokers,
+    options: OptionsByResource,
     given: Vec<(String, Arc<dyn Participant>)>,
     paxos_acceptors: Vec<String>,
     recovery_interval: Duration,
@@ -120,11 +119,12 @@ impl Lifecycle {
         if Restored::of(&*context.storage)?.is_none() {
             hold.end();
         }
-        let brokers = config.resources.iter().filter(|resource| resource.is_broker());
+        let options =
+            config.resources.iter().map(|one| (one.name.clone(), ResourceOptions::of(one)));
         Self::build(StartSettings {
             hold: Some(hold),
             spans: Spans::open(config, context, &*log).map_err(StartError::Resource)?,
-            brokers: brokers.map(|one| (one.name.clone(), one.replies.clone())).collect(),
+            options: options.collect(),
             configured: config.resources(log.cluster(), start_of(&*log)),
             log,
             locks_and_events,
@@ -147,7 +147,7 @@ impl Lifecycle {
             log,
             hold: None,
             spans: Spans::default(),
-            brokers: Brokers::new(),
+            options: OptionsByResource::new(),
             locks_and_events: Some((settings.locks, settings.events)),
             given: Vec::new(),
             paxos_acceptors: settings.paxos_acceptors,
@@ -170,7 +170,7 @@ impl Lifecycle {
         let store = roles::event_store(&ownership, events, log.cluster());
         let new = open_resources(
             store,
-            (configured, settings.brokers),
+            (configured, settings.options),
             settings.given,
             &adding.claimant,
         )?;
@@ -253,7 +253,7 @@ fn start_of(log: &dyn NodeLog) -> Start {
 /// Opens the configured resources, and adds the node's own and the caller's participants.
 fn open_resources(
     store: Option<NewResource>,
-    (configured, mut brokers): (Vec<Settings>, Brokers),
+    (configured, mut options): (Vec<Settings>, OptionsByResource),
     given: Vec<(String, Arc<dyn Participant>)>,
     claimant: &Claimant,
 ) -> Result<Vec<NewResource>, StartError> {
@@ -265,8 +265,8 @@ fn open_resources(
                  transaction can append to it"
             );
         }
-        let broker = brokers.remove(&one.name);
-        all.push(NewResource::open(one, broker, claimant).map_err(StartError::Resource)?);
+        let options = options.remove(&one.name).unwrap_or_default();
+        all.push(NewResource::open(one, options, claimant).map_err(StartError::Resource)?);
     }
     for (name, participant) in given {
         let refuse = |why: &str| {

@@ -1,7 +1,10 @@
 //! Spreads the calls to a service over time: by its stated rate, and more slowly after a 429.
 //!
-//! After a 429, all calls pause. They go on at a little less than the rate that the service took
-//! just before. If no further 429 comes, the rate soon doubles repeatedly, until it is no limit.
+//! If the service has one limit for all calls, they pause after a 429. They go on at a little less
+//! than the rate that the service took just before. If no further 429 comes, the rate soon doubles
+//! repeatedly, until it is no limit.
+//!
+//! Undos and cancels keep only the stated rate: another call's 429 must not delay a refund.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU32, Ordering},
@@ -30,17 +33,24 @@ const CATCH_UP: Duration = Duration::from_millis(5);
 pub(crate) struct Pace {
     /// The stated time between two calls of the whole cluster.
     interval: Option<Duration>,
+    /// Whether a 429 pauses the other calls too.
+    pauses_resource: bool,
     /// The number of nodes that share that rate.
     nodes: AtomicU32,
     is_slowed: AtomicBool,
-    /// Calls leave in the order in which they ask for this.
-    turn: tokio::sync::Mutex<()>,
+    /// Undos wait in one line, and all other calls in another, each in the order of arrival.
+    undo_line: tokio::sync::Mutex<()>,
+    call_line: tokio::sync::Mutex<()>,
+    /// The first calls of both lines take this in turn, so that neither line starves the other.
+    leaves_next: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// The earliest time for the next call.
+    /// The earliest time for the next call, by the stated rate.
     next_at: Instant,
+    /// The earliest time for the next call that is no undo, by the last 429.
+    paused_until: Instant,
     slowed: Option<Slowed>,
     second_began: Instant,
     /// The calls that the service has taken since then, and in the second before.
@@ -58,12 +68,27 @@ struct Slowed {
 }
 
 impl Pace {
-    pub(crate) fn new(interval: Option<Duration>) -> Self {
+    pub(crate) fn new(interval: Option<Duration>, pauses_resource: bool) -> Self {
         let now = Instant::now();
-        let state =
-            Mutex::new(State { next_at: now, slowed: None, second_began: now, taken: [0; 2] });
-        let (is_slowed, turn) = Default::default();
-        Self { interval, nodes: AtomicU32::new(1), is_slowed, turn, state }
+        let state = Mutex::new(State {
+            next_at: now,
+            paused_until: now,
+            slowed: None,
+            second_began: now,
+            taken: [0; 2],
+        });
+        let (is_slowed, undo_line, call_line, leaves_next) = Default::default();
+        let nodes = AtomicU32::new(1);
+        Self {
+            interval,
+            pauses_resource,
+            nodes,
+            is_slowed,
+            undo_line,
+            call_line,
+            leaves_next,
+            state,
+        }
     }
 
     pub(super) fn share_among(&self, nodes: usize) {
@@ -75,25 +100,49 @@ impl Pace {
         self.interval.is_some() || self.is_slowed.load(Ordering::Relaxed)
     }
 
-    /// Waits until a call may leave.
-    pub(crate) async fn turn(&self) {
-        let _first = self.turn.lock().await;
-        while let Err(at) = self.take(Instant::now()) {
+    /// Whether calls may ever have to wait for their turn.
+    pub(crate) fn can_limit(&self) -> bool {
+        self.interval.is_some() || self.pauses_resource
+    }
+
+    /// Waits until a call may leave. A cancel counts as an undo.
+    pub(crate) async fn turn(&self, is_undo: bool) {
+        let _first = if is_undo { &self.undo_line } else { &self.call_line }.lock().await;
+        loop {
+            let leaves_next = self.leaves_next.lock().await;
+            let next_at = self.state.lock().next_at;
+            if Instant::now() < next_at {
+                tokio::time::sleep_until(next_at).await;
+            }
+            let Err(at) = self.take(Instant::now(), is_undo) else { return };
+            // Undos pass while this call is paused.
+            drop(leaves_next);
             tokio::time::sleep_until(at).await;
         }
     }
 
     /// Takes the turn, or says when to ask again.
-    fn take(&self, now: Instant) -> Result<(), Instant> {
+    fn take(&self, now: Instant, is_undo: bool) -> Result<(), Instant> {
         let state = &mut *self.state.lock();
-        if now < state.next_at {
-            return Err(state.next_at);
+        let due = if is_undo { state.next_at } else { state.next_at.max(state.paused_until) };
+        if now < due {
+            return Err(due);
         }
-        if let Some(rate) = self.rate(state, now) {
-            let from = now.checked_sub(CATCH_UP).unwrap_or(now).max(state.next_at);
-            state.next_at = from + SECOND.div_f64(rate * MARGIN);
+        let from = now.checked_sub(CATCH_UP).unwrap_or(now).max(due);
+        let next_at = |rate: f64| from + SECOND.div_f64(rate * MARGIN);
+        if let Some(rate) = self.stated_rate() {
+            state.next_at = next_at(rate);
+        }
+        if !is_undo && let Some(rate) = self.rate(state, now) {
+            state.paused_until = next_at(rate);
         }
         Ok(())
+    }
+
+    /// This node's part of the stated calls a second.
+    fn stated_rate(&self) -> Option<f64> {
+        let nodes = self.nodes.load(Ordering::Relaxed);
+        self.interval.map(|interval| SECOND.div_duration_f64(interval * nodes))
     }
 
     /// The calls a second now, if they are limited.
@@ -110,9 +159,7 @@ impl Pace {
             let growing = now.saturating_duration_since(slowed.resumes_at + HOLD);
             rate * growing.div_duration_f64(DOUBLING).exp2()
         });
-        let nodes = self.nodes.load(Ordering::Relaxed);
-        let stated = self.interval.map(|interval| SECOND.div_duration_f64(interval * nodes));
-        lowered.into_iter().chain(stated).reduce(f64::min)
+        lowered.into_iter().chain(self.stated_rate()).reduce(f64::min)
     }
 
     /// Notes a response that is no 429.
@@ -128,6 +175,9 @@ impl Pace {
 
     /// Notes a 429 to a call that left at `sent_at`.
     pub(crate) fn refused(&self, sent_at: Instant, now: Instant, retry_after: Option<Duration>) {
+        if !self.pauses_resource {
+            return;
+        }
         let state = &mut *self.state.lock();
         // The calls that were under way at the first 429 tell nothing new.
         if state.slowed.is_some_and(|slowed| sent_at <= slowed.refused_at) {
@@ -136,7 +186,7 @@ impl Pace {
         let before = self.rate(state, now);
         let usual = if before.is_some() { SECOND / 4 } else { SECOND };
         let resumes_at = now + retry_after.unwrap_or(usual).min(PAUSE_MAX);
-        state.next_at = state.next_at.max(resumes_at);
+        state.paused_until = state.paused_until.max(resumes_at);
         state.slowed = Some(Slowed { refused_at: now, resumes_at, before, rate: None });
         self.is_slowed.store(true, Ordering::Relaxed);
     }
@@ -153,7 +203,7 @@ mod tests {
         let (mut now, mut left, mut refused, mut window) = (start, 300, 0, (0, 0));
         while left > 0 {
             now += Duration::from_millis(1);
-            while let Err(at) = pace.take(now) {
+            while let Err(at) = pace.take(now, false) {
                 now = at;
             }
             let second = (now - start).as_secs();
@@ -171,9 +221,9 @@ mod tests {
 
     #[test]
     fn a_stated_rate_is_kept_by_all_nodes_together() {
-        let pace = Pace::new(Some(SECOND / 25));
+        let pace = Pace::new(Some(SECOND / 25), true);
         assert_eq!(send(&pace, 25, None), (12, 0));
-        let pace = Pace::new(Some(SECOND / 25));
+        let pace = Pace::new(Some(SECOND / 25), true);
         pace.share_among(2);
         assert_eq!(send(&pace, 13, None), (24, 0));
     }
@@ -181,18 +231,28 @@ mod tests {
     #[test]
     fn a_rate_that_is_not_stated_is_found() {
         for retry_after in [None, Some(SECOND)] {
-            assert_eq!(send(&Pace::new(None), 25, retry_after), (12, 1));
+            assert_eq!(send(&Pace::new(None, true), 25, retry_after), (12, 1));
         }
-        let (seconds, refused) = send(&Pace::new(None), 2, None);
+        let (seconds, refused) = send(&Pace::new(None, true), 2, None);
         assert!(seconds < 200 && refused < 40, "{seconds} s, {refused} refusals");
     }
 
     #[test]
     fn one_refusal_does_not_slow_a_service_down_for_long() {
-        let (pace, now) = (Pace::new(None), Instant::now());
+        let (pace, now) = (Pace::new(None, true), Instant::now());
         pace.refused(now, now, Some(Duration::from_secs(300)));
-        assert_eq!(pace.take(now), Err(now + PAUSE_MAX));
-        assert_eq!(pace.take(now + PAUSE_MAX + SLOWED_FOR + SECOND), Ok(()));
+        assert_eq!(pace.take(now, false), Err(now + PAUSE_MAX));
+        assert_eq!(pace.take(now + PAUSE_MAX + SLOWED_FOR + SECOND, false), Ok(()));
         assert!(!pace.is_limited());
+    }
+
+    #[test]
+    fn undos_keep_the_stated_rate_but_no_pause() {
+        let (pace, now) = (Pace::new(Some(SECOND), true), Instant::now());
+        pace.refused(now, now, Some(PAUSE_MAX));
+        assert_eq!(pace.take(now, true), Ok(()));
+        assert!(pace.take(now + SECOND, true).is_err());
+        assert_eq!(pace.take(now + 2 * SECOND, true), Ok(()));
+        assert_eq!(pace.take(now + 4 * SECOND, false), Err(now + PAUSE_MAX));
     }
 }

@@ -171,7 +171,8 @@ impl Resource {
     /// SQL steps get half of a database's connections, so that branches that prepare never wait for
     /// steps that in turn wait for their locks.
     pub(super) fn new(new: NewResource, index: Option<ResourceIndex>, of: &Resources) -> Self {
-        let NewResource { name, participant, calls, receiver, service, server, workers } = new;
+        let NewResource { name, participant, calls, receiver, service, server, workers, pace } =
+            new;
         if let Some(workers) = workers.clone() {
             workers.start(&of.role);
         }
@@ -201,7 +202,7 @@ impl Resource {
             call_within,
             responses: service.responses,
             unprotected_sagas: Mutex::default(),
-            pace: Pace::new(service.interval),
+            pace,
             backlog: Mutex::default(),
             calls_max,
             calls: AtomicU64::new(0),
