@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"reflect"
 
 	"handfast/internal/wire"
 )
@@ -79,12 +80,16 @@ func (d *Database[T]) settleWork(
 	})
 }
 
-// checkOutput finds a verdict in the place of an output, where it would count as done.
+// checkOutput finds a verdict or an error in the place of an output, where it would count as done.
 func checkOutput(output any) error {
 	err, _ := output.(error)
 	if _, isRefusal := err.(*refusal); isRefusal || err == ErrLater {
 		return mistake("ErrLater and Refuse are no outputs: return Refuse as the error, and " +
 			"ErrLater as that of a Handler. A saga's function cannot answer later: use a wait")
+	}
+	value := reflect.ValueOf(err)
+	if err != nil && (value.Kind() != reflect.Pointer || !value.IsNil()) {
+		return mistake("the output is an error of type %T: return it as the second result", err)
 	}
 	return nil
 }

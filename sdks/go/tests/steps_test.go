@@ -96,6 +96,7 @@ func TestAPanicIsLoggedAndNeverReachesTheFramework(t *testing.T) {
 		must(own.Sagas(saga)),
 		handler(func() any { panic(http.ErrAbortHandler) }),
 		handler(func() any { return handfast.ErrLater }),
+		handler(func() any { return errors.New("declined") }),
 	} {
 		log.Reset()
 		check(t, answerOf(served, name, "do") == "500 failed", at)

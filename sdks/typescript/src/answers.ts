@@ -139,6 +139,10 @@ export function decode(body: Uint8Array): unknown {
 export function checkReturned(value: unknown, kind: CallKind): unknown {
   if (value instanceof Refusal) throw new UsageError("the function returns a `Refusal`: throw it");
   const type = Object.prototype.toString.call(value);
+  // As after `.catch((error) => error)`. An error of another realm is no `Error` here.
+  if (value instanceof Error || type === "[object Error]") {
+    throw new UsageError("the function returns an error, which is no output: throw it");
+  }
   if (type === "[object Generator]" || type === "[object AsyncGenerator]") {
     throw new UsageError("the function returns a generator, which nobody runs: remove its `*`");
   }

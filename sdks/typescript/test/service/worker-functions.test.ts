@@ -25,6 +25,15 @@ test("a generator has not run, so its step is not done", async () => {
   await assert.rejects(node.client.saga(order, { gid: "generator", input: {} }), /a generator/);
 });
 
+test("a returned error is no output", async () => {
+  const order = saga("returned", V1).external("charge", {
+    retry: { attempts: 1 },
+    do: () => new Error("declined"),
+  });
+  await node.worker(order, QUIET);
+  await assert.rejects(node.client.saga(order, { gid: "returned", input: {} }), /returns an error/);
+});
+
 test("an undo that returns a list of promises is done only when all of them are", async () => {
   const refunded: number[] = [];
   const order = saga("promises", V1)

@@ -1,7 +1,6 @@
 package dev.handfast.internal.barrier;
 
 import dev.handfast.service.Handler;
-import dev.handfast.service.Refused;
 import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.concurrent.CompletionStage;
@@ -37,7 +36,7 @@ public final class Outputs {
     return value instanceof Future
         || value instanceof CompletionStage
         || value instanceof Flow.Publisher
-        || value instanceof Refused
+        || value instanceof Throwable
         || (value instanceof Handler.Response response && response.status() >= 400)
         || isSpringError(value);
   }

@@ -352,7 +352,8 @@ class HandlerTest {
   @Test
   void aReturnedRefusalOrFutureIsNoSuccess() throws SQLException {
     var failed = new Handler.Response(409, Map.of(), new byte[0]);
-    for (Object value : List.of(new Refused("no"), new CompletableFuture<>(), failed)) {
+    var error = new IllegalStateException("declined");
+    for (Object value : List.of(new Refused("no"), error, new CompletableFuture<>(), failed)) {
       assertEquals(List.of(500), statuses(step(Stage.postgres(), (db, call) -> value), "a", "do"));
     }
   }
