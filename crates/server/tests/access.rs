@@ -111,8 +111,22 @@ async fn credentials_in_headers_are_sent_and_shown_to_nobody() {
 
     let mut read_back = shown[0]["definition"].clone();
     assert_eq!(read_back["branches"][0]["do"]["headers"]["X-Tenant"], "eu");
+    assert_eq!(ok(&world, "PUT /v1/sagas/a", read_back.clone()).await, shown[0]);
     read_back["version"] = json!(2);
-    assert_eq!(send(&world, "root", "PUT /v1/sagas/a", read_back).await.code(), "bad_saga");
+    read_back["branches"][0]["do"]["headers"]["X-Tenant"] = json!("us");
+    let by_writer = send(&world, "writer", "PUT /v1/sagas/a", read_back.clone()).await;
+    assert_eq!(by_writer.code(), "forbidden");
+    let second = ok(&world, "PUT /v1/sagas/a", read_back.clone()).await;
+    assert_eq!(second["definition"], read_back);
+    ok(&world, "POST /v1/sagas/a:run", json!({ "gid": "b" })).await;
+    assert_eq!(service.heard()[1].api_key, "hush");
+
+    read_back["version"] = json!(3);
+    let mut moved = read_back.clone();
+    moved["branches"][0]["do"]["call"] = json!("POST /other");
+    assert_eq!(send(&world, "root", "PUT /v1/sagas/a", moved).await.code(), "bad_saga");
+    read_back["name"] = json!("b");
+    assert_eq!(send(&world, "root", "PUT /v1/sagas/b", read_back).await.code(), "bad_saga");
 }
 
 #[tokio::test]

@@ -1,11 +1,15 @@
-//! Keeps credentials in headers out of responses, whatever the caller's role.
+//! Keeps credentials in headers out of responses, whatever the caller's role, and puts them back
+//! into a definition that is stored again.
 
 use std::collections::BTreeMap;
 
 use handfast_client::wire;
 use handfast_participants::http::is_credential_header;
 
-use crate::http::{Problem, codes::Code};
+use crate::http::{
+    Problem,
+    codes::{self, Code},
+};
 
 const HIDDEN: &str = "(hidden)";
 
@@ -24,29 +28,136 @@ pub(super) trait HasHeaders: Sized {
         self
     }
 
-    /// Refuses a definition that was read from a node, and so has lost a credential.
-    fn check_complete(&mut self, code: &Code) -> Result<(), Problem> {
-        let mut all = self.headers().into_iter().flatten();
-        let Some((name, _)) = all.find(|(_, value)| *value == HIDDEN) else { return Ok(()) };
-        let detail = format!("the header `{name}` is `{HIDDEN}`: a node shows no credentials");
-        let cure = "Send the definition from its file, or move the header to the resource's \
-                    setting `headers_file`.";
-        Err(Problem::new(code, detail).cure(cure))
+    fn has_hidden_values(&mut self) -> bool {
+        self.headers().into_iter().flatten().any(|(_, value)| value == HIDDEN)
     }
+}
+
+/// The place of a call or message in a definition, and where its headers are sent.
+#[derive(Clone, Default, PartialEq)]
+struct Destination {
+    branch: String,
+    field: &'static str,
+    resource: String,
+    /// The method and path of a call, or the path of a message.
+    call: String,
+    /// The call of a poll, which also gets the headers of its `do`.
+    poll: Option<Option<String>>,
+    /// The topic, queue or stream of a message.
+    to: String,
+}
+
+type HeadersByDestination<'a> = Vec<(Destination, &'a mut Headers)>;
+
+/// Gives a definition that was read from a node its hidden values back. `stored` is the definition
+/// that the caller may read.
+pub(super) fn restore_in_saga(
+    sent: &mut wire::SagaDefinition,
+    stored: Result<wire::Saga, Problem>,
+) -> Result<(), Problem> {
+    let mut stored = if_found(stored)?.map(|saga| saga.definition).unwrap_or_default();
+    let shown = stored.clone().without_credentials();
+    let is_unchanged = sent.branches == shown.branches && sent.input == shown.input;
+    restore(headers_of_saga(sent), &headers_of_saga(&mut stored), is_unchanged, &codes::BAD_SAGA)
+}
+
+/// As [`restore_in_saga`].
+pub(super) fn restore_in_flow(
+    sent: &mut wire::FlowDefinition,
+    stored: Result<wire::Flow, Problem>,
+) -> Result<(), Problem> {
+    let mut stored = if_found(stored)?.map(|flow| flow.definition).unwrap_or_default();
+    let is_unchanged = *sent == stored.clone().without_credentials();
+    restore(headers_of_flow(sent), &headers_of_flow(&mut stored), is_unchanged, &codes::BAD_FLOW)
+}
+
+fn if_found<T>(stored: Result<T, Problem>) -> Result<Option<T>, Problem> {
+    match stored {
+        Err(problem) if problem.wire().status == 404 => Ok(None),
+        stored => stored.map(Some),
+    }
+}
+
+fn restore(
+    sent: HeadersByDestination<'_>,
+    stored: &HeadersByDestination<'_>,
+    is_unchanged: bool,
+    code: &Code,
+) -> Result<(), Problem> {
+    for (destination, headers) in sent {
+        // A change elsewhere in the definition may give a template another value.
+        let is_certain = is_unchanged || !destination.to.contains("{{");
+        let same = stored.iter().find(|(other, _)| is_certain && *other == destination);
+        for (name, value) in headers.iter_mut().filter(|(_, value)| *value == HIDDEN) {
+            let kept = same.and_then(|(_, headers)| headers.get(name));
+            value.clone_from(kept.ok_or_else(|| not_restored(&destination, name, code))?);
+        }
+    }
+    Ok(())
+}
+
+fn not_restored(
+    Destination { branch, field, .. }: &Destination,
+    name: &str,
+    code: &Code,
+) -> Problem {
+    let detail = format!(
+        "the header `{name}` of `{branch}.{field}` is `{HIDDEN}`, and the stored definition has no \
+         value for it that is certain to go to the same resource and call"
+    );
+    let cure = "Send the header's value, or move the header to the resource's setting \
+                `headers_file`.";
+    Problem::new(code, detail).cure(cure)
+}
+
+fn headers_of_saga(definition: &mut wire::SagaDefinition) -> HeadersByDestination<'_> {
+    let mut all = Vec::new();
+    for branch in &mut definition.branches {
+        let wire::Branch { name, resource, poll, message, .. } = branch;
+        let place = |field| Destination {
+            branch: name.clone(),
+            field,
+            resource: resource.clone(),
+            poll: poll.as_ref().filter(|_| field == "do").map(|poll| poll.call.clone()),
+            ..Destination::default()
+        };
+        all.extend(message.as_mut().map(|it| headers_of_message(place("message"), it)));
+        for (field, call) in [
+            ("do", &mut branch.act),
+            ("undo", &mut branch.undo),
+            ("try", &mut branch.attempt),
+            ("confirm", &mut branch.confirm),
+            ("cancel", &mut branch.cancel),
+        ] {
+            let Some(wire::Call { call, headers, message, .. }) = call else { continue };
+            all.push((Destination { call: call.clone(), ..place(field) }, headers));
+            all.extend(message.as_mut().map(|it| headers_of_message(place(field), it)));
+        }
+    }
+    all
+}
+
+fn headers_of_flow(definition: &mut wire::FlowDefinition) -> HeadersByDestination<'_> {
+    let Some(wire::OnOverdue { resource, message: Some(message), .. }) = &mut definition.on_overdue
+    else {
+        return Vec::new();
+    };
+    let (branch, resource) = ("on_overdue".into(), resource.clone().unwrap_or_default());
+    let place = Destination { branch, field: "message", resource, ..Destination::default() };
+    vec![headers_of_message(place, message)]
+}
+
+fn headers_of_message(
+    place: Destination,
+    message: &mut wire::Message,
+) -> (Destination, &mut Headers) {
+    let [call, to] = [&message.path, &message.to].map(|it| it.clone().unwrap_or_default());
+    (Destination { call, to, ..place }, &mut message.headers)
 }
 
 impl HasHeaders for wire::SagaDefinition {
     fn headers(&mut self) -> Vec<&mut Headers> {
-        let mut all = Vec::new();
-        for branch in &mut self.branches {
-            let wire::Branch { act, undo, attempt, confirm, cancel, message, .. } = branch;
-            for call in [act, undo, attempt, confirm, cancel].into_iter().flatten() {
-                all.push(&mut call.headers);
-                all.extend(call.message.as_mut().map(|message| &mut message.headers));
-            }
-            all.extend(message.as_mut().map(|message| &mut message.headers));
-        }
-        all
+        headers_of_saga(self).into_iter().map(|(_, headers)| headers).collect()
     }
 }
 
@@ -58,8 +169,7 @@ impl HasHeaders for wire::Saga {
 
 impl HasHeaders for wire::FlowDefinition {
     fn headers(&mut self) -> Vec<&mut Headers> {
-        let message = self.on_overdue.as_mut().and_then(|action| action.message.as_mut());
-        Vec::from_iter(message.map(|message| &mut message.headers))
+        headers_of_flow(self).into_iter().map(|(_, headers)| headers).collect()
     }
 }
 
@@ -108,7 +218,62 @@ fn credentials_are_told_by_name_or_by_look() {
         ("Idempotency-Key", "order-{{input.id}}", false),
         ("ETag", "\"33a64df551425fcc55e4d42a148795d9f25f89d4\"", false),
         ("Content-Type", "application/json", false),
+        ("X-Partition-Key", "3f2504e04f8911d39a0c0305", false),
+        ("X-Routing-Key", "3f2504e04f8911d39a0c0305", true),
+        ("X-Auth-User", "Basic YTpi", true),
     ] {
         assert_eq!(is_credential(name, value), is_hidden, "{name}: {value}");
+    }
+    let plain = "X-Author X-Authors X-Author-Id X-Authority X-Partition-Key PartitionKey sort_key \
+        X-Routing-Key X-Idempotency-Key X-Cache-Key X-Keywords X-Monkey X-Passenger X-Bypass-Cache \
+        X-Token-Type X-Auth-User X-Key-Id";
+    let secret = "Proxy-Authorization Authentication X-Auth X-OAuth X-AuthCode X-Author-Token \
+        apikey X-Key X-Keys api_key2 X-Shopkey X-Pass X-Password X-Passphrase X-CSRFToken \
+        JSESSIONID X-Cache-Api-Key X-Order-Secret-Key X-Credentials X-Hub-Signature-256 X-JWT";
+    for (names, is_hidden) in [(plain, false), (secret, true)] {
+        names.split(' ').for_each(|it| assert_eq!(is_credential(it, "ann"), is_hidden, "{it}"));
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn a_hidden_value_is_restored_only_for_its_destination() {
+    use serde_json::{Value as Json, json};
+
+    let headers = json!({ "X-Api-Key": "hush" });
+    let call = |line: &str| json!({ "call": line, "headers": headers });
+    let message = |to: &str| json!({ "type": "t", "to": to, "headers": headers });
+    let poll = json!({ "call": "GET /job", "responses": {} });
+    let restores = |branch: &Json, pointer: &str, value: Json| {
+        let saga = |branch: &Json| {
+            let saga = json!({ "name": "s", "version": 1, "branches": [branch] });
+            serde_json::from_value::<wire::SagaDefinition>(saga).unwrap()
+        };
+        let mut changed = branch.clone();
+        *changed.pointer_mut(pointer).unwrap() = value;
+        let stored = wire::Saga { definition: saga(branch), findings: vec![], applied_at_ms: 0 };
+        let mut sent = saga(&changed).without_credentials();
+        restore_in_saga(&mut sent, Ok(stored)).map(|()| assert_eq!(sent, saga(&changed))).is_ok()
+    };
+    let step = json!({ "name": "a", "resource": "r", "do": call("POST /a"), "undo": "POST /a",
+        "poll": poll, "if": "true" });
+    let event = |to| json!({ "name": "a", "resource": "r", "message": message(to), "if": "true" });
+    let command = json!({ "name": "a", "resource": "r", "do": { "message": message("q") } });
+    for (branch, pointer, value, is_restored) in [
+        (&step, "/if", json!("false"), true),
+        (&step, "/name", json!("b"), false),
+        (&step, "/resource", json!("other"), false),
+        (&step, "/do/call", json!("POST /b"), false),
+        (&step, "/do/headers", json!({ "X-Token": "hush" }), false),
+        (&step, "/undo", call("POST /a"), false),
+        (&step, "/poll/call", json!("GET /other"), false),
+        (&event("q"), "/if", json!("false"), true),
+        (&event("q"), "/message/to", json!("other"), false),
+        (&event("{{b.queue}}"), "/if", json!("true"), true),
+        (&event("{{b.queue}}"), "/if", json!("false"), false),
+        (&command, "/do/message/type", json!("u"), true),
+        (&command, "/do/message/to", json!("other"), false),
+    ] {
+        assert_eq!(restores(branch, pointer, value), is_restored, "{pointer} of {branch}");
     }
 }

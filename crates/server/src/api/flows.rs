@@ -8,7 +8,10 @@ use axum::{
 use handfast_client::wire;
 
 use crate::{
-    api::{Api, credentials::HasHeaders as _},
+    api::{
+        Api,
+        credentials::{HasHeaders as _, restore_in_flow},
+    },
     http::{
         Problem,
         asked::{Asked, NoQuery},
@@ -18,7 +21,6 @@ use crate::{
             Scope,
         },
         body::{self, Json},
-        codes,
         door::Routes,
         path_param::PathParam,
     },
@@ -66,8 +68,11 @@ async fn apply(
     request: Request,
 ) -> Result<Json<wire::Flow>, Problem> {
     let mut definition: wire::FlowDefinition = body::json(request).await?;
-    definition.check_complete(&codes::BAD_FLOW)?;
-    Ok(Json(api.flows().within(&scope).apply(&name, definition, how).await?.without_credentials()))
+    let flows = api.flows().within(&scope);
+    if definition.has_hidden_values() {
+        restore_in_flow(&mut definition, flows.show(&name).await)?;
+    }
+    Ok(Json(flows.apply(&name, definition, how).await?.without_credentials()))
 }
 
 /// Lists the flows, sorted by name.

@@ -11,7 +11,11 @@ use handfast_node::{coordinator::checks::Trace, sagas::Definitions};
 use serde::Deserialize;
 
 use crate::{
-    api::{Api, Part, credentials::HasHeaders as _, transactions::begun},
+    api::{
+        Api, Part,
+        credentials::{HasHeaders as _, restore_in_saga},
+        transactions::begun,
+    },
     http::{
         Problem,
         asked::{Asked, NoQuery},
@@ -92,7 +96,13 @@ async fn apply(
 ) -> Result<Json<wire::Saga>, Problem> {
     let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
     let mut definition: wire::SagaDefinition = body::json(request).await?;
-    definition.check_complete(&codes::BAD_SAGA)?;
+    if definition.has_hidden_values() {
+        let stored = match sagas.show(&name, Some(definition.version)).await {
+            Err(_) => sagas.show(&name, None).await,
+            same_version => same_version,
+        };
+        restore_in_saga(&mut definition, stored)?;
+    }
     Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
 }
 

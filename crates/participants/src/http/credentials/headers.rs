@@ -4,21 +4,65 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 
 use super::Credential;
 
-/// A header whose name has one of these is a credential.
-const WORDS: [&str; 10] = [
+/// A word of a name that has one of these means a credential, as `authtoken` does.
+const STEMS: [&str; 12] = [
+    "apikey",
     "auth",
     "cookie",
     "credential",
     "jwt",
-    "key",
-    "pass",
+    "passcode",
+    "passphrase",
+    "passw",
     "secret",
     "session",
     "signature",
     "token",
 ];
+/// So does a word that ends with one of these. Many ordinary words begin with them.
+const ENDINGS: [&str; 2] = ["key", "pass"];
+/// Words that look like those of credentials, in the singular.
+const ORDINARY_WORDS: [&str; 17] = [
+    "author",
+    "authored",
+    "authoring",
+    "authoritative",
+    "authority",
+    "bypass",
+    "coauthor",
+    "compass",
+    "donkey",
+    "hockey",
+    "hotkey",
+    "jockey",
+    "monkey",
+    "secretary",
+    "tokenizer",
+    "turkey",
+    "whiskey",
+];
+/// Before `key`, these say that it finds or groups data, and is no secret.
+const KINDS_OF_DATA_KEYS: [&str; 16] = [
+    "business",
+    "cache",
+    "correlation",
+    "dedup",
+    "deduplication",
+    "foreign",
+    "idempotency",
+    "message",
+    "object",
+    "order",
+    "ordering",
+    "partition",
+    "routing",
+    "shard",
+    "sharding",
+    "sort",
+];
 /// The ends of the names of headers whose values look random, and are no secrets.
-const PLAIN: [&str; 6] = ["idempotency-key", "etag", "location", "-id", "traceparent", "-type"];
+const PLAIN: [&str; 7] =
+    ["idempotency-key", "partition-key", "etag", "location", "-id", "traceparent", "-type"];
 /// A header whose name has one of these describes the request, and helps to understand an error.
 const DESCRIPTIVE: [&str; 11] = [
     "accept",
@@ -33,7 +77,7 @@ const DESCRIPTIVE: [&str; 11] = [
     "user-agent",
     "version",
 ];
-/// The ends of the names of headers that name something, in spite of one of the [`WORDS`].
+/// The ends of the names of headers that name something, whatever their other words are.
 const NAMING: [&str; 10] = [
     "author",
     "email",
@@ -64,9 +108,32 @@ pub fn is_credential_header(name: &str, value: &str) -> bool {
     if words.len() == usize::from(has_scheme) {
         return false;
     }
-    let has_word = WORDS.iter().any(|word| name.contains(word)) && name != PLAIN[0];
-    let is_plain = PLAIN.iter().any(|end| name.ends_with(end));
-    has_word || !is_plain && (has_scheme || looks_random(value))
+    let looks_secret = has_scheme || looks_random(value);
+    match has_credential_word(&name) {
+        true => looks_secret || !is_naming(&name),
+        false => looks_secret && !PLAIN.iter().any(|end| name.ends_with(end)),
+    }
+}
+
+/// Whether a word of a name in lower case means a credential.
+fn has_credential_word(name: &str) -> bool {
+    let mut previous = "";
+    name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| {
+        let before = std::mem::replace(&mut previous, word);
+        let is = |singular: &&str| matches!(word.strip_prefix(*singular), Some("" | "s"));
+        let key_kind = match word.strip_suffix("key").or(word.strip_suffix("keys")) {
+            Some("") => before,
+            kind => kind.unwrap_or_default(),
+        };
+        let has_ending = |end: &&str| word.ends_with(end) || word.ends_with(&format!("{end}s"));
+        !ORDINARY_WORDS.iter().any(is)
+            && !KINDS_OF_DATA_KEYS.contains(&key_kind)
+            && (STEMS.iter().any(|stem| word.contains(stem)) || ENDINGS.iter().any(has_ending))
+    })
+}
+
+fn is_naming(name: &str) -> bool {
+    NAMING.iter().any(|end| name.ends_with(end))
 }
 
 impl Credential {
@@ -88,10 +155,10 @@ pub(crate) fn credentials_in_headers(headers: &[(String, String)]) -> Vec<Creden
     let mut all = Vec::new();
     for (name, value) in headers {
         let name = name.to_ascii_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
         // The id of a tenant may look random, and callers need it in outputs.
-        let is_descriptive = has(&DESCRIPTIVE) && !has(&WORDS);
-        let is_naming = NAMING.iter().any(|end| name.ends_with(end)) && !looks_random(value);
+        let is_descriptive =
+            DESCRIPTIVE.iter().any(|word| name.contains(word)) && !has_credential_word(&name);
+        let is_naming = is_naming(&name) && !looks_random(value);
         if !is_descriptive && !is_naming && is_credential_header(&name, value) {
             add_parts(value, name.ends_with("authorization"), &mut all);
         } else if looks_random(value) {
