@@ -99,6 +99,14 @@ fn an_output_that_may_be_null_needs_a_condition() {
     for test in ["if: a.ok", "if: 'outputs[\"m-1\"] != null'", "if: 'has(outputs[\"m-1\"].id)'"] {
         warns(&saga(&[&first, &maybe, &user(test)]), &[]);
     }
+    assert!(said.contains("is then stuck; to abort before it, say `require: outputs"), "{said}");
+    for test in ["if: a.ok || a.big", "if: 'a.big || outputs[\"m-1\"] != null'"] {
+        warns(&saga(&[&first, &maybe, &user(test)]), &[("output_may_be_null", "u")]);
+    }
+    let required = "if: a.ok || a.big, require: 'outputs[\"m-1\"] != null'";
+    for test in ["if: a.ok && (a.big || a.new)", required] {
+        warns(&saga(&[&first, &maybe, &user(test)]), &[]);
+    }
     let lax = "{name: w, kind: wait, signal: go, within_ms: 5, on_timeout: continue}";
     warns(&saga(&[lax, &step("u", "if: w.ok")]), &[("output_may_be_null", "u")]);
     warns(&saga(&[lax, &step("u", "if: w != null && w.ok")]), &[]);

@@ -1,6 +1,6 @@
 //! The flaws that `--every-failure` finds, its work, and the inputs that it makes up.
 
-use handfast_node::saga_test::{DetailedScenario, FailureReport, SagaTest, Scenario};
+use handfast_node::saga_test::{DetailedScenario, FailureReport, RunEnd, SagaTest, Scenario};
 use serde_json::{Value, json};
 
 use super::{block, test};
@@ -80,6 +80,17 @@ fn each_way_to_get_stuck_is_found_and_its_flags_play_it() {
         let ends = |report: &Value| json!([report["stuck"], report["not_undone"]]);
         assert_eq!((code, ends(&played)), (1, ends(&json!(path))), "{flags}");
     }
+}
+
+#[test]
+fn an_undo_that_needs_a_skipped_branch_lets_the_run_commit_and_is_a_flaw() {
+    let yaml = saga(
+        "{name: a, STEP, UNDO, if: 'false'}, {name: b, STEP, undo: 'POST /{{a.id}}'}, \
+         {name: c, STEP, UNDO}",
+    );
+    assert_eq!(saga_test(&yaml).run(&Scenario::default()).unwrap().outcome, RunEnd::Committed);
+    let found = every_failure(&yaml);
+    assert!(found.flawed.iter().any(|path| json!(path)["stuck"][0]["branch"] == "b"), "{found:#?}");
 }
 
 #[test]

@@ -127,7 +127,11 @@ impl SagaTest {
         })?;
         let begin = self.rules.begin(request, &Trace::default(), self.start_ms);
         let begin = begin.and_then(|begin| check_times(&begin, self.start_ms).map(|()| begin));
-        begin.map_err(|problem| problem.line())
+        let mut begin = begin.map_err(|problem| problem.line())?;
+        if let Some(terms) = &mut begin.terms {
+            terms.saga = Some(format!("{}@{}", self.definition.name, self.definition.version));
+        }
+        Ok(begin)
     }
 
     /// Also returns a note about what was made up for the input.

@@ -154,11 +154,16 @@ fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
     let uses = template::uses_in_definition(branch).unwrap_or_default();
     let needs = uses.iter().filter(|it| it.is_condition() || !it.is_optional);
     let mut needs = needs.filter(|it| !it.name.path.is_empty() && it.name.root != branch.name);
+    let alternatives = branch.only_if.as_ref().filter(|own| has_alternatives(own));
+    let without_if = alternatives.map(|_| Branch { only_if: None, ..branch.clone() });
     let (used, why) = needs.find_map(|used| {
         let other = branches.iter().find(|other| other.name == used.name.root)?;
-        let repeats = |its: &str| branch.only_if.as_ref().is_some_and(|own| own.contains(its));
+        // No check at run time stands behind this warning for an undo, so `a || b` is no guard.
+        let is_strict = is_undo(used.field) && branch.only_if != other.only_if;
+        let guarded = without_if.as_ref().filter(|_| is_strict).unwrap_or(branch);
+        let repeats = |its: &str| guarded.only_if.as_ref().is_some_and(|own| own.contains(its));
         let why = match &other.only_if {
-            _ if is_asked_for(branch, used.field, &other.name, &[]) => return None,
+            _ if is_asked_for(guarded, used.field, &other.name, &[]) => return None,
             _ if times_out(other) == Some(OnTimeout::Continue) => "times out",
             _ if other.continues_on_refusal() => "is refused",
             _ if branch.is_on_abort() => "has not come before the abort",
@@ -168,13 +173,31 @@ fn may_be_null(branches: &[Branch], branch: &Branch) -> Option<SagaFinding> {
         Some((used, why))
     })?;
     let (field, name, root) = (used.field, &used.name, used.name.root);
-    let message = format!("`{field}` needs {name}, and there is none if {root} {why}");
+    let mut message = format!("`{field}` needs {name}, and there is none if {root} {why}");
     let test = format!("{} != null", conditions::variable(root));
-    let better = match branch.only_if {
+    let mut better = match &branch.only_if {
         None => format!("give it `if: {test}`"),
+        Some(own) if has_alternatives(own) => format!("let its `if` be `{test} && (…)`"),
         Some(_) => format!("begin its `if` with `{test} &&`"),
     };
+    let has_fallback = branches.iter().any(|it| it.name == root && it.continues_on_refusal());
+    if is_undo(field) && !has_fallback {
+        message += "; a run that aborts after this branch is then stuck";
+        better = format!("to abort before it, say `require: {test}`; to skip it, {better}");
+    }
     Some(warning("output_may_be_null", Some(branch), message, better))
+}
+
+fn is_undo(field: &str) -> bool {
+    matches!(field, "undo" | "cancel")
+}
+
+/// Whether a condition has `||` outside of parentheses.
+fn has_alternatives(condition: &str) -> bool {
+    condition.match_indices("||").any(|(at, _)| {
+        let before = &condition[..at];
+        before.matches('(').count() == before.matches(')').count()
+    })
 }
 
 /// Warns of a column that the statements of its branch do not mention. Only the database knows

@@ -1,9 +1,13 @@
 //! Calls that need a field of a skipped branch are found while the run can still abort.
 
+use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 
 use super::{advance, begin, deliver, ended, expect, over, says, start, tell, wait, waiting, with};
-use crate::steps::{step, well};
+use crate::{
+    services::shows,
+    steps::{step, well},
+};
 
 /// It is skipped, which the input alone does not show.
 fn gift() -> Json {
@@ -81,6 +85,52 @@ async fn a_step_is_not_done_if_what_must_follow_needs_a_skipped_branch() {
         ended(&world, &format!("t{at}"), "aborted").await;
     }
     assert_eq!(service.calls(), ["do POST /book", "undo DELETE /book"].repeat(cases.len()));
+}
+
+#[tokio::test]
+async fn a_saga_whose_undo_needs_a_skipped_branch_runs_unless_it_must_abort() {
+    let (world, service) = over(|heard| match &*heard.call {
+        "POST /refused" => (409, Json::Null),
+        _ => well(heard),
+    })
+    .await;
+    let run = async |name: &str, later: &[Json]| {
+        let branches = [&[step("book"), gift()], later].concat();
+        let saga = json!({ "name": name, "version": 1, "branches": branches }).to_string();
+        let put = Request::put(format!("/v1/sagas/{name}"));
+        let put = put.header("content-type", "application/json").body(Body::from(saga));
+        let findings = world.send(put.unwrap()).await.body["findings"].to_string();
+        assert!(findings.contains("output_may_be_null"), "{name}: {findings}");
+        let body = json!({ "gid": name, "wait": "none" });
+        assert!(world.post(&format!("/v1/sagas/{name}:run"), body).await.status.is_success());
+    };
+    let pay = || with(step("pay"), json!({ "undo": "DELETE /{{gift.id}}" }));
+    let fallback = with(step("refused"), json!({ "on_refusal": "continue" }));
+    let must_abort = [
+        [pay(), deliver("tell", json!({ "do": "POST /{{gift.id}}" }))],
+        [pay(), with(step("ship"), json!({ "do": "POST /{{gift.id}}" }))],
+        [pay(), with(step("ship"), json!({ "require": "gift != null" }))],
+        [fallback, with(step("pay"), json!({ "undo": "DELETE /{{refused.id}}" }))],
+    ];
+    for (at, later) in must_abort.iter().enumerate() {
+        let name = format!("s{at}");
+        run(&name, later).await;
+        assert_eq!(ended(&world, &name, "aborted").await["reason"]["code"], "missing_output");
+    }
+    assert!(!service.calls().iter().any(|call| call == "do POST /pay"));
+
+    let hold = json!({ "name": "hold", "resource": "svc", "try": "POST /hold",
+        "confirm": "PUT /hold", "cancel": "DELETE /{{gift.id}}" });
+    let ship = with(step("ship"), json!({ "require": "book.id == 7 && gift == null" }));
+    let tell = deliver("tell", json!({ "if": "gift != null", "do": "POST /{{gift.id}}" }));
+    run("commits", &[pay(), ship, hold, tell]).await;
+    ended(&world, "commits", "committed").await;
+
+    let before = service.calls().len();
+    run("stuck", &[pay(), step("refused")]).await;
+    let stuck = shows(&world, "stuck", |shown| shown["stuck"] == true).await;
+    assert_eq!(stuck["branches"][2]["state"], "stuck");
+    assert_eq!(service.calls()[before..], ["do POST /book", "do POST /pay", "do POST /refused"]);
 }
 
 #[tokio::test]
