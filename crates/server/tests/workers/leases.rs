@@ -4,13 +4,30 @@ use serde_json::{Value as Json, json};
 
 use super::{World, body, done, ended, first_of, poll, report, shows, start, step, take};
 
+/// Load can make a worker lose a short lease, so a test starts anew with a longer one.
+const LEASES_MS: [&str; 4] = ["500", "2000", "8000", "20000"];
+
+/// A new node, and the only attempt of its run's step, under the next lease that lets the call
+/// reach its worker. A spread cluster waits for a share only for a quarter of a lease.
+async fn only_attempt(leases_ms: &mut std::slice::Iter<'_, &str>, more: Json) -> (World, Json) {
+    loop {
+        let lease_ms = leases_ms.next().expect("it has failed with every lease");
+        let world = World::new(&[
+            ("resources.workers.url", "worker:"),
+            ("resources.workers.lease_ms", lease_ms),
+        ]);
+        start(&world, "g", json!([step("a", more.clone())])).await;
+        let call = first_of(&world, "calls", json!({ "take": 1 })).await;
+        if call["verb"] == "do" {
+            return (world, call);
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_result_from_a_lost_lease_changes_nothing() {
-    let world =
-        World::new(&[("resources.workers.url", "worker:"), ("resources.workers.lease_ms", "500")]);
     let once = json!({ "retry": { "attempts": 1 } });
-    start(&world, "g", json!([step("a", once)])).await;
-    let lost = take(&world, "do a").await;
+    let (world, lost) = only_attempt(&mut LEASES_MS.iter(), once).await;
     let reason = ended(&world, "g", "aborting").await["reason"]["message"].take();
     assert!(reason.as_str().unwrap().contains("the worker one has lost its lease"), "{reason}");
     let stop = first_of(&world, "stop", json!({ "running": [lost["lease"]] })).await;
@@ -28,6 +45,29 @@ async fn a_function_is_told_of_its_timeout() {
     assert_eq!(stop["reason"], "timeout");
     done(&world, &call, Json::Null).await;
     ended(&world, "g", "committed").await;
+}
+
+#[tokio::test]
+async fn every_try_of_an_undo_gets_the_output_of_an_attempt_that_was_given_up() {
+    let mut leases_ms = LEASES_MS.iter();
+    loop {
+        let short = json!({ "retry": { "attempts": 1, "call_ms": 1 },
+            "undo_retry": { "first_ms": 1 } });
+        let (world, call) = only_attempt(&mut leases_ms, short).await;
+        while world.get("/v1/transactions/g").await.body["state"] != "aborting" {
+            poll(&world, json!({ "running": [call["lease"]], "wait_ms": 50 })).await;
+        }
+        done(&world, &call, json!({ "id": 7 })).await;
+        let undo = take(&world, "undo a").await;
+        // The result of a lost lease is void.
+        if body(&undo) != json!({}) {
+            report(&world, &undo, "failed", json!({})).await;
+            for undo in [undo, take(&world, "undo a").await] {
+                assert_eq!(body(&undo), json!({ "output": { "id": 7 } }));
+            }
+            return;
+        }
+    }
 }
 
 #[tokio::test]
@@ -66,6 +106,9 @@ async fn a_restart_during_the_undo_before_a_fallback_does_not_run_the_step_again
     report(&world, &take(&world, "do a").await, "refused", json!({ "needs_undo": true })).await;
     let undo = take(&world, "undo a").await;
     let world = world.restart().await;
+    // No worker has told the new node of the undo, as if it had died with the old node.
+    let reason = ended(&world, "g", "aborting").await["reason"]["message"].take();
+    assert!(reason.as_str().unwrap().contains("before its fallback was interrupted"), "{reason}");
     done(&world, &undo, Json::Null).await;
     assert_eq!(ended(&world, "g", "aborted").await["reason"]["code"], "service_refused");
 }
