@@ -43,7 +43,7 @@ pub(crate) use self::{
 };
 use self::{
     fields::Fields,
-    put::{as_text, in_destination, in_header},
+    put::{as_text, in_destination, in_header, in_header_of_first_release},
     typed_body::content_type_in,
     values::Values,
 };
@@ -308,13 +308,14 @@ impl Values<'_> {
         }
         if call.headers.iter().any(|(_, text)| has_template(text)) {
             rendered.headers.clear();
+            let is_strict = self.strictness == Strictness::Strict;
+            let put = if is_strict { in_header } else { in_header_of_first_release };
+            let is_left_out = |value: &RawValue| is_strict && value.get() == "null";
             for (name, text) in &call.headers {
-                let is_absent = |whole| {
-                    self.value(whole).is_ok_and(|it| it.is_none_or(|it| it.get() == "null"))
-                };
+                let is_absent =
+                    |whole| self.value(whole).is_ok_and(|it| it.as_deref().is_none_or(is_left_out));
                 if !Placeholder::whole(text).is_some_and(is_absent) {
-                    let value =
-                        self.line(text, in_header).map_err(|error| error.in_header(name))?;
+                    let value = self.line(text, put).map_err(|error| error.in_header(name))?;
                     rendered.headers.push((name.clone(), value));
                 }
             }

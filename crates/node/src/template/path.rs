@@ -65,6 +65,7 @@ impl Values<'_> {
         let may_be_empty = is_in_query && placeholder.is_optional();
         let text = match self.value_for_text(placeholder)? {
             None if may_be_empty => return Ok(None),
+            Some(value) if may_be_empty && value.get() == "null" => return Ok(None),
             None => return Err(unfit("missing or null, and is used in a path")),
             Some(value) if may_be_empty && value.get() == "\"\"" => String::new(),
             Some(value) => check_in_path(&value).map(|()| as_text(&value).into()).map_err(unfit)?,

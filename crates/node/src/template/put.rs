@@ -47,3 +47,15 @@ pub(super) fn in_header(value: &RawValue, header: &mut String) -> Result<(), &'s
     }
     Ok(())
 }
+
+/// As [`in_header`], but null is written as that word.
+pub(super) fn in_header_of_first_release(
+    value: &RawValue,
+    header: &mut String,
+) -> Result<(), &'static str> {
+    if value.get() == "null" {
+        header.push_str("null");
+        return Ok(());
+    }
+    in_header(value, header)
+}

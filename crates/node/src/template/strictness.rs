@@ -10,7 +10,7 @@ use handfast_saga::AMOUNTS_AS_TEXTS;
 pub(crate) enum Strictness {
     /// Every value that may change its meaning.
     Strict,
-    /// Nothing that the first release took, because it began the run. Bodies are written as it did.
+    /// Nothing that the first release took, because it began the run. Calls are written as it did.
     FirstRelease,
 }
 

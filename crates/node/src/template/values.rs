@@ -89,11 +89,15 @@ impl<'a> Values<'a> {
     }
 
     /// As [`Self::value`], within a text: a number has no exponent, and an optional value that is
-    /// null counts as missing.
+    /// null counts as missing. In a run of the first release, an undo must write a value as its do
+    /// did, so there both stay.
     pub(super) fn value_for_text(
         &self,
         it: Placeholder<'_>,
     ) -> Result<Option<Cow<'a, RawValue>>, TemplateError> {
+        if self.strictness == Strictness::FirstRelease {
+            return self.value(it);
+        }
         let value = self.value(it)?.filter(|value| !it.is_optional() || value.get() != "null");
         let Some(value) = value else { return Ok(None) };
         let digits = without_exponent(value.get()).map_err(|why| TemplateError::unfit(it, why))?;
