@@ -36,17 +36,23 @@ impl RunRequest<'_> {
         let is_older = version != versions.last().copied();
         let has_changed = versions.len() > 1 || definitions.sagas.highest_deleted(name).is_some();
         let repeat = (has_changed && wanted.gid.is_some()).then(|| wanted.clone());
+        let gid = wanted.gid.clone();
         let refusal = match self.begin(wanted, is_older).await {
             Err(refusal) if refusal.wire().status < 500 => refusal,
             result => return result,
         };
-        let Some(repeat) = repeat else { return Err(refusal) };
+        let api = definitions.transactions.coordinator().api();
+        let explained = |refusal| Box::pin(api.explain_refused_values(gid.as_deref(), refusal));
+        let Some(repeat) = repeat else { return Err(explained(refusal).await) };
         match self.first_version(&repeat).await? {
             Some(first) if (Some(first.0), first.1) != (version, is_older) => {
                 let repeat = wire::RunSaga { version: Some(first.0), ..repeat };
-                Box::pin(self.begin(repeat, first.1)).await
+                match Box::pin(self.begin(repeat, first.1)).await {
+                    Err(refusal) => Err(explained(refusal).await),
+                    begun => begun,
+                }
             }
-            _ => Err(refusal),
+            _ => Err(explained(refusal).await),
         }
     }
 

@@ -93,6 +93,39 @@ async fn a_participant_of_the_caller_takes_part_and_is_closed() {
 }
 
 #[tokio::test]
+async fn refused_values_do_not_hide_a_transaction_that_the_first_release_has_begun() {
+    let (node, trace) = (open_with("own", &Arc::default()).await.unwrap(), Trace::default());
+    let branches =
+        json!([{ "name": "w", "kind": "wait", "delay_ms": 1, "if": "input.a != input.b" }]);
+    let request = |gid: &str, b: &str| -> wire::BeginTransaction {
+        let wanted = json!({ "gid": gid, "input": { "a": "1.10", "b": b }, "branches": branches });
+        serde_json::from_value(wanted).unwrap()
+    };
+    let saga = json!({ "name": "s", "version": 1, "branches": branches });
+    node.sagas().apply("s", serde_json::from_value(saga).unwrap()).await.unwrap();
+    let rules = Rules::new(&config(&[]), node.coordinator().cluster());
+    for (gid, is_strict) in [("old", false), ("new", true)] {
+        let mut begin = rules.begin(request(gid, "2"), &trace, 0).unwrap();
+        begin.terms.as_mut().unwrap().strict_values = is_strict;
+        assert_eq!(node.coordinator().begin(begin).await.unwrap().outcome, Outcome::Committed);
+    }
+    for gid in ["old", "new", "unused"] {
+        let wanted = request(gid, "1.1");
+        let (gid_of_run, input) = (wanted.gid.clone(), wanted.input.clone());
+        let run = wire::RunSaga { gid: gid_of_run, input, ..wire::RunSaga::default() };
+        for refused in [
+            node.transactions().begin(wanted, &trace, &Unlimited).await,
+            node.sagas().run("s", run, &trace, &Unlimited).await,
+        ] {
+            let refusal = refused.unwrap_err();
+            assert!(refusal.line().contains("compares two texts"), "{refusal:?}");
+            assert_eq!(refusal.wire().code == "other_content", gid == "old", "{refusal:?}");
+        }
+    }
+    node.close(AMPLE).await;
+}
+
+#[tokio::test]
 async fn a_participant_needs_a_valid_name_of_its_own() {
     for (name, why) in [("events", "another resource has this name"), ("a b", "' '")] {
         let refused = open_with(name, &Arc::default()).await.err().unwrap().to_string();

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use handfast_core::{
-    id::RunId,
+    id::{RunId, check_name},
     machine::{Machine as _, Output},
     transaction::{AckWhen, Answer, Branch, Input, Live, Transaction},
     work::Work,
@@ -214,7 +214,10 @@ impl Api {
             Box::pin(self.check_waits(&begin)).await?;
         }
         self.resources.check_functions(&begin.branches)?;
-        checks::check_bodies(&begin, |name| self.resources.find(name).ok()?.content_type())?;
+        let content_type_of = |name: &str| self.resources.find(name).ok()?.content_type();
+        if let Err(refusal) = checks::check_bodies(&begin, content_type_of) {
+            return Err(Box::pin(self.explain_refused_values(Some(&begin.gid), refusal)).await);
+        }
         if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
             Box::pin(self.execution.check_messages(&begin)).await?;
         }
@@ -228,6 +231,37 @@ impl Api {
             Box::pin(self.recovery.check_hold(&begin)).await?;
         }
         Ok(self.begin(begin, trace).await?)
+    }
+
+    /// The first release took values that are refused now. If it has begun this gid, the request
+    /// may be a repeat, and its caller must not conclude that nothing has happened.
+    pub(crate) async fn explain_refused_values(
+        &self,
+        gid: Option<&str>,
+        refusal: Problem,
+    ) -> Problem {
+        let about_values = [
+            &codes::BAD_CALL,
+            &codes::BAD_EXPRESSION,
+            &codes::BAD_INPUT,
+            &codes::BAD_LIST,
+            &codes::BAD_TEMPLATE,
+        ];
+        let is_about_values = about_values.iter().any(|code| refusal.wire().code == code.name);
+        let Some(gid) = gid.filter(|gid| is_about_values && check_name(gid).is_ok()) else {
+            return refusal;
+        };
+        let plan = match self.runs.known(gid).await {
+            Ok(known) => known.and_then(|known| known.plan),
+            Err(rejected) => return rejected.into(),
+        };
+        if plan.is_none_or(|plan| plan.terms.strict_values) {
+            return refusal;
+        }
+        let why = refusal.line();
+        let detail = format!("{gid:?} has begun before the upgrade; a new run would get {why}");
+        let cure = "Read the outcome of this gid. Do not run it again under another one.";
+        Problem::new(&codes::OTHER_CONTENT, detail).cure(cure)
     }
 
     /// Refuses a new transaction whose times have passed, or that finds no room to wait.

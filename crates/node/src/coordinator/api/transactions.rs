@@ -86,7 +86,14 @@ impl Scoped<'_> {
                 if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
                     return Box::pin(self.open((wanted, is_new), trace, permit)).await;
                 }
-                let mut begin = self.checked_begin(wanted, trace, permit)?;
+                let gid = wanted.gid.clone();
+                let mut begin = match self.checked_begin(wanted, trace, permit) {
+                    Ok(begin) => begin,
+                    Err(refusal) => {
+                        let explained = self.api.explain_refused_values(gid.as_deref(), refusal);
+                        return Err(Box::pin(explained).await);
+                    }
+                };
                 begin.is_new |= is_new;
                 self.api.check_and_begin(begin, trace).await
             };
