@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{World, body, done, ended, first_of, poll, report, shows, start, step, take};
+use crate::cluster::pair;
 
 /// Load can make a worker lose a short lease, so a test starts anew with a longer one.
 const LEASES_MS: [&str; 4] = ["500", "2000", "8000", "20000"];
@@ -12,6 +13,9 @@ const LEASES_MS: [&str; 4] = ["500", "2000", "8000", "20000"];
 async fn only_attempt(leases_ms: &mut std::slice::Iter<'_, &str>, more: Json) -> (World, Json) {
     loop {
         let lease_ms = leases_ms.next().expect("it has failed with every lease");
+        if pair::is_spread() && *lease_ms == LEASES_MS[0] {
+            continue;
+        }
         let world = World::new(&[
             ("resources.workers.url", "worker:"),
             ("resources.workers.lease_ms", lease_ms),
@@ -26,7 +30,7 @@ async fn only_attempt(leases_ms: &mut std::slice::Iter<'_, &str>, more: Json) ->
 
 #[tokio::test]
 async fn a_result_from_a_lost_lease_changes_nothing() {
-    let once = json!({ "retry": { "attempts": 1 } });
+    let once = json!({ "retry": { "attempts": 1 }, "undo_retry": { "first_ms": 1 } });
     let (world, lost) = only_attempt(&mut LEASES_MS.iter(), once).await;
     let reason = ended(&world, "g", "aborting").await["reason"]["message"].take();
     assert!(reason.as_str().unwrap().contains("the worker one has lost its lease"), "{reason}");
