@@ -5,7 +5,9 @@ import concurrent.futures
 import functools
 import sys
 import threading
+from types import SimpleNamespace
 
+import anyio.to_thread
 import httpx
 import pytest
 from recorder import ended, eventually
@@ -28,45 +30,83 @@ def refuse():
     raise Refused("no")
 
 
-@pytest.mark.parametrize("way", ["to_thread", "own_pool"])
-def test_an_undo_waits_for_the_thread_of_a_cancelled_function(hf, way, monkeypatch):
-    saga, books = Saga(way, version=1), []
-    has_begun, may_end = threading.Event(), threading.Event()
+@pytest.fixture
+def provider(monkeypatch):
+    """Its charge ends only when the worker waits for it, or after the refund."""
+    books, has_begun, may_end = [], threading.Event(), threading.Event()
 
-    def slow_charge():
+    def charge():
         has_begun.set()
         may_end.wait(PATIENCE)
         books.append("charge")
 
-    @saga.external
-    async def charge():
-        if way == "to_thread":
-            return await asyncio.to_thread(slow_charge)
-        # The second job still waits for the pool's only thread, so it never runs.
-        jobs = [asyncio.get_running_loop().run_in_executor(pool, slow_charge) for _ in range(2)]
-        await asyncio.gather(*jobs)
-
-    @charge.undo
     def refund():
         books.append("refund")
         may_end.set()
 
-    async def wait(threads, original=abandoned_threads.Threads.wait):
+    def wait(threads, within, *, is_cancelled, original=abandoned_threads.Threads.wait):
         may_end.set()
-        await original(threads)
+        original(threads, within, is_cancelled=is_cancelled)
 
     monkeypatch.setattr(abandoned_threads.Threads, "wait", wait)
+    return SimpleNamespace(books=books, has_begun=has_begun, charge=charge, refund=refund)
+
+
+@pytest.mark.parametrize("way", ["to_thread", "own_pool", "shield", "anyio"])
+def test_an_undo_waits_for_the_thread_of_a_cancelled_function(hf, way, provider):
+    saga = Saga(way, version=1)
+
+    @saga.external
+    async def charge():
+        if way == "to_thread":
+            return await asyncio.to_thread(provider.charge)
+        if way == "shield":
+            return await asyncio.shield(asyncio.to_thread(provider.charge))
+        if way == "anyio":
+            return await anyio.to_thread.run_sync(provider.charge)
+        # The second job still waits for the pool's only thread, so it never runs.
+        jobs = [asyncio.get_running_loop().run_in_executor(pool, provider.charge) for _ in range(2)]
+        await asyncio.gather(*jobs)
+
+    charge.undo(provider.refund)
     with concurrent.futures.ThreadPoolExecutor(1) as pool, hf.worker(saga):
         run = hf.start_saga(saga)
-        assert has_begun.wait(PATIENCE)
+        assert provider.has_begun.wait(PATIENCE)
         run.cancel()
         assert ended(hf, run.gid) == "aborted"
-    assert books == ["charge", "refund"]
+    assert provider.books == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("error", [Refused, KeyError])
+def test_an_undo_waits_for_the_thread_of_a_function_that_has_raised(hf, error, provider):
+    saga = Saga(error.__name__, version=1)
+
+    def check():
+        provider.has_begun.wait(PATIENCE)
+        raise error("no")
+
+    @saga.external(**ONCE)
+    async def charge():
+        await asyncio.gather(asyncio.to_thread(provider.charge), asyncio.to_thread(check))
+
+    charge.undo(provider.refund)
+    with hf.worker(saga):
+        assert ended(hf, hf.start_saga(saga).gid) == "aborted"
+    assert provider.books == ["charge", "refund"]
+
+
+def test_the_wait_for_a_thread_that_is_meant_to_go_on_has_a_limit():
+    threads = abandoned_threads.Threads()
+    threads._add(lambda: None)
+    threads.wait(0, is_cancelled=True)
+    assert not threads.have_ended()
 
 
 def test_an_undo_or_a_delivery_may_return_any_object_but_a_failure(hf):
     saga, told = Saga("objects", version=1), []
-    returned = [(one for one in "never run"), httpx.Response(502), httpx.Response(404)]
+    future, failed = concurrent.futures.Future(), httpx.Response(502)
+    returned = [(one for one in "never run"), failed, {future: "line"}, {"line": failed}]
+    returned.append(httpx.Response(404))
     fast = {"first_ms": 1, "cap_ms": 1}
     saga.external(lambda: 1, name="charge", undo_retry=fast).undo(lambda: returned.pop(0))
     saga.external(refuse, name="ship")

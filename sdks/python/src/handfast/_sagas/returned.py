@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import concurrent.futures
 import inspect
+from collections import deque
+from collections.abc import ValuesView
+from functools import partial
 from typing import Any
 
 from ..barrier import Refused
@@ -21,9 +24,11 @@ def refusal_in(error: BaseException) -> Refused | None:
 
 def may_be_unfinished(result: Any, *, is_undo: bool) -> bool:
     """Whether a value stands for work that has not run yet, or that has failed."""
-    if isinstance(result, list | tuple | set):
+    if isinstance(result, dict):
+        result = [*result.items()]
+    if isinstance(result, list | tuple | set | deque | ValuesView):
         return any(may_be_unfinished(one, is_undo=is_undo) for one in result)
-    if isinstance(result, BaseException | concurrent.futures.Future | map):
+    if isinstance(result, BaseException | concurrent.futures.Future | map | filter | partial):
         return True
     if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.isawaitable(result):
         return True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import logging
 import queue
 import threading
 from collections.abc import Callable
@@ -93,15 +94,27 @@ class Executor:
 
     def _start_task(self, attempt: Attempt) -> None:
         # A task can end as cancelled before its first step, and also after its function's return.
-        result = results.NOT_STARTED
+        result, threads = results.NOT_STARTED, Threads()
 
         async def run() -> None:
             nonlocal result
-            threads = Threads()
             threads.watch()
             result = await self._functions.run(attempt)
-            if attempt.cancellation.is_set():
-                await threads.wait()
 
         attempt.task = asyncio.create_task(run())
-        attempt.task.add_done_callback(lambda _: self._on_end(attempt, result))
+        attempt.task.add_done_callback(lambda _: self._end_task(attempt, result, threads))
+
+    def _end_task(self, attempt: Attempt, result: Result, threads: Threads) -> None:
+        """A function that is done has left its threads running on purpose."""
+        is_cancelled = attempt.cancellation.is_set()
+        if (result["outcome"] == "done" and not is_cancelled) or threads.have_ended():
+            self._on_end(attempt, result)
+            return
+
+        def end() -> None:
+            threads.wait(attempt.fields["timeout_ms"] / 1000, is_cancelled=is_cancelled)
+            self._on_end(attempt, result)
+
+        attempt.log(logging.WARNING, "has ended, and waits for threads that it has started")
+        # Not in the task, whose wait a cancellation would end.
+        start_thread(end)
