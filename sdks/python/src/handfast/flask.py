@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import io
 from collections.abc import Callable, Generator, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Any
 
 import flask
@@ -26,6 +26,7 @@ from .saga import Saga
 __all__ = ["Steps", "joins"]
 
 _LATE_WORK = "handfast.late_work"
+_HAS_RESPONDED = "handfast.has_responded"
 
 
 class Steps(BaseSteps):
@@ -44,7 +45,7 @@ class Steps(BaseSteps):
             return self._view(lambda call, db: _without_status(work(call, db, **arguments)))
 
         vars(view)[STEPS_ATTRIBUTE] = self
-        deadlock.add_route(self)
+        _add_route(self)
         return view
 
     def mount(self, app: flask.Flask, *sagas: Saga) -> None:
@@ -54,7 +55,7 @@ class Steps(BaseSteps):
             return self._serve(lambda read: self._respond_saga_blocking(read, f"{prefix}/{rest}"))
 
         self._app = app
-        deadlock.add_route(self)
+        _add_route(self)
         for prefix, name in self._add_sagas(sagas, [*app.view_functions]).items():
             route = functools.partial(view, prefix)
             app.add_url_rule(f"{prefix}/<path:rest>", name, route, methods=["POST"])
@@ -73,7 +74,8 @@ class Steps(BaseSteps):
         return _response(respond(of_wsgi(flask.request.environ, body)))
 
     def _is_in_request(self) -> bool:
-        return flask.has_request_context()
+        # A background job with a copy of the request's context holds no thread of the server.
+        return flask.has_request_context() and _HAS_RESPONDED not in flask.request.environ
 
     def _has_handler(self, method: str, path: str) -> bool:
         app = flask.current_app
@@ -85,6 +87,18 @@ class Steps(BaseSteps):
 
     def _new_scope(self) -> AbstractContextManager[object]:
         return (flask.current_app if flask.has_app_context() else self._app).app_context()
+
+
+def _add_route(steps: Steps) -> None:
+    deadlock.add_route(steps)
+    # Before version 2.3, Flask has signals only if blinker is installed.
+    with suppress(RuntimeError):
+        flask.request_finished.connect(_note_response)
+
+
+def _note_response(_: flask.Flask, response: flask.Response, **__: object) -> None:
+    if not response.is_streamed:
+        flask.request.environ[_HAS_RESPONDED] = True
 
 
 def _without_status(answer: object) -> object:

@@ -174,3 +174,19 @@ def test_a_view_waits_for_a_slow_step_in_another_process(
     hf = handfast_sagas(steps).hf
     with app.test_request_context():
         hf.run_saga(saga, within=PATIENCE)
+
+
+@pytest.mark.parametrize("body", ["accepted", iter(["streamed"])])
+def test_a_copied_request_is_watched_only_until_its_view_has_responded(database, one_thread, body):
+    app, saga, steps = flask.Flask(__name__), new_saga(), Steps(database.connect, secret=False)
+    steps.mount(app, saga)
+    jobs = []
+
+    @app.post("/orders")
+    def view():
+        assert deadlock._server_of_request()
+        jobs.append(flask.copy_current_request_context(deadlock._server_of_request))
+        return body
+
+    assert app.test_client().post("/orders").status_code == 200
+    assert (jobs[0]() is None) == (body == "accepted")
