@@ -13,7 +13,7 @@ import pytest
 from recorder import ended, eventually
 
 from handfast import Aborted, Handfast, Refused, Saga, Unknown
-from handfast._workers import abandoned_threads
+from handfast._serving import abandoned_threads
 from handfast.testing import Node
 
 ONCE = {"retry": {"attempts": 1}}

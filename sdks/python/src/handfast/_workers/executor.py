@@ -10,8 +10,8 @@ import threading
 from collections.abc import Callable
 
 from .._db.connection import finish, is_async_source, release
+from .._serving.abandoned_threads import Threads
 from . import results
-from .abandoned_threads import Threads
 from .attempt import Attempt
 from .functions import Functions
 from .results import Result
