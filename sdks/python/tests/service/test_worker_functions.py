@@ -8,12 +8,16 @@ import threading
 from types import SimpleNamespace
 
 import anyio.to_thread
+import fastapi
 import httpx
 import pytest
+from beds import Sqlite, install
 from recorder import ended, eventually
+from sqlalchemy.ext.asyncio import create_async_engine
 
 from handfast import Aborted, Handfast, Refused, Saga, Unknown
 from handfast._serving import abandoned_threads
+from handfast.fastapi import Steps
 from handfast.testing import Node
 
 ONCE = {"retry": {"attempts": 1}}
@@ -167,3 +171,34 @@ def test_a_debugger_is_told_to_pause_functions_but_not_renewals(hf):
 
     with hf.worker(saga):
         assert hf.run_saga(saga).output(look) == [False, True]
+
+
+def test_an_undo_on_the_route_waits_for_the_thread_of_a_refused_step(provider, tmp_path):
+    saga, database = Saga("routed", version=1, resource="shop"), Sqlite(tmp_path / "db")
+    install(database)
+
+    def check():
+        provider.has_begun.wait(PATIENCE)
+        refuse()
+
+    @saga.external
+    async def charge():
+        await asyncio.gather(asyncio.to_thread(provider.charge), asyncio.to_thread(check))
+
+    @charge.undo
+    async def refund():
+        provider.refund()
+
+    async def call():
+        app, engine = fastapi.FastAPI(), create_async_engine(database.sqlalchemy_async())
+        Steps(engine, secret=False).mount(app, saga)
+        headers = {"Handfast-Transaction": "g", "Handfast-Branch": "b", "Handfast-Call": "do"}
+        headers |= {"Handfast-Attempt": "1", "Idempotency-Key": "k"}
+        url = f"http://127.0.0.1{saga.prefix}/routed/1/charge"
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client:
+            response = await client.post(url, headers=headers, json={"input": {}})
+        await engine.dispose()
+        return response.status_code
+
+    assert asyncio.run(call()) == 409
+    assert provider.books == ["charge", "refund"]

@@ -11,7 +11,7 @@ import contextlib
 import functools
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from typing import Any
 
@@ -76,6 +76,23 @@ class Threads:
 
 
 _current: ContextVar[Threads | None] = ContextVar("handfast_threads", default=None)
+
+
+@contextlib.asynccontextmanager
+async def waited_for_after_error(within: float) -> AsyncIterator[None]:
+    """Holds an error back until the block's threads have ended, for `within` seconds at most."""
+    threads, outer = Threads(), _current.get()
+    threads.watch()
+    try:
+        try:
+            yield
+        finally:
+            # The wait below is a job too, and must not wait for itself.
+            _current.set(outer)
+    except Exception:
+        if not threads.have_ended():
+            await asyncio.to_thread(threads.wait, within, is_cancelled=False)
+        raise
 
 
 class _Watching:

@@ -22,7 +22,7 @@ from .._db.connection import (
 from .._http import Request, Response
 from .._io import block
 from .._sagas.functions import Function
-from .._serving import deployment
+from .._serving import abandoned_threads, deployment
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
 from .._waiting.deadlock import BarrierRead
@@ -42,6 +42,8 @@ Work = Callable[[Call, Any], Any]
 BODY_BYTES_MAX = 2 << 20
 STEPS_ATTRIBUTE = "_handfast_steps"
 """The attribute of a handler's view that holds its `Steps`."""
+# How long an external function that has raised keeps its lease for the threads that it has left.
+_THREAD_WAIT_SECONDS_MAX = 60.0
 
 _log = logging.getLogger("handfast")
 
@@ -227,9 +229,13 @@ class BaseSteps:
             function = step._functions[kind]
             # A provider would take an undo with the key of its do for a repeated request.
             own = call if kind == call.kind else replace(call, kind=kind, key="")
-            return await run_outside_barrier(
-                function, source, lambda db: self._run_function(function, own, db, output)
-            )
+            async with contextlib.AsyncExitStack() as stack:
+                if function.is_async and is_async_source(source):
+                    watch = abandoned_threads.waited_for_after_error(_THREAD_WAIT_SECONDS_MAX)
+                    await stack.enter_async_context(watch)
+                return await run_outside_barrier(
+                    function, source, lambda db: self._run_function(function, own, db, output)
+                )
 
         undo = functools.partial(run, "undo") if "undo" in step._functions else None
         lease = RowLease(call, source, self._new_scope)
