@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict
 
-from ._db.connection import blocking, resolved
+from ._db.connection import blocking, handled
 from ._io import Backoff, block
 from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import Renewal, may_pass
@@ -189,7 +189,7 @@ class _Worker:
             if self._is_ending() or not renewal.is_held:
                 return False
             try:
-                await resolved(self._handler(event))
+                await handled(self._handler(event))
             except Exception as error:
                 _log.exception("the handler of the event at position %d failed", event.position)
                 failed = {**lease, "position": event.position, "reason": repr(error)[:1000]}

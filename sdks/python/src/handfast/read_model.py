@@ -7,10 +7,11 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ._db.connection import Db, blocking, is_async_source, resolved
+from ._db.connection import Db, blocking, handled, is_async_source
 from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
 from ._io import Backoff, block
 from ._link.node_calls import Link, present
+from ._serving.guards import guarded_handler, one_transaction, watch_other_connections
 from .errors import BadRequest, Forbidden
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
@@ -52,6 +53,7 @@ class ReadModel:
         """
         if is_async_source(database):
             raise TypeError("`database` needs asyncio: use AsyncReadModel")
+        watch_other_connections(database)
         versions, create = Versions(database, name, version, tables), create and blocking(create)
         self._flow = _Projector(hf._link, versions, blocking(apply), create, which)
 
@@ -82,6 +84,7 @@ class AsyncReadModel:
         create: Callable[[Any], Awaitable[object]] | None = None,
         **which: Unpack[Filter],
     ) -> None:
+        watch_other_connections(database)
         versions = Versions(database, name, version, tables)
         self._flow = _Projector(hf._link, versions, apply, create, which)
 
@@ -201,9 +204,11 @@ class _Projector:
         self._row = row
 
     async def _apply_all(self, events: list[Event], connection: Any, db: Db) -> None:
-        with db.refusing("commit", "rollback"):
+        if not events:
+            return
+        async with one_transaction(db), guarded_handler(db):
             for event in events:
-                await resolved(self._apply(event, connection))
+                await handled(self._apply(event, connection))
 
     async def _report(self, error: str | None) -> None:
         """For `handfast projection ls`. It does not matter if this fails."""

@@ -77,6 +77,44 @@ def test_nothing_is_written_that_could_not_be_read(hf, caplog):
         AsyncRepository(hf, Notes, [Noted])
 
 
+@dataclass
+class New:
+    def decide(self, command):
+        return [command]
+
+    def evolve(self, event):
+        return Open()
+
+
+class Open(New):
+    def evolve(self, event):
+        return Closed()
+
+
+class Closed(New):
+    pass
+
+
+@dataclass
+class Corrected(Noted):
+    pass
+
+
+@dataclass
+class Booked:
+    line: Noted | Corrected
+
+
+def test_states_and_events_keep_their_classes(hf):
+    orders = Repository(hf, New, [Noted, Booked], snapshots=Snapshots("1", every=1))
+    for id, phase in [("a", Open), ("b", Closed)]:
+        assert orders.execute(id, "s", Noted("")).states["s"] == phase()
+        assert [orders.load("s").state for _ in range(2)] == [phase()] * 2
+    with pytest.raises(ValueError, match="would arrive as a Noted"):
+        orders.execute("c", "s", Booked(Corrected("")))
+    assert orders.load("s").version == 2
+
+
 def test_an_event_of_a_later_schema_version_is_not_misread(hf):
     versions = [{"schema": {"type": "object"}}] * 2
     block(hf._link.json("POST", "/v1/schemas", {"type": "Noted", "versions": versions}))

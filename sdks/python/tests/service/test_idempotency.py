@@ -1,6 +1,7 @@
 """The same cases for WSGI and ASGI."""
 
 import asyncio
+import contextlib
 import json
 import random
 import subprocess
@@ -109,6 +110,19 @@ def test_a_request_that_broke_off_is_unknown(kind, node):
     service = Service(kind, node.url, work=lambda run: 1 / 0)
     assert [code(service.send()) for _ in range(2)] == [(500, "key_unknown")] * 2
     assert service.runs == 1
+
+
+def test_a_request_that_raises_can_free_its_key(kind, node):
+    def work(run):
+        run.end = "retry"
+        raise KeyError
+
+    service = Service(kind, node.url, work=work)
+    for _ in range(2):
+        # The error goes on to the server, which responds with 500.
+        with contextlib.suppress(KeyError):
+            assert service.send().status_code == 500
+    assert service.runs == 2
 
 
 def test_a_new_run_skips_recorded_steps(node):

@@ -49,6 +49,13 @@ async def resolved(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
 
 
+async def handled(result: Any) -> None:
+    """Awaits the result of an event's handler. Raises if the handler has not run at all."""
+    result = await resolved(result)
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler returns a generator, which nobody runs: remove its `yield`")
+
+
 def blocking(function: Callable[..., Any]) -> Callable[..., Any]:
     """The same function, which fails if it turns out to be asynchronous."""
 

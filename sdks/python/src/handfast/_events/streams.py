@@ -15,6 +15,7 @@ from typing import Any, Generic, NamedTuple, Protocol, TypeVar, cast
 from .. import _types, json, wire
 from .._io import Backoff
 from .._link.node_calls import Link, escape
+from .._sagas import losses
 from ..errors import BadRequest, HandfastError, IdTaken, NotFound, Unknown, Unreadable
 from ..events import PAGE, Event, NewEvent, _append, read_page
 from ..template import literal
@@ -88,7 +89,9 @@ class Codec:
             raise TypeError(f"`{name}` is not among `events`, so it could never be read again")
         data = json.loads(json.dumps(_types.plain(event)))
         # An event that does not fit its own type would make its stream unreadable for ever.
-        _types.load(type(event), data, name)
+        read_back = _types.load(type(event), data, name)
+        # Otherwise later loads would compute another state than this command did.
+        losses.check(type(event), event, read_back, name)
         return NewEvent(stream, name, data)
 
     def _read_fields(self, stored: Event) -> Any:
@@ -147,7 +150,8 @@ class Loaded(Generic[S]):
 
     def _evolve(self, event: Any) -> None:
         following = self.state.evolve(event)
-        if isinstance(following, type(self.state)):
+        # Each phase of a state machine may have its own class.
+        if hasattr(following, "evolve"):
             self.state = following
 
     def _apply(self, stored: Event) -> None:
@@ -284,9 +288,8 @@ class Streams(Generic[S]):
         state = json.loads(json.dumps(_types.plain(loaded.state)))
         restored = _types.load(self._state, state, "state")
         # Attributes that are no fields are lost, and a dataclass would not compare them.
-        if getattr(restored, "__dict__", restored) != getattr(
-            loaded.state, "__dict__", loaded.state
-        ):
+        before, after = (getattr(one, "__dict__", one) for one in (loaded.state, restored))
+        if type(restored) is not type(loaded.state) or before != after:
             raise ValueError("the state comes back from JSON as another: declare all its types")
         snapshot = {name: getattr(loaded, name) for name in ("version", "position", "at_ms")}
         snapshot |= {"format": self._snapshots.format, "first": loaded._first, "state": state}

@@ -51,7 +51,9 @@ def _guard_sqlite(db: Any, step: RunningStep) -> Iterator[None]:
 def _guard_psycopg2(db: Any, step: RunningStep) -> Iterator[None]:
     """Keeps table locks before the snapshot, or refuses those of a cursor with its own factory."""
     watch, locks, original = step.watch, step.watch.table_locks, db.cursor_factory
-    assert locks is not None
+    if locks is None:
+        yield
+        return
     unseen = UnseenLocks(locks, watch)
     with db.cursor() as cursor:
         base: Any = type(cursor)

@@ -32,6 +32,8 @@ class RunningStep:
     """The guard of the function's library fills in `connection` and `address`."""
 
     watch: Watch
+    allows_second_database: bool = False
+    """Whether the function's own session may have further binds."""
     connection: object = None
     address: object = None
     db: object = None

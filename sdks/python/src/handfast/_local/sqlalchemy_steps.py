@@ -28,8 +28,8 @@ _KINDS = {"postgresql": "postgres", "mariadb": "mysql"}
 _SESSION_ATTRIBUTE = "_handfast_session"
 _SCOPED_SESSION = (
     "the function writes through a scoped session, which is not in its transaction: "
-    "write through `db`, give that session to `Steps` as in `Steps(db.session)`, "
-    "or use a new session for a write that is no part of the step"
+    "write through `db`, make that session the database as in `Steps(db.session)`, "
+    "or use a new session for a write that is no part of the work"
 )
 
 
@@ -45,14 +45,14 @@ def guard(db: tuple[Session | Connection, Connection], step: RunningStep) -> Ite
     target, connection = db
     step.connection, step.address = connection, _address(connection.engine)
     step.db = target
-    savepoint = target.get_nested_transaction()
+    transaction = target.get_nested_transaction() or target.get_transaction()
     guards = Guards(step.watch, connection, must_close=False)
-    if isinstance(target, Session):
+    if isinstance(target, Session) and not step.allows_second_database:
         guards.add_session(target)
     try:
         yield
         # After a failed flush, the end of the savepoint would roll back without a word.
-        if not (savepoint and savepoint.is_active):
+        if not (transaction and transaction.is_active):
             step.watch.refuse(ENDED)
     finally:
         guards.remove()
@@ -124,7 +124,7 @@ def _writer_on(connection: Connection, step: RunningStep) -> Session | Connectio
     if connection is not step.connection:
         return connection if session is None or session.bind is connection else session
     # `Session(bind=db)` makes a savepoint inside the barrier's, and its `close` rolls that back.
-    if session is None or session is step.db:
+    if session is None or session is step.db or not connection.in_nested_transaction():
         return None
     return session if session.join_transaction_mode.endswith("savepoint") else None
 

@@ -1,4 +1,4 @@
-"""Keeps a function behind the barrier inside its transaction, with the guards of a block."""
+"""Keeps a function or an event's handler inside its transaction, with the guards of a block."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 from .._db.connection import ENDS_EARLY, Db, _libraries
 from .._local.running import RunningStep, running
 from .._local.table_locks import TableLocks
-from .._local.watch import Watch
+from .._local.watch import ENDED, Watch
 from ..barrier import Refused, _Reopen
 from ..fence import FencedOff
 
@@ -19,8 +19,14 @@ from ..fence import FencedOff
 _MODULES = {"sqlalchemy": "sqlalchemy_steps", "django": "django", "psycopg": "psycopg"}
 _NOT_COMMITTED = (
     "the function has written through another session or connection, and has not committed that: "
-    "write through `db`, give a scoped session to `Steps` as in `Steps(db.session)`, "
-    "or commit a write that is no part of the step"
+    "write through `db`, make a scoped session the database as in `Steps(db.session)`, "
+    "or commit a write that is no part of the work"
+)
+# Nothing can intercept psycopg2's `commit()`. But PostgreSQL reads such a cursor at a commit, and
+# its error rolls back. `random()` keeps the error from coming at once.
+_FAIL_COMMIT = (
+    "DECLARE handfast_no_commit CURSOR WITH HOLD FOR "
+    f"SELECT ('{ENDS_EARLY}' || left(random()::text, 0))::int"
 )
 
 
@@ -50,6 +56,41 @@ async def guarded(db: Db, reopen: _Reopen, *, is_first: bool) -> AsyncIterator[N
         step.watch.table_locks = TableLocks(
             hooked, lambda again: reopen(again, savepoint), is_first=is_first
         )
+    async with _watched(db, step):
+        yield
+    await db.require_savepoint()
+
+
+@contextlib.asynccontextmanager
+async def guarded_handler(db: Db) -> AsyncIterator[None]:
+    """For a read model or participant. Raises if a part of its work would be lost or repeated."""
+    is_psycopg2 = "psycopg2" in _libraries(db.connection)
+    if is_psycopg2:
+        await db.run([_FAIL_COMMIT])
+    async with _watched(db, RunningStep(Watch(db.dialect), allows_second_database=True)):
+        yield
+    if is_psycopg2:
+        await _run_in_same_transaction(db, "CLOSE handfast_no_commit")
+
+
+@contextlib.asynccontextmanager
+async def one_transaction(db: Db) -> AsyncIterator[None]:
+    """Raises if the transaction has ended meanwhile, as after a swallowed deadlock in MySQL."""
+    # Inside a savepoint that SQLAlchemy knows, `Session(db)` would roll back when it is closed.
+    await db.run(["SAVEPOINT handfast_handler"])
+    yield
+    await _run_in_same_transaction(db, "RELEASE SAVEPOINT handfast_handler")
+
+
+async def _run_in_same_transaction(db: Db, statement: str) -> None:
+    try:
+        await db.run([statement])
+    except Exception as error:
+        raise RuntimeError(ENDED) from error
+
+
+@contextlib.asynccontextmanager
+async def _watched(db: Db, step: RunningStep) -> AsyncIterator[None]:
     name = next((_MODULES[one] for one in _libraries(db.connection) if one in _MODULES), "drivers")
     async with running(step):
         step.has_failed = True
@@ -68,4 +109,3 @@ async def guarded(db: Db, reopen: _Reopen, *, is_first: bool) -> AsyncIterator[N
         step.has_failed = False
     if step.has_lost_write:
         raise step.watch.refuse(_NOT_COMMITTED)
-    await db.require_savepoint()
