@@ -135,6 +135,14 @@ export function decode(body: Uint8Array): unknown {
   }
 }
 
+/** Throws if a function has not run at all, because it is a generator. */
+export function refuseGenerator(returned: unknown): void {
+  const type = Object.prototype.toString.call(returned);
+  if (type === "[object Generator]" || type === "[object AsyncGenerator]") {
+    throw new UsageError("the function returns a generator, which nobody runs: remove its `*`");
+  }
+}
+
 /** Returns the value of a function, unless it shows that the work was not done. */
 export function checkReturned(value: unknown, kind: CallKind): unknown {
   if (value instanceof Refusal) throw new UsageError("the function returns a `Refusal`: throw it");
@@ -143,9 +151,7 @@ export function checkReturned(value: unknown, kind: CallKind): unknown {
   if (value instanceof Error || type === "[object Error]") {
     throw new UsageError("the function returns an error, which is no output: throw it");
   }
-  if (type === "[object Generator]" || type === "[object AsyncGenerator]") {
-    throw new UsageError("the function returns a generator, which nobody runs: remove its `*`");
-  }
+  refuseGenerator(value);
   // Libraries have their own classes for the result of `fetch`.
   if (type !== "[object Response]") return value;
   const { status } = value as Response;

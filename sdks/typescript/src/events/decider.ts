@@ -3,6 +3,7 @@
 import { HandfastError, messageOf } from "../errors.js";
 import { parseJson, stringifyJson } from "../json.js";
 import type * as wire from "../wire.js";
+import { checkEvent } from "./losses.js";
 
 /** An event as a decider knows it. Once a subject is forgotten, its `personal` data is `null`. */
 export type DecidedEvent = Omit<wire.NewEvent, "stream" | "id">;
@@ -62,6 +63,7 @@ export class Rules<State, Command> {
     return this.decider.decide(state, command).map((event) => {
       // Otherwise the stream could never be loaded again.
       this.#evolverOf(event.type);
+      checkEvent(event);
       const schema_version = event.schema_version ?? this.#schemaOf(event.type);
       return asJson({ ...event, stream, schema_version });
     });

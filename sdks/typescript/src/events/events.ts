@@ -10,6 +10,7 @@ import { escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import type { DecidedEvent, Decider } from "./decider.js";
 import { Group } from "./group.js";
+import { checkEvent } from "./losses.js";
 import { type Projection, Projector } from "./projector.js";
 import { Repository, type RepositoryOptions } from "./repository.js";
 
@@ -81,7 +82,10 @@ export class Events {
     events: wire.NewEvent[],
     { expect, checks, fence }: Omit<wire.AppendEvents, "events"> = {},
   ): Promise<wire.AppendedEvents> {
-    for (const event of events) event.id ??= randomUUID();
+    for (const event of events) {
+      checkEvent(event);
+      event.id ??= randomUUID();
+    }
     // A lease is a fence, and has more fields.
     const body = {
       events,

@@ -16,6 +16,7 @@ import { refuseRounding } from "../request.js";
 import { verdict } from "../answers.js";
 import { template } from "../template.js";
 import type * as wire from "../wire.js";
+import { checkEvent } from "./losses.js";
 import { BadMessage, fromStored, type IncomingEvent } from "./message.js";
 import type { WorkOptions } from "./worker.js";
 
@@ -135,6 +136,7 @@ export class Participant<P extends Pool> {
       );
     }
     const events = emitted.map(({ stream, type, data = null }) => ({ stream, type, data }));
+    for (const event of events) checkEvent(event);
     if (this.options.publishTo) refuseRounding(events, "events");
     const stored = Buffer.from(stringifyJson(events));
     const bytes = stored.length + Buffer.byteLength(stringifyJson(aboutOf(cause)));

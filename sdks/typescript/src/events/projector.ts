@@ -15,6 +15,7 @@ import { mayPass } from "../retry.js";
 import { escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import type { EventFilter, Events } from "./events.js";
+import { handled } from "./losses.js";
 import { ProjectionError, type Row, Versions } from "./versions.js";
 
 /** Most events in a transaction. */
@@ -191,7 +192,7 @@ export class Projector<P extends Pool> {
           );
         }
       }
-      await confine(db, (db) => this.projection.apply(db, events, this.#versions.sql));
+      await confine(db, (db) => handled(this.projection.apply(db, events, this.#versions.sql)));
       // After a deadlock that `apply` has swallowed, the position would lack its rows.
       if (dialectOf(db) === "mysql") await requireTransaction(db, "the projection");
     } catch (cause) {

@@ -9,6 +9,7 @@ import { hasCode, persist } from "../retry.js";
 import type { CallOptions, Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { type EventFilter, upcastText } from "./events.js";
+import { handled } from "./losses.js";
 
 /** How long one request waits for events. Some proxies cut requests after a minute or sooner. */
 const WAIT_MS = 20_000;
@@ -183,7 +184,7 @@ export class Worker {
       const end = await this.#withPlace(async () => {
         if (this.#ending.signal.aborted || !lease.isHeld()) return "left";
         try {
-          await this.handler(event, { key, tries, signal: lease.signal });
+          await handled(this.handler(event, { key, tries, signal: lease.signal }));
           return reports.done(event.position);
         } catch (error) {
           // The node hands out the later events of the key after this one.

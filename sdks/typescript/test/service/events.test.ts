@@ -14,6 +14,10 @@ after(() => node.stop());
 const append = (stream: string, ...all: unknown[]) =>
   node.client.events.append(all.map((data) => ({ stream, type: "A,B", data })));
 
+function* generator(): Generator<number> {
+  yield 1;
+}
+
 async function dataOf(events: AsyncIterable<wire.StoredEvent>): Promise<unknown[]> {
   const all = [];
   for await (const event of events) all.push(event.data);
@@ -33,6 +37,7 @@ test("events are read page by page, with their digits", async () => {
   await assert.rejects(events.append([{ stream: "read", type: "A" }], { expect: 2 }), {
     code: "events_conflict",
   });
+  await assert.rejects(append("read", { seats: new Set(["12a"]) }), /a Map or Set/);
 });
 
 test("an append whose response is lost is unknown, and is stored once", async () => {
@@ -83,6 +88,21 @@ describe("a worker", () => {
       ["a1", "a2", "a3", "b1", "b2"],
     );
     assert.equal((await group.get()).lag, 0);
+  });
+
+  test("counts neither a generator nor a list with a failure as done", async () => {
+    const [group, stop, seen] = [await create("undone"), new AbortController(), [] as number[]];
+    await append("undone-a", 1, 2);
+    await group.work(
+      ({ data }, { tries }) => {
+        if (data === 2) stop.abort();
+        else seen.push(tries);
+        if (data === 2 || tries === 2) return undefined;
+        return tries === 0 ? generator() : [Promise.reject(new Error("not yet"))];
+      },
+      { signal: stop.signal },
+    );
+    assert.deepEqual(seen, [0, 1, 2]);
   });
 
   test("renews its lease, and gives back what it has not begun", async () => {
@@ -176,6 +196,25 @@ for (const { name, needs, open } of DATABASES) {
       await Promise.all(running);
       assert.equal(await number(db, SUM), 110);
       await assert.rejects(db.rows("SELECT * FROM sums__v1"));
+    });
+
+    test("waits for a list of promises, and refuses a generator", async () => {
+      await using db = await open();
+      const [stream, { events }] = [`listed-${name}`, node.client];
+      await append(stream, 1, 2);
+      const plain = sums(stream);
+      const unrun = events.projector(db.pool, { ...plain, apply: generator });
+      await assert.rejects(unrun.catchUp(), /returns a generator/);
+      const listed: Projection<Pool> = {
+        ...plain,
+        apply: (db, all, sql) =>
+          all.map(async (one) => {
+            await events.lastPosition();
+            await plain.apply(db, [one], sql);
+          }),
+      };
+      await events.projector(db.pool, listed).catchUp();
+      assert.equal(await number(db, SUM), 3);
     });
 
     test("stops before an event that fails, and skips none", async (t) => {
