@@ -180,7 +180,7 @@ async def test_the_ticket_is_never_shown_and_the_trace_continues(app, caller, ca
         with app.hf.join({"HANDFAST-JOIN": value} | trace) as tx:
             assert tx.headers() == {"Handfast-Join": f"{value}.1"} | trace
             tx.joined(httpx.Response(404, headers={"Handfast-Joined": "none"}))
-        assert tx.response_headers == {"Handfast-Joined": "none"}
+        assert tx.response_headers == {"Handfast-Joined": "none", "Handfast-Joined-Call": "call1"}
         caller.joined({"Handfast-Joined": "call1:invented"})
     shown = [vars(aborted.value), vars(malformed.value), caller, tx, caplog.text]
     assert value.split("/")[1] not in repr(shown)

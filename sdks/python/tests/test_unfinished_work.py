@@ -63,6 +63,39 @@ async def test_one_call_does_not_count_for_two(app, again):
 
 
 @ONE
+async def test_two_responses_of_a_plain_block_do_not_hide_a_lost_call(app):
+    with pytest.raises(Aborted, match="`call1`"), app.hf.transaction(app.gid) as tx:
+        _, sent = tx.headers(), tx.headers()
+        for _ in range(2):
+            with app.hf.join(sent) as called:
+                pass
+            tx.joined(called.response_headers)
+
+
+@over([("postgres", "psycopg")])
+async def test_another_thread_of_the_server_may_write_through_a_connection_that_has_joined(app):
+    both_run, is_prepared = threading.Barrier(2), threading.Event()
+
+    def joined_request(caller):
+        both_run.wait(60)
+        with app.hf.join(caller.headers()) as tx:
+            tx.join("db", app.db)
+        caller.joined(tx.response_headers)
+        is_prepared.set()
+
+    def next_request():
+        both_run.wait(60)
+        assert is_prepared.wait(60)
+        block(app.insert())
+        app.db.commit()
+
+    with ThreadPoolExecutor(2) as server, app.hf.transaction(app.gid) as caller:
+        for request in [server.submit(joined_request, caller), server.submit(next_request)]:
+            request.result()
+    assert (app.ended(), app.has()) == ("committed", True)
+
+
+@ONE
 async def test_a_call_that_still_runs_in_a_pool_aborts(app):
     started, ended = threading.Event(), threading.Event()
 

@@ -18,7 +18,7 @@ from starlette.types import Message
 from . import _http
 from ._call import Call
 from ._db.connection import is_async_source
-from ._frameworks import streamed_body
+from ._frameworks import lazy_values, streamed_body
 from ._frameworks.fastapi_joins import Background, mark_error_response, read_body, tasks_of
 from ._frameworks.joined_request import respond
 from ._http import declared_length, of_asgi
@@ -210,10 +210,12 @@ async def _run_joined(
         else:
             # FastAPI makes the response later, with the status and headers of `defaults`.
             response = defaults
-            values.append(streamed_body.read(value) if inspect.isgenerator(value) else value)
+            value = streamed_body.read(value) if inspect.isgenerator(value) else value
             route_status = getattr(request.scope.get("route"), "status_code", None)
             if route_status and not defaults.status_code:
                 defaults.status_code = route_status
+            is_success = (defaults.status_code or 200) < 400
+            values.append(lazy_values.read_all(value) if is_success else value)
         background = Background(tx, tasks if response is defaults else tasks_of(response, tasks))
         if (response.status_code or 200) < 400:
             await background.run_joined(is_async)

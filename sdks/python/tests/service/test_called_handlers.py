@@ -1,6 +1,7 @@
 """What a called handler does beside its body: streams, tasks, errors, and ATOMIC_REQUESTS."""
 
 import contextlib
+import json
 import queue
 import threading
 import types
@@ -20,14 +21,16 @@ from asgiref.sync import sync_to_async
 from django import http
 from django.conf import settings
 from django.core.handlers.wsgi import WSGIHandler
-from django.db import connections
+from django.db import connections, models
 from django.db.transaction import non_atomic_requests
+from django.template.response import SimpleTemplateResponse
 from django.test import override_settings
 from django.urls import path
 from django.utils.decorators import method_decorator
 from django.views import View
 from django.views.decorators.csrf import csrf_exempt
 from fastapi.responses import JSONResponse, StreamingResponse
+from libraries import Item
 from recorder import ended
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from test_called import has, serve_asgi, serve_wsgi
@@ -128,6 +131,9 @@ def fastapi_service(stack, database, url):
             return StreamingResponse(stream(lambda: insert(session, tx.gid)))
         if what == "task":
             return tasks.add_task(insert, session, tx.gid)
+        if what == "lazy":
+            query = session.query(Item).filter_by(name=tx.gid)
+            return {"added": (insert(session, name) for name in [tx.gid]), "items": query}
         return tasks.add_task(lambda gid: write_late(sessions[gid], gid), tx.gid)
 
     return serve_asgi(stack, app)
@@ -186,6 +192,31 @@ def django_view(request, what, tx):
     return http.StreamingHttpResponse(stream(write) if what == "stream" else body())
 
 
+class DataResponse(SimpleTemplateResponse):
+    """As Django REST framework's, which is rendered after the view."""
+
+    def __init__(self, data):
+        super().__init__(None)
+        self.data = data
+
+    @property
+    def rendered_content(self):
+        return json.dumps(self.data, default=list)
+
+
+def lazy_view(request, tx):
+    class Row(models.Model):
+        name = models.TextField(primary_key=True)
+
+        class Meta:
+            app_label, db_table = "called_handlers", "item"
+
+    tx.join("db", "handlers")
+    rows = Row.objects.using("handlers")
+    rows.create(name=tx.gid)
+    return DataResponse({"items": rows.filter(name=tx.gid).values("name")})
+
+
 def django_service(stack, database, url):
     if not settings.configured:
         settings.configure()
@@ -204,6 +235,7 @@ def django_service(stack, database, url):
     urls = types.ModuleType("urls")
     urls.urlpatterns = [
         path("exempt", joins(exempt)),
+        path("lazy", joins(lazy_view)),
         path("class", Missing.as_view()),
         path("<what>", csrf_exempt(joins(django_view))),
     ]
@@ -263,6 +295,14 @@ def test_postgres_aborts_for_a_write_after_the_response(services, tx, serve, wha
         assert "has ended" in str(LATE_ERRORS.get(timeout=60))
         assert ended(services.hf, tx.gid) == "aborted"
     assert not has(services, tx.gid)
+
+
+@pytest.mark.parametrize("serve", [fastapi_service, django_service])
+def test_postgres_shows_the_writes_of_a_handler_to_a_query_that_it_returns(services, tx, serve):
+    with tx:
+        items = services.call(tx, serve, "lazy").json()["items"]
+    assert [item["name"] for item in items] == [tx.gid]
+    assert has(services, tx.gid)
 
 
 def test_postgres_aborts_for_a_write_in_a_callback_of_the_view(services, tx):

@@ -14,7 +14,7 @@ from .._local.seals import Seal, is_pooled
 from ..errors import JoinRefused
 from ..outcome import VOTES_MS, seen_in, trace, unknown
 from .added_branch import Addition
-from .join_headers import JOINED, NO_BRANCHES, Headers, JoinHeader, by_name
+from .join_headers import JOINED, JOINED_CALL, NO_BRANCHES, Headers, JoinHeader, by_name
 from .late_work import LateWork
 from .service_calls import Calls
 from .work import Work, log
@@ -120,7 +120,9 @@ class Called(Work):
         if not self._is_prepared:
             raise RuntimeError("the block has not prepared: read this after it has ended well")
         names = sorted(self._added | self._require_calls().reported)
-        return {JOINED: ", ".join(names) or NO_BRANCHES}
+        if not names:
+            return {JOINED: NO_BRANCHES, JOINED_CALL: self.call}
+        return {JOINED: ", ".join(names)}
 
     def _trace(self) -> dict[str, str]:
         return trace(None) or self._received_trace

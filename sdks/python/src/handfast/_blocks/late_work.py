@@ -13,16 +13,26 @@ from contextvars import ContextVar
 _handler: ContextVar[LateWork | None] = ContextVar("handfast_handler", default=None)
 
 
+def _executor_of(thread: threading.Thread) -> object:
+    """The queue of the executor that owns the thread, or `None`."""
+    return getattr(concurrent.futures.thread, "_threads_queues", {}).get(thread)
+
+
+def _origin_of(thread: threading.Thread) -> object:
+    """Equal for all threads on which one server runs its requests."""
+    return type(thread), getattr(thread, "_target", None), _executor_of(thread)
+
+
 class LateWork:
     """The tasks and threads that were started during one block, and the threads of executors.
 
-    Other code may use the block's sessions afterwards, such as the next request of a thread.
+    Other code may use the block's sessions afterwards, such as the server's next request.
     """
 
     def __init__(self) -> None:
         self._outer: LateWork | None = None
         self._older_threads: set[threading.Thread] | None = None
-        self._own_threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
+        self._own_origins: list[object] = []
         self._threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
         self.is_same_request: Callable[[], bool] = lambda: False
         """Whether the code that asks serves the request of the block."""
@@ -31,7 +41,7 @@ class LateWork:
 
     def begin_block(self) -> None:
         self._outer, self._older_threads = _handler.get(), set(threading.enumerate())
-        self._own_threads.add(threading.current_thread())
+        self._own_origins.append(_origin_of(threading.current_thread()))
         _handler.set(self)
 
     def end_block(self) -> None:
@@ -39,7 +49,7 @@ class LateWork:
         _handler.set(self._outer)
         if self._older_threads is not None:
             self._threads.update(set(threading.enumerate()) - self._older_threads)
-        self._own_threads.add(threading.current_thread())
+        self._own_origins.append(_origin_of(threading.current_thread()))
         self._outer = self._older_threads = None
 
     @contextlib.contextmanager
@@ -57,6 +67,6 @@ class LateWork:
             return True
         thread = threading.current_thread()
         # An executor passes no context on, and its threads may be older than the block.
-        in_executor = thread in getattr(concurrent.futures.thread, "_threads_queues", ())
-        is_late = (in_executor or thread in self._threads) and thread not in self._own_threads
+        may_be_late = _executor_of(thread) is not None or thread in self._threads
+        is_late = may_be_late and _origin_of(thread) not in self._own_origins
         return _handler.get() is self or is_late

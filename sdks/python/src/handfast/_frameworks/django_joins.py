@@ -12,7 +12,7 @@ from django.db import connections, transaction
 from django.http import HttpRequest
 
 from .._local.writes import may_write
-from . import streamed_body
+from . import lazy_values, streamed_body
 
 _DECLINED = "_handfast_declined"
 
@@ -94,6 +94,10 @@ def _atomic_aliases(view: object) -> list[str]:
 
 def read_body(response: Any) -> None:
     """A file writes nothing, so it stays a stream."""
+    # Django REST framework renders `data` after the view.
+    is_unrendered = not getattr(response, "is_rendered", True)
+    if is_unrendered and hasattr(response, "data") and response.status_code < 400:
+        response.data = lazy_values.read_all(response.data)
     if getattr(response, "streaming", False) and not getattr(response, "file_to_stream", None):
         if getattr(response, "is_async", False):
             chunks = async_to_sync(streamed_body.read_async)(response.streaming_content)
