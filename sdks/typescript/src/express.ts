@@ -8,6 +8,7 @@ import { isRefusal } from "./joining/calls.js";
 import { joinedNone } from "./joining/headers.js";
 import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
+import { keepBodyListenersInBlock } from "./node/body-listeners.js";
 import { collectEndListeners } from "./node/end-listeners.js";
 import { incoming, pathOf } from "./node/request.js";
 import { Outgoing } from "./node/response.js";
@@ -63,6 +64,7 @@ export function joining<R extends IncomingMessage, S extends ServerResponse>(
   return (request, response, next) => {
     const outgoing = new Outgoing(response);
     const work = async (tx: CalledTransaction): Promise<Response> => {
+      keepBodyListenersInBlock(request);
       const runEndListeners = collectEndListeners(response);
       const written = outgoing
         .capture(() => undefined)

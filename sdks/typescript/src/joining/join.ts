@@ -30,7 +30,9 @@ export async function runCalled<T>(
   try {
     const value = await run.prepare(() => block(run.calledTransaction()));
     run.additions.onLateWork(() => void abortForLateWork(callee));
-    return { value, headers: { [JOINED]: formatJoined(callee.joinedBranches) } };
+    const names = callee.joinedBranches;
+    if (names.size > 0) return { value, headers: { [JOINED]: formatJoined(names) } };
+    return { value, headers: Object.fromEntries(joinedNone(headers)) };
   } catch (error) {
     if (onUntouched && !callee.refusal && run.isUntouched) {
       run.additions.onLateWork(() => void abortForLateWork(callee));
