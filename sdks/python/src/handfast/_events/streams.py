@@ -90,8 +90,14 @@ class Codec:
         data = json.loads(json.dumps(_types.plain(event)))
         # An event that does not fit its own type would make its stream unreadable for ever.
         read_back = _types.load(type(event), data, name)
-        # Otherwise later loads would compute another state than this command did.
-        losses.check(type(event), event, read_back, name)
+        try:
+            losses.check(type(event), event, read_back, name)
+        except losses.OtherClass:
+            # Later loads would compute another state than this command did.
+            raise
+        except losses.Loss:
+            # An event may mask a secret, or leave a field out, on purpose.
+            pass
         return NewEvent(stream, name, data)
 
     def _read_fields(self, stored: Event) -> Any:
@@ -152,7 +158,7 @@ class Loaded(Generic[S]):
         following = self.state.evolve(event)
         # Each phase of a state machine may have its own class.
         if hasattr(following, "evolve"):
-            self.state = following
+            self.state = cast(S, following)
 
     def _apply(self, stored: Event) -> None:
         if (event := self._codec.read(stored)) is not None:

@@ -20,6 +20,10 @@ class Loss(Misfit):
     """A value fits its type, but would arrive as another."""
 
 
+class OtherClass(Loss):
+    """An instance would arrive as one of another class."""
+
+
 def _field_hints(kind: Any) -> dict[str, Any] | None:
     if is_model(kind):
         return {name: field.annotation for name, field in kind.model_fields.items()}
@@ -203,7 +207,7 @@ def _keys_lost(place: str) -> Loss:
 
 
 def _other_class(sent: Any, got: Any, place: str) -> Loss:
-    return Loss(
+    return OtherClass(
         f"`{place}` is a {type(sent).__name__}, and would arrive as a {type(got).__name__}: "
         "declare a union that has its class, and whose members differ in JSON"
     )
