@@ -94,6 +94,11 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
         pauses.wait().await;
     }
     assert_eq!(send("bank", POLL, asks("bank")).await.body["calls"], json!([]));
+    // The name of a worker gives another token neither its sagas nor a way to stop it.
+    send("shop", POLL, json!({ "worker": "shop", "sagas": ["order@1"] })).await;
+    let borrowed = send("other", POLL, json!({ "worker": "shop", "take": 64 })).await;
+    assert_eq!(borrowed.body["calls"], json!([]));
+    send("other", POLL, json!({ "worker": "shop", "stopping": true })).await;
     let lease = send("shop", POLL, asks("shop")).await.body["calls"][0]["lease"].take();
     let forged = json!({ "worker": "bank", "running": [lease],
         "results": [{ "lease": lease, "outcome": "done" }] });

@@ -261,7 +261,8 @@ impl Workers {
         let (mut calls, mut bytes) = (Vec::new(), 0);
         self.change(None, |CallsAndWorkers { table, workers, .. }| {
             let worker = workers.get_key_value(&*poll.worker).filter(|it| !it.1.is_stopping);
-            let Some((name, worker)) = worker else { return };
+            // A request with another scope may have used the name since this one was heard.
+            let Some((name, worker)) = worker.filter(|it| it.1.scope == *scope) else { return };
             let may_take = |gid: &str| scope.has_name(gid);
             table.take((name, &worker.sagas, poll.take), may_take, now_ms, |lease, task, late| {
                 task.since = Instant::now();
@@ -391,6 +392,10 @@ impl CallsAndWorkers {
         scope: &Scope,
         has_results: bool,
     ) -> Result<(), Problem> {
+        // Any token can send any name, so what a worker has said holds only for its own scope.
+        if self.workers.get(name).is_some_and(|known| known.scope != *scope) {
+            self.workers.remove(name);
+        }
         if self.workers.len() >= WORKERS_MAX && !self.workers.contains_key(name) {
             let detail = format!("the resource has {WORKERS_MAX} workers, which is the limit");
             return Err(Problem::new(&codes::BUSY, detail).cure("Run fewer and larger workers."));
@@ -407,7 +412,7 @@ impl CallsAndWorkers {
         // A report may leave these out.
         if !poll.sagas.is_empty() {
             worker.sagas.clone_from(&poll.sagas);
-            (worker.capacity, worker.scope) = (poll.capacity, scope.clone());
+            worker.capacity = poll.capacity;
         }
         if poll.wait_ms > 0 {
             (worker.has_function_to_stop, worker.has_reported) = (false, false);
