@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use handfast_client::wire;
 use handfast_participants::http::is_credential_header;
+use handfast_saga::template::{Placeholder, placeholders};
 
 use crate::http::{
     Problem,
@@ -47,6 +48,19 @@ struct Destination {
     to: String,
 }
 
+impl Destination {
+    /// Whether a change elsewhere in the definition may give one of its templates another value.
+    /// A path may name the input and its branch's own output: callers and the service choose those.
+    fn may_move(&self) -> bool {
+        let is_kept = |it: Placeholder<'_>| {
+            it.name().is_some_and(|name| name.root == "input" || name.root == self.branch)
+                && matches!(it.expression(), Ok(None))
+        };
+        let poll = self.poll.as_ref().and_then(Option::as_deref).unwrap_or_default();
+        self.to.contains("{{") || !placeholders(&self.call).chain(placeholders(poll)).all(is_kept)
+    }
+}
+
 type HeadersByDestination<'a> = Vec<(Destination, &'a mut Headers)>;
 
 /// Gives a definition that was read from a node its hidden values back. `stored` is the definition
@@ -57,7 +71,9 @@ pub(super) fn restore_in_saga(
 ) -> Result<(), Problem> {
     let mut stored = if_found(stored)?.map(|saga| saga.definition).unwrap_or_default();
     let shown = stored.clone().without_credentials();
-    let is_unchanged = sent.branches == shown.branches && sent.input == shown.input;
+    let is_unchanged = sent.branches == shown.branches
+        && sent.input == shown.input
+        && sent.defaults == shown.defaults;
     restore(headers_of_saga(sent), &headers_of_saga(&mut stored), is_unchanged, &codes::BAD_SAGA)
 }
 
@@ -85,9 +101,8 @@ fn restore(
     code: &Code,
 ) -> Result<(), Problem> {
     for (destination, headers) in sent {
-        // A change elsewhere in the definition may give a template another value.
-        let is_certain = is_unchanged || !destination.to.contains("{{");
-        let same = stored.iter().find(|(other, _)| is_certain && *other == destination);
+        let same = stored.iter().find(|(other, _)| *other == destination);
+        let same = same.filter(|_| is_unchanged || !destination.may_move());
         for (name, value) in headers.iter_mut().filter(|(_, value)| *value == HIDDEN) {
             let kept = same.and_then(|(_, headers)| headers.get(name));
             value.clone_from(kept.ok_or_else(|| not_restored(&destination, name, code))?);
@@ -258,6 +273,9 @@ fn a_hidden_value_is_restored_only_for_its_destination() {
     let step = json!({ "name": "a", "resource": "r", "do": call("POST /a"), "undo": "POST /a",
         "poll": poll, "if": "true" });
     let event = |to| json!({ "name": "a", "resource": "r", "message": message(to), "if": "true" });
+    let at = |line| json!({ "name": "a", "resource": "r", "do": call(line), "if": "true" });
+    let mut polled = step.clone();
+    polled["poll"]["call"] = json!("GET /{{b.id}}");
     let command = json!({ "name": "a", "resource": "r", "do": { "message": message("q") } });
     for (branch, pointer, value, is_restored) in [
         (&step, "/if", json!("false"), true),
@@ -267,6 +285,12 @@ fn a_hidden_value_is_restored_only_for_its_destination() {
         (&step, "/do/headers", json!({ "X-Token": "hush" }), false),
         (&step, "/undo", call("POST /a"), false),
         (&step, "/poll/call", json!("GET /other"), false),
+        (&polled, "/if", json!("false"), false),
+        (&at("POST /{{input.id}}/{{a.id}}"), "/if", json!("false"), true),
+        (&at("POST /{{b.id}}"), "/if", json!("true"), true),
+        (&at("POST /{{b.id}}"), "/if", json!("false"), false),
+        (&at("POST /{{a.id+b.id}}"), "/if", json!("false"), false),
+        (&at("POST {{response(b).location}}"), "/if", json!("false"), false),
         (&event("q"), "/if", json!("false"), true),
         (&event("q"), "/message/to", json!("other"), false),
         (&event("{{b.queue}}"), "/if", json!("true"), true),
