@@ -102,7 +102,10 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
     let lease = send("shop", POLL, asks("shop")).await.body["calls"][0]["lease"].take();
     let forged = json!({ "worker": "bank", "running": [lease],
         "results": [{ "lease": lease, "outcome": "done" }] });
-    assert_eq!(send("bank", POLL, forged).await.body["stop"][0]["reason"], "lost");
+    for token in ["other", "bank"] {
+        let orders = send(token, POLL, forged.clone()).await.body;
+        assert_eq!(orders["stop"][0]["reason"], "lost", "{token}");
+    }
     let own = send("shop", POLL, json!({ "worker": "shop", "running": [lease] })).await;
     assert_eq!(own.body["stop"], json!([]));
     let seen = send("bank", "/v1/workers", Json::Null).await.body;

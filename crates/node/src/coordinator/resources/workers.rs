@@ -233,6 +233,9 @@ impl Workers {
         self.change(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
             for ((lease, holder), returned) in results {
+                if state.is_of_other_saga(&lease, context.scope) {
+                    continue;
+                }
                 let is_done = |it: &Returned| matches!(it.reply, Reply::Done(_));
                 let result = returned.map(|it| (is_done(&it), it)).map(|(done, it)| (it, done));
                 state.table.report(&lease, holder, result);
@@ -240,6 +243,7 @@ impl Workers {
             let (mut orders, mut has_news) =
                 (WorkerOrders { lease_ms, ..Default::default() }, false);
             for (text, claimed) in running {
+                let claimed = claimed.filter(|it| !state.is_of_other_saga(&it.0, context.scope));
                 let renewal = claimed.map(|(lease, holder)| state.table.renew(&lease, holder));
                 let (reason, is_news) = match renewal.unwrap_or(Renewal::Lost) {
                     Renewal::Running => continue,
@@ -385,6 +389,14 @@ impl Worker {
 }
 
 impl CallsAndWorkers {
+    /// Whether a token lists sagas, but not that of a lease's call. A lease can be guessed.
+    fn is_of_other_saga(&self, lease: &CallLease, scope: &Scope) -> bool {
+        scope.sagas().is_some()
+            && self.table.calls_of(&lease.gid).any(|(call, _)| {
+                call.branch == lease.branch && !scope.lists_saga(Some(&*call.saga))
+            })
+    }
+
     fn note_worker(
         &mut self,
         name: &Arc<str>,
