@@ -27,9 +27,9 @@ fn a_port_that_is_taken_exits_with_1() {
     assert!(err.contains(&listen) && err.contains("another process listens there"), "{err}");
 }
 
-/// A server that a shell starts with so many open files.
+/// A server that a shell starts with so many open files. It inherits six, as from a supervisor.
 fn with_files(ulimit: &str, kind: &str, directory: &tempfile::TempDir) -> Node {
-    let start = format!("ulimit {ulimit} && exec \"$0\" \"$@\"");
+    let start = format!("ulimit {ulimit} && exec \"$0\" \"$@\" 3<&0 4<&0 5<&0 6<&0 7<&0 8<&0");
     let mut shell = program("sh", &["-c", &start, HANDFAST, kind, "--listen", "127.0.0.1:0"]);
     shell.arg("--data-dir").arg(directory.path().join(kind));
     Node::start(shell)

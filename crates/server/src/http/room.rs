@@ -9,7 +9,8 @@ const PEERS_MAX: usize = 256;
 /// Connections for monitoring, besides all others.
 const WATCHERS: usize = 16;
 /// The files that a process needs besides connections: its log, its directories, its output.
-const OWN_FILES: usize = 64;
+/// A node at rest has about 60, and opens more for a moment, as for a new segment.
+const OWN_FILES: usize = 128;
 
 /// There are fewer requests than connections. So if all connections are taken, some of them have no
 /// running request, and can be closed for new ones.
