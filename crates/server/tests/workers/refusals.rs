@@ -100,10 +100,10 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
     assert_eq!(borrowed.body["calls"], json!([]));
     send("other", POLL, json!({ "worker": "shop", "stopping": true })).await;
     let lease = send("shop", POLL, asks("shop")).await.body["calls"][0]["lease"].take();
-    let forged = json!({ "worker": "bank", "running": [lease],
-        "results": [{ "lease": lease, "outcome": "done" }] });
     for token in ["other", "bank"] {
-        let orders = send(token, POLL, forged.clone()).await.body;
+        let forged = json!({ "worker": token, "running": [lease],
+            "results": [{ "lease": lease, "outcome": "done" }] });
+        let orders = send(token, POLL, forged).await.body;
         assert_eq!(orders["stop"][0]["reason"], "lost", "{token}");
     }
     let own = send("shop", POLL, json!({ "worker": "shop", "running": [lease] })).await;
