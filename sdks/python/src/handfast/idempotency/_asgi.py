@@ -112,7 +112,7 @@ class _Recorder:
     async def close(self) -> None:
         if self._run is not None:
             response = await self._run.break_off()
-            if response is not None and not self._is_streaming:
+            if self._run.end != "retry" and not self._is_streaming:
                 await _send(self._send, response)
 
 

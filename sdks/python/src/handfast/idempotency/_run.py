@@ -109,12 +109,9 @@ class Run:
             head.headers.append(NOT_STORED)
         return None
 
-    async def break_off(self) -> Response | None:
-        """Ends a run that has no response. Returns what to tell the caller, if it is unknown."""
-        if self.end == "retry":
-            await self._finish("retry", None)
-            return None
-        await self._finish("unknown", None)
+    async def break_off(self) -> Response:
+        """Ends a run that has no response. Returns what to tell the caller if `end` is no retry."""
+        await self._finish("retry" if self.end == "retry" else "unknown", None)
         return refusal(self._rule, "key_unknown", "The request broke off while it was running.")
 
     async def _finish(self, end: End, response: Mapping[str, Any] | None) -> str:

@@ -66,7 +66,7 @@ class WsgiMiddleware:
                     return _Large(run, head, bytes(held), parts)
         except BaseException as error:
             response = block(run.break_off())
-            if response is None or not isinstance(error, Exception):
+            if run.end == "retry" or not isinstance(error, Exception):
                 raise
             log.exception("a request broke off; it is not known whether it was done")
             return _send(start, response)
