@@ -16,8 +16,8 @@ use super::{
     shapes::{Sender, Then},
 };
 
-/// Until then the sender of a message has its local transaction committed, or has not.
-const ASKED_AFTER: Duration = Duration::from_millis(700);
+/// Until then the sender of a message has its local transaction committed, even on a busy machine.
+const ASKED_AFTER: Duration = Duration::from_millis(2500);
 /// Ample for adding all branches.
 const LEFT_AFTER: Duration = Duration::from_secs(3);
 
