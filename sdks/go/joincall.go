@@ -38,6 +38,12 @@ func (c *joinCall) mistake(format string, args ...any) error {
 	return mistake("the call %s %w", c.label, fmt.Errorf(format, args...))
 }
 
+// isForeign reports whether neither the called service nor one that it has called added the branch.
+func (c *joinCall) isForeign(branch string) bool {
+	name := c.ticket[strings.LastIndexByte(c.ticket, '/')+1:]
+	return !strings.HasPrefix(branch, name+":") && !strings.HasPrefix(branch, name+".")
+}
+
 // isContinuedBy reports whether the request follows the call's redirect, or repeats its request.
 // An equal address would not do, because it may be other work.
 func (c *joinCall) isContinuedBy(request *http.Request) bool {
@@ -103,6 +109,11 @@ func (tx *Tx) noteResponse(call *joinCall, response *http.Response) error {
 	case !hasReport && status == http.StatusConflict:
 		doom = noReport{call.mistake("has the status 409 without `Handfast-Joined`, so it may " +
 			"have been late, or have arrived twice: retry the whole transaction")}
+	case slices.ContainsFunc(branches, call.isForeign):
+		err := call.mistake("has a response with the branches of another call, so its service may " +
+			"not have got it: keep caches and replayed responses away from calls that join")
+		tx.failure = cmp.Or(tx.failure, err)
+		return err
 	case len(branches) > 0 && status >= 400:
 		doom = call.mistake("has failed with the status %d after it had added branches", status)
 	case len(branches) > 0:

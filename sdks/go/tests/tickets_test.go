@@ -121,6 +121,17 @@ func TestAResponseWithoutBranchesNamesItsCall(t *testing.T) {
 	check(t, err == nil, err)
 }
 
+func TestTheBranchesOfAnotherCallDoNotCount(t *testing.T) {
+	client, target := joiningClient(), serveJoined(addTwo)
+	cache := serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Handfast-Joined", "call1:stock")
+	}))
+	expectWhole(t, false, cache, func(r *http.Request) {
+		send(client, must(http.NewRequestWithContext(r.Context(), "POST", target, nil)))
+		send(client, r)
+	})
+}
+
 func TestACallThatIsStillRunningAborts(t *testing.T) {
 	arrived := make(chan struct{})
 	url := serve(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
