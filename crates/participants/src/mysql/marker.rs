@@ -127,11 +127,16 @@ impl Marker {
         // A table of the first released form may be full of marks: it is as old as the oldest.
         let (table, birth) = (&self.name, marks::birth(&self.cluster));
         let start = format!("start_{}_{}", self.cluster, self.start.own);
+        // One transaction replaces the other starts. Otherwise two nodes that work side by side
+        // could delete each other's rows, which looks like the work of an unknown start.
         let text = format!(
             "INSERT IGNORE INTO {table} (branch, at) SELECT '{birth}', at FROM {table} \
              WHERE {} ORDER BY at LIMIT 1; \
-             INSERT IGNORE INTO {table} (branch) VALUES ('{birth}'), ('{start}'); \
-             DELETE FROM {table} WHERE {} AND branch <> '{start}'",
+             INSERT IGNORE INTO {table} (branch) VALUES ('{birth}'); \
+             SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION; \
+             DELETE FROM {table} WHERE {} AND branch <> '{start}'; \
+             INSERT IGNORE INTO {table} (branch) VALUES ('{start}'); \
+             COMMIT AND NO CHAIN NO RELEASE",
             self.is_ours(),
             self.is_start()
         );
@@ -167,7 +172,7 @@ impl Marker {
         Ok(was_used && !starts.iter().any(is_known))
     }
 
-    /// The starts that have a row: one, but for a moment.
+    /// The starts that have a row: one, or several that began at the same moment.
     async fn starts(&self, session: &mut Session) -> Result<Vec<String>, Stopped> {
         let prefix = format!("start_{}_", self.cluster);
         let names = self.select(session, &self.is_start()).await?.unwrap_or_default();

@@ -15,7 +15,7 @@ use xtask::{
 };
 
 use super::bed::{Mysql, bed};
-use crate::conformance::{self, Bed, START, ask, branch, until_known, work, yes};
+use crate::conformance::{self, Bed, START, ask, branch, commit_work, until_known, work, yes};
 
 const AMPLE: Duration = Duration::from_secs(30);
 
@@ -264,6 +264,20 @@ async fn a_later_start_is_found() {
     let Some(bed) = bed("a_later_start_is_found").await else { return };
     let open = |start| bed.open(|settings| settings.start = start);
     conformance::a_later_start_is_found(&bed, open).await;
+}
+
+#[tokio::test]
+async fn starts_that_work_side_by_side_leave_a_row() {
+    let Some(bed) = bed("starts_that_work_side_by_side_leave_a_row").await else { return };
+    bed.participant(2).check().await;
+    let count =
+        format!("SELECT COUNT(*) FROM {}.handfast_marker WHERE branch LIKE 'start%'", bed.db);
+    for round in 0..10 {
+        let starts = [1, 2].map(|at| bed.open(|settings| settings.start.number = 2 * round + at));
+        let commit = |at: usize| commit_work(&*starts[at], &bed, work([bed.add(1, 1)]));
+        assert_eq!(tokio::join!(commit(0), commit(1)), (Ok(()), Ok(())));
+        assert_ne!(bed.number(&count).await, Some(0), "round {round}");
+    }
 }
 
 /// One adapter of a cluster has the server. It keeps the claim by asking, and loses it when it is
