@@ -51,7 +51,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
         && new DirectFieldAccessor(lazy).getPropertyValue("readOnlyDataSource") != null) {
       return new ReplicaChooser(beans.getBean(HandfastTransactionManager.class), lazy);
     } else if (bean instanceof DataSourceTransactionManager other
-        && ManagedDataSource.isBehind(other.getDataSource())) {
+        && ManagedDataSource.wrappedBy(other.getDataSource()) != null) {
       throw secondManager(name);
     }
     return bean;
@@ -85,7 +85,8 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
 
   private ManagedDataSource managed(String property, String name) {
     Object bean = beans.containsBean(name) ? beans.getBean(name) : null;
-    ManagedDataSource managed = bean instanceof DataSource s ? ManagedDataSource.behind(s) : null;
+    ManagedDataSource managed =
+        bean instanceof DataSource s ? ManagedDataSource.wrappedBy(s) : null;
     if (managed == null) {
       throw new IllegalStateException(
           "`handfast."

@@ -8,6 +8,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
+import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /**
  * Takes the place of a DataSource bean, and gives out the connection of the thread's transaction.
@@ -45,6 +46,36 @@ final class ManagedDataSource extends DelegatingDataSource
     return behind(source) != null;
   }
 
+  /** As {@link #behind}, but it also asks wrappers that are not Spring's, such as a logger. */
+  static ManagedDataSource wrappedBy(DataSource source) {
+    if (source instanceof DelegatingDataSource outer && !(outer instanceof ManagedDataSource)) {
+      return wrappedBy(outer.getTargetDataSource());
+    } else if (source == null || source instanceof AbstractRoutingDataSource) {
+      // A router would respond for one of its targets.
+      return null;
+    }
+    try {
+      return source.isWrapperFor(ManagedDataSource.class)
+          ? source.unwrap(ManagedDataSource.class)
+          : null;
+    } catch (SQLException | RuntimeException e) {
+      return null;
+    }
+  }
+
+  /**
+   * Takes a connection from the pool. That may be a router or a logger in front of another managed
+   * DataSource, which must not make the same connection a part of the transaction a second time.
+   */
+  <T> T borrow(PoolWaits.Borrowing<T> borrowing) throws SQLException {
+    var scope = manager.swap(null);
+    try {
+      return borrowing.run();
+    } finally {
+      manager.swap(scope);
+    }
+  }
+
   String beanName() {
     return beanName;
   }
@@ -68,7 +99,7 @@ final class ManagedDataSource extends DelegatingDataSource
   public Connection getConnection() throws SQLException {
     ManagedTransaction transaction = manager.active();
     return transaction == null || transaction.isSuspendedFor(this)
-        ? pool().getConnection()
+        ? borrow(pool()::getConnection)
         : transaction.connection(this);
   }
 

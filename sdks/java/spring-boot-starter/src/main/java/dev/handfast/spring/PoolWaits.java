@@ -22,7 +22,7 @@ final class PoolWaits {
   <T> T time(ManagedDataSource source, Borrowing<T> borrowing) throws SQLException {
     long startNanos = System.nanoTime();
     try {
-      return borrowing.run();
+      return source.borrow(borrowing);
     } catch (SQLException e) {
       long millis = millisSince(startNanos);
       if (millis < NOTABLE_MILLIS) {
