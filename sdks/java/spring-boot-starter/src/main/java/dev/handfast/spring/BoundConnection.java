@@ -2,6 +2,7 @@ package dev.handfast.spring;
 
 import java.sql.SQLException;
 import javax.sql.DataSource;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.jdbc.CannotGetJdbcConnectionException;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -17,23 +18,34 @@ final class BoundConnection implements ThreadResource {
   private final DataSource source;
   private final ManagedTransaction transaction;
 
+  /** The plain connection of a callback after the last commit, or null. */
+  private final Object earlier;
+
   /** What to put back on the thread, which may be a private manager's holder; or null. */
   private Object unbound;
 
   BoundConnection(DataSource source, ManagedTransaction transaction) {
-    if (TransactionSynchronizationManager.hasResource(source)) {
+    earlier = TransactionSynchronizationManager.getResource(source);
+    if (earlier != null && isInTransaction(earlier)) {
       throw new IllegalTransactionStateException(
           "Another transaction manager has a transaction on this DataSource, which a "
               + "@Transactional method cannot join: give its code the bean `transactionManager`");
     }
     this.source = source;
     this.transaction = transaction;
-    var holder = new ActiveHolder(source);
+    TransactionSynchronizationManager.unbindResourceIfPossible(source);
+    var holder = new ActiveHolder(source, transaction);
     transaction.applyTimeout(holder);
     transaction.noteBound(source);
     unbound = holder;
     bind();
     transaction.whenEnded(this::unbind);
+  }
+
+  private static boolean isInTransaction(Object holder) {
+    return holder instanceof ActiveHolder
+        || Boolean.TRUE.equals(
+            new DirectFieldAccessor(holder).getPropertyValue("transactionActive"));
   }
 
   @Override
@@ -54,12 +66,16 @@ final class BoundConnection implements ThreadResource {
   @Override
   public void release() {
     unbind();
+    if (earlier != null && !TransactionSynchronizationManager.hasResource(source)) {
+      TransactionSynchronizationManager.bindResource(source, earlier);
+    }
   }
 
   private static final class ActiveHolder extends ConnectionHolder {
-    ActiveHolder(DataSource source) {
+    ActiveHolder(DataSource source, ManagedTransaction transaction) {
       super(
           () -> {
+            transaction.resources().forEach(resource -> resource.beforeJdbc(source));
             try {
               return source.getConnection();
             } catch (SQLException e) {

@@ -8,6 +8,8 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import org.hibernate.FlushMode;
 import org.hibernate.SessionEventListener;
+import org.hibernate.engine.jdbc.spi.JdbcCoordinator;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
@@ -25,6 +27,9 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * before the last flush.
  */
 final class BoundEntityManager implements ThreadResource {
+  // Hibernate rounds down, and the node's deadline should come first, because it says more.
+  private static final long STATEMENT_GRACE_SECONDS = 2;
+
   private final EntityManagerFactory factory;
   private final JpaDialect dialect;
   private final ManagedTransaction transaction;
@@ -43,7 +48,8 @@ final class BoundEntityManager implements ThreadResource {
   /** The flush mode from before the changes were held, or null. */
   private FlushMode heldMode;
 
-  BoundEntityManager(EntityManagerFactory factory, ManagedTransaction transaction) {
+  BoundEntityManager(
+      EntityManagerFactory factory, ManagedDataSource source, ManagedTransaction transaction) {
     var info = (EntityManagerFactoryInfo) factory;
     this.factory = factory;
     this.dialect = info.getJpaDialect();
@@ -58,6 +64,7 @@ final class BoundEntityManager implements ThreadResource {
       throw new CannotCreateTransactionException(
           "The persistence unit `" + info.getPersistenceUnitName() + "` needs the type JTA");
     }
+    prepareConnection(source);
     session.addEventListeners(new Counter(statements, flushes, isUsedSinceFlush));
     boolean isReadOnly = transaction.branches().isReadOnly();
     dialectState = dialect.prepareTransaction(entities, isReadOnly, null);
@@ -76,6 +83,31 @@ final class BoundEntityManager implements ThreadResource {
     transaction.applyTimeout(holder);
     TransactionSynchronizationManager.unbindResourceIfPossible(factory);
     bind();
+  }
+
+  private void prepareConnection(ManagedDataSource source) {
+    JdbcCoordinator jdbc = session.getJdbcCoordinator();
+    Branches branches = transaction.branches();
+    if (!isOwn && !branches.isReadOnly() && !branches.isCalledMethod()) {
+      // A result that is still open has kept a connection that commits each statement.
+      jdbc.getLogicalConnection().afterTransaction();
+    }
+    if (transaction.hasTimeout()) {
+      // Spring limits only queries, and not a flush or `find`.
+      long seconds = transaction.timeoutSeconds() + STATEMENT_GRACE_SECONDS;
+      jdbc.setTransactionTimeOut((int) Math.min(seconds, Integer.MAX_VALUE));
+    }
+    if (session.getTenantIdentifierValue() != null && choosesConnections(session.getFactory())) {
+      var connection = new SessionConnection(session, transaction, source);
+      session.addEventListeners(connection);
+      transaction.add(connection);
+    }
+  }
+
+  /** Tenants that differ only by a column share the DataSource's connections as they are. */
+  private static boolean choosesConnections(SessionFactoryImplementor unit) {
+    return unit.getSessionFactoryOptions().isMultiTenancyEnabled()
+        || unit.getProperties().containsKey("hibernate.multi_tenant.schema_mapper");
   }
 
   @Override

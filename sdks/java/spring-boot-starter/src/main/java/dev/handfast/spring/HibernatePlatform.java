@@ -19,10 +19,22 @@ import org.springframework.transaction.TransactionDefinition;
  */
 @SuppressWarnings("serial") // Hibernate's services are Serializable, but are never serialized.
 final class HibernatePlatform implements JtaPlatform, TransactionManager {
-  private final HandfastTransactionManager manager;
+  static final String SETTING = "hibernate.transaction.jta.platform";
 
-  HibernatePlatform(HandfastTransactionManager manager) {
+  private final HandfastTransactionManager manager;
+  private final ManagedDataSource source;
+
+  HibernatePlatform(HandfastTransactionManager manager, ManagedDataSource source) {
     this.manager = manager;
+    this.source = source;
+  }
+
+  HandfastTransactionManager manager() {
+    return manager;
+  }
+
+  ManagedDataSource source() {
+    return source;
   }
 
   @Override

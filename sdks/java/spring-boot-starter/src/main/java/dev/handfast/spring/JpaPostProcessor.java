@@ -21,10 +21,11 @@ final class JpaPostProcessor implements BeanPostProcessor {
   @Override
   public Object postProcessBeforeInitialization(Object bean, String name) {
     if (bean instanceof LocalContainerEntityManagerFactoryBean unit
-        && ManagedDataSource.isBehind(unit.getDataSource())) {
+        && ManagedDataSource.wrappedBy(unit.getDataSource()) != null) {
       unit.setJtaDataSource(unit.getDataSource());
       Map<String, Object> settings = unit.getJpaPropertyMap();
-      settings.put("hibernate.transaction.jta.platform", new HibernatePlatform(manager.get()));
+      var source = ManagedDataSource.wrappedBy(unit.getDataSource());
+      settings.put(HibernatePlatform.SETTING, new HibernatePlatform(manager.get(), source));
       // A connection that is held from before the transaction would commit by itself.
       settings.put(
           "hibernate.connection.handling_mode", "DELAYED_ACQUISITION_AND_RELEASE_AFTER_STATEMENT");
@@ -35,19 +36,20 @@ final class JpaPostProcessor implements BeanPostProcessor {
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
     if (bean instanceof LocalContainerEntityManagerFactoryBean unit
-        && ManagedDataSource.isBehind(unit.getDataSource())) {
+        && ManagedDataSource.wrappedBy(unit.getDataSource()) != null) {
       EntityManagerFactory factory = unit.getObject();
       if (isCalledService && hasSharedCache(factory)) {
         throw new IllegalStateException(
             "`handfast.join.paths` does not go with Hibernate's second-level cache: "
                 + "a called service does not learn the outcome, so the cache would be stale");
       }
-      manager.get().manage(transaction -> new BoundEntityManager(factory, transaction));
+      var source = ManagedDataSource.wrappedBy(unit.getDataSource());
+      manager.get().manage(transaction -> new BoundEntityManager(factory, source, transaction));
     } else if (bean instanceof LocalContainerEntityManagerFactoryBean unit) {
       EntityManagerFactory factory = unit.getObject();
       manager.get().manage(transaction -> new IgnoredEntityManager(factory, transaction));
     } else if (bean instanceof JpaTransactionManager other
-        && ManagedDataSource.isBehind(other.getDataSource())) {
+        && ManagedDataSource.wrappedBy(other.getDataSource()) != null) {
       throw DataSourcePostProcessor.secondManager(name);
     }
     return bean;

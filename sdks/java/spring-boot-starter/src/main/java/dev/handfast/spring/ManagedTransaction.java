@@ -37,6 +37,7 @@ final class ManagedTransaction {
   private final long createdNanos = System.nanoTime();
   private int timeoutSeconds;
   private long beganNanos = createdNanos;
+  private long connectionRequests;
   private OutermostMethods methods;
   private boolean isRollbackOnly;
   private Throwable failure;
@@ -144,7 +145,13 @@ final class ManagedTransaction {
     resources.forEach(resource -> quietly(resource::release));
   }
 
+  /** Returns how often the transaction has been asked for a connection. */
+  long connectionRequests() {
+    return connectionRequests;
+  }
+
   Connection connection(ManagedDataSource source) throws SQLException {
+    connectionRequests++;
     if (outcome != null) {
       throw new SQLException("The transaction has ended");
     }
@@ -204,8 +211,12 @@ final class ManagedTransaction {
     timeLeft();
   }
 
+  int timeoutSeconds() {
+    return timeoutSeconds;
+  }
+
   /** As in JTA, a timeout of 0 means the default. */
-  private boolean hasTimeout() {
+  boolean hasTimeout() {
     return timeoutSeconds != TransactionDefinition.TIMEOUT_DEFAULT && timeoutSeconds != 0;
   }
 
@@ -290,6 +301,7 @@ final class ManagedTransaction {
         listeners.get(at).beforeCommit();
       }
       flushUnitsUsedByListeners();
+      resources.forEach(ThreadResource::releaseConnection);
     } catch (RuntimeException e) {
       throw translateAtCommit(e);
     }
@@ -352,6 +364,7 @@ final class ManagedTransaction {
     }
     Outcome known = Outcome.UNKNOWN;
     try {
+      resources.forEach(ManagedTransaction::releaseBeforeRollback);
       aborted = branches.rollBack(failure == null ? branches.cutOff() : failure);
       known = Outcome.ROLLED_BACK;
       // A block throws this very exception, whose message is fixed.
@@ -364,6 +377,15 @@ final class ManagedTransaction {
       }
     } finally {
       end(known);
+    }
+  }
+
+  private static void releaseBeforeRollback(ThreadResource resource) {
+    try {
+      resource.releaseConnection();
+    } catch (RuntimeException e) {
+      // After an error, PostgreSQL takes no statement, and its rollback restores the schema.
+      LOG.debug("A connection was not given back before the rollback", e);
     }
   }
 

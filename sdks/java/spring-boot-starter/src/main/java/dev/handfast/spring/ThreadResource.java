@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import javax.sql.DataSource;
 import org.springframework.transaction.support.TransactionSynchronization;
 
 /** Something that Spring finds on the thread during a transaction, such as an EntityManager. */
@@ -12,6 +13,12 @@ interface ThreadResource {
   default TransactionSynchronization synchronization() {
     return null;
   }
+
+  /** Is called before JdbcTemplate or the like gets the transaction's connection. */
+  default void beforeJdbc(DataSource source) {}
+
+  /** Gives its connection back after the last flush, while that still takes statements. */
+  default void releaseConnection() {}
 
   /** Sends pending changes to the database. */
   default void flush() {}

@@ -3,6 +3,7 @@ package dev.handfast.spring.shop;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;
 
 import dev.handfast.spring.shop.Methods.Work;
 import dev.handfast.spring.stock.Entry;
@@ -222,6 +223,41 @@ class JpaTest extends ShopTestBase {
         };
     post("/work");
     assertBooks(100, 9);
+  }
+
+  @Test
+  void openInViewRollsBackAfterAStreamWasLeftOpen() {
+    routes.work =
+        () -> {
+          ledgerEntities.createQuery("FROM Account", Account.class).getResultStream().findFirst();
+          rolledBack(
+              () -> {
+                debit();
+                accounts.flush();
+              });
+        };
+    post("/work");
+    assertBooks(100, 10);
+  }
+
+  @Test
+  void theTimeoutEndsAFlushThatWaitsForARow() throws Exception {
+    in.required(
+        () -> {
+          debitBySql();
+          // On a slow machine, the time is over before the flush.
+          assertThrows(
+              RuntimeException.class,
+              () ->
+                  Trial.run(
+                      transactions,
+                      options -> {
+                        options.setPropagationBehavior(PROPAGATION_REQUIRES_NEW);
+                        options.setTimeout(1);
+                      },
+                      this::debit));
+        });
+    assertBooks(70, 10);
   }
 
   @Test

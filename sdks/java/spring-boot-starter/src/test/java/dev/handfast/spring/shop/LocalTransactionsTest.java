@@ -25,7 +25,7 @@ import org.springframework.transaction.UnexpectedRollbackException;
 
 /** A transaction is local until its second participant appears. */
 class LocalTransactionsTest extends ShopTestBase {
-  private static AnnotationConfigApplicationContext start(
+  static AnnotationConfigApplicationContext start(
       Map<String, Object> properties, Consumer<AnnotationConfigApplicationContext> addBeans) {
     var context = new AnnotationConfigApplicationContext();
     context

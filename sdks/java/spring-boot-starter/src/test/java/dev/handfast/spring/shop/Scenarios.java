@@ -13,11 +13,14 @@ import dev.handfast.spring.clinic.Owner;
 import dev.handfast.spring.shop.Methods.Work;
 import dev.handfast.spring.stock.Entry;
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.util.List;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.hibernate.SessionFactory;
+import org.hibernate.SharedSessionContract;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
@@ -72,6 +75,59 @@ final class Scenarios {
 
   private Work failingVisit(int number) {
     return ShopTestBase.thenFail(() -> trial.visit(number));
+  }
+
+  private SessionFactory sessions() {
+    return clinic
+        .beans
+        .getBean("entityManagerFactory", EntityManagerFactory.class)
+        .unwrap(SessionFactory.class);
+  }
+
+  private void visitIn(SharedSessionContract session, int number) {
+    String insert = "INSERT INTO visit VALUES ('%s', %d)".formatted(trial.id, number);
+    session.createNativeMutationQuery(insert).executeUpdate();
+  }
+
+  public void aSessionsOwnTransactionTakesInNoOtherWork() throws Exception {
+    try (var session = sessions().openSession()) {
+      session.getTransaction().setTimeout(100);
+      session.beginTransaction();
+      trial.visit(1);
+      sessions().inTransaction(other -> visitIn(other, 2));
+      write(() -> visitIn(session, 3));
+      session.getTransaction().rollback();
+    }
+  }
+
+  public void aSessionClosesWithoutEndingItsTransaction() {
+    try (var session = sessions().openStatelessSession()) {
+      session.beginTransaction();
+      visitIn(session, 1);
+    }
+    trial.visit(2);
+  }
+
+  public void anEarlyListenerWritesAfterACallbackHasUsedJdbc() throws Exception {
+    var callback =
+        new TransactionSynchronization() {
+          @Override
+          public int getOrder() {
+            return 1;
+          }
+
+          @Override
+          public void afterCommit() {
+            trial.seen.add(trial.visits(clinic.sql));
+          }
+
+          @Override
+          public void afterCompletion(int status) {
+            trial.attempt(
+                () -> with(clinic.manager, PROPAGATION_REQUIRES_NEW, () -> trial.visit(1)));
+          }
+        };
+    write(() -> TransactionSynchronizationManager.registerSynchronization(callback));
   }
 
   public void aListenersLateChangeIsNotStored() throws Exception {
