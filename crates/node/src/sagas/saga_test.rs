@@ -34,7 +34,7 @@ use crate::{
     config::{BranchContent, Config},
     coordinator::{
         Begin,
-        checks::{Rules, Trace, check_times},
+        checks::{Rules, Trace, check_bodies, check_times},
         runs_function,
     },
     events::EVENTS,
@@ -80,7 +80,7 @@ impl SagaTest {
         Ok(Self { rules, needed, services: services.collect(), definition, schema, start_ms })
     }
 
-    /// Applies the rules for responses that these settings give their resources.
+    /// Applies the rules for responses and the `Content-Type` of the resources in these settings.
     pub fn with_settings(mut self, config: &Config) -> Self {
         let resources = config.resources(&cluster(), Start::default());
         self.services.extend(resources.iter().map(|it| (it.name.clone(), it.into())));
@@ -128,6 +128,7 @@ impl SagaTest {
         let begin = self.rules.begin(request, &Trace::default(), self.start_ms);
         let begin = begin.and_then(|begin| check_times(&begin, self.start_ms).map(|()| begin));
         let mut begin = begin.map_err(|problem| problem.line())?;
+        check_bodies(&begin, |name| self.content_type_of(name)).map_err(|it| it.line())?;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{}@{}", self.definition.name, self.definition.version));
         }

@@ -106,7 +106,9 @@ impl<'a> Run<'a> {
     pub(super) fn filled(&self, wanted: &WantedCall) -> Result<Call, Reply> {
         let (branch, verb) = (wanted.target.0, wanted.verb);
         let not_made = |missing| unfilled(verb, wanted.filling.is_polled(branch), missing);
-        let call = wanted.filling.call(verb, branch, false).map_err(not_made)?;
+        let content_type = self.test.content_type_of(&self.branch(branch).resource);
+        let call = wanted.filling.call_with_type(verb, branch, false, content_type.as_deref());
+        let call = call.map_err(not_made)?;
         match calls_service(self.branch(branch)).then(|| check_sendable(verb, &call)) {
             Some(Err(Reply::Refused(unsendable))) => Err(not_made(unsendable)),
             Some(Err(reply)) => Err(reply),
@@ -175,7 +177,7 @@ impl<'a> Run<'a> {
             return;
         };
         let (input, outputs) = new.values();
-        let checked = new.check_users(|_| None).and_then(|users| {
+        let checked = new.check_users(|name| self.test.content_type_of(name)).and_then(|users| {
             for (at, planned) in users {
                 for message in messages_of(&planned.work) {
                     template::foresee(message, input, outputs).map_err(|why| {

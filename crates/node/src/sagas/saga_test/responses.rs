@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    GID, cluster,
+    GID, SagaTest, cluster,
     run::RUN,
     search::{FreeField, fields_read, literals, search, value_at},
 };
@@ -26,11 +26,14 @@ pub(super) struct ServiceSettings {
     /// No request is sent there. A `Location` must lie below it.
     pub(super) address: Uri,
     rules: Responses,
+    /// The `Content-Type` among its headers.
+    content_type: Option<String>,
 }
 
 impl Default for ServiceSettings {
     fn default() -> Self {
-        Self { address: Uri::from_static("http://service.invalid"), rules: Responses::default() }
+        let address = Uri::from_static("http://service.invalid");
+        Self { address, rules: Responses::default(), content_type: None }
     }
 }
 
@@ -38,7 +41,17 @@ impl From<&Settings> for ServiceSettings {
     fn from(settings: &Settings) -> Self {
         let address = settings.url.strip_prefix("service+").and_then(|url| url.parse().ok());
         let address = address.unwrap_or(Self::default().address);
-        Self { address, rules: settings.service.responses.clone() }
+        let mut headers = settings.service.headers.iter();
+        let content_type = headers.rfind(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+        let content_type = content_type.map(|(_, value)| value.clone());
+        Self { address, rules: settings.service.responses.clone(), content_type }
+    }
+}
+
+impl SagaTest {
+    /// The `Content-Type` that the settings give a resource.
+    pub(super) fn content_type_of(&self, resource: &str) -> Option<String> {
+        self.services.get(resource)?.content_type.clone()
     }
 }
 
