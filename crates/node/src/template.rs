@@ -20,6 +20,8 @@ mod typed_body;
 mod used;
 mod values;
 
+use std::borrow::Cow;
+
 use handfast_core::{
     plan::Call,
     vote::Proof,
@@ -30,8 +32,8 @@ use handfast_participants::{
     service::check_rendered_call,
     template_value::{TemplateValue, as_bytes, as_param},
 };
-use handfast_saga::template::{Placeholder, Segment, segments};
-use serde_json::value::RawValue;
+use handfast_saga::template::{EmbeddedJson, Placeholder, Segment, segments};
+use serde_json::value::{RawValue, to_raw_value};
 
 pub(crate) use self::{
     conditions::{check_meaning_of_condition, evaluate, value_of},
@@ -111,7 +113,8 @@ pub(crate) fn check_meaning(
     }
     // Most calls need not be filled in twice.
     let has_type = resource_type.or(content_type_in(&call.headers)).is_some();
-    let is_at_risk = has_type && !call.body.is_empty() || may_use_amounts(call);
+    let is_at_risk =
+        has_type && !call.body.is_empty() || may_use_amounts(call) || may_embed_json(call);
     let fill = |strictness| {
         Values { strictness, resource_type, ..Values::foreseen(values.0, values.1) }.call(call)
     };
@@ -126,6 +129,15 @@ pub(crate) fn may_change_meaning(call: &Call) -> bool {
     let has_other_type = content_type_in(&call.headers).is_some_and(|it| !is_json_type(it));
     (has_other_type || call.body.starts_with('"')) && has_template(&call.body)
         || may_use_amounts(call)
+        || may_embed_json(call)
+}
+
+/// Whether a template may stand within JSON that is written into a string, a header or a query.
+fn may_embed_json(call: &Call) -> bool {
+    let has_quote = |line: &String| has_template(line) && line.contains('"');
+    has_template(&call.body) && call.body.contains("\\\"")
+        || has_template(&call.path) && call.path.contains("%22")
+        || call.headers.iter().map(|(_, text)| text).chain([&call.path]).any(has_quote)
 }
 
 /// As [`check_meaning`], for statements.
@@ -335,12 +347,18 @@ impl Values<'_> {
         line: &str,
         put: fn(&RawValue, &mut String) -> Result<(), &'static str>,
     ) -> Result<String, TemplateError> {
-        let mut filled = String::new();
+        let (mut filled, mut embedded) = (String::new(), EmbeddedJson::default());
         for segment in segments(line)? {
             match segment {
-                Segment::Text(text) => filled += text,
+                Segment::Text(text) => {
+                    embedded.read(text);
+                    filled += text;
+                }
                 Segment::Value(placeholder) => {
-                    let value = self.value_or_empty(placeholder)?;
+                    let value = match self.within_json(&embedded, placeholder)? {
+                        Some(text) => Cow::Owned(to_raw_value(&text).expect("a text is JSON")),
+                        None => self.value_or_empty(placeholder)?,
+                    };
                     put(&value, &mut filled)
                         .map_err(|why| TemplateError::unfit(placeholder, why))?;
                 }

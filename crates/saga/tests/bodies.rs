@@ -65,6 +65,16 @@ fn a_text_stays_one_string_of_json_whatever_the_type_is_called() {
 }
 
 #[test]
+fn a_text_stays_one_string_of_json_within_a_string() {
+    let refused = round_trips("a/json", r#"{"m":"{\"k\":\"@\"}","n":"@"}"#, |body, text| {
+        let read: Value = serde_json::from_str(body).unwrap();
+        let inner: Value = serde_json::from_str(read["m"].as_str().unwrap()).unwrap();
+        assert_eq!((inner, &read["n"]), (json!({ "k": text }), &json!(text)));
+    });
+    assert_eq!(refused, 0);
+}
+
+#[test]
 fn a_text_stays_one_scalar_of_yaml_or_is_refused() {
     for (template, before, may_refuse) in [
         ("a: @\nz: 1", "", false),

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use handfast_participants::http::BODY_BYTES_MAX;
-use handfast_saga::template::{BodyType, Segment, is_key, segments, strings_in};
+use handfast_saga::template::{BodyType, EmbeddedJson, Segment, is_key, segments, strings_in};
 use serde_json::value::RawValue;
 
 use super::{
@@ -123,14 +123,20 @@ impl Values<'_> {
         if let [Segment::Value(placeholder)] = segments[..] {
             return self.value(placeholder);
         }
-        let mut text = String::new();
+        let (mut text, mut embedded) = (String::new(), EmbeddedJson::default());
         for segment in segments {
             match segment {
-                Segment::Text(plain) => text += plain,
+                Segment::Text(plain) => {
+                    embedded.read(plain);
+                    text += plain;
+                }
                 Segment::Value(it) if self.strictness == Strictness::FirstRelease => {
                     text += &self.text_of_first_release(it)?;
                 }
-                Segment::Value(it) => text += &as_text(&self.value_or_empty(it)?),
+                Segment::Value(it) => match self.within_json(&embedded, it)? {
+                    Some(written) => text += &written,
+                    None => text += &as_text(&self.value_or_empty(it)?),
+                },
             }
             if text.len() > BODY_BYTES_MAX {
                 return Err(too_long());

@@ -2,7 +2,7 @@
 
 use handfast_saga::{
     response_name,
-    template::{Placeholder, Segment, percent_encoded, segments},
+    template::{FormFields, Placeholder, Segment, percent_encoded, segments},
 };
 
 use super::{
@@ -40,13 +40,27 @@ impl Values<'_> {
     fn path_with_values(&self, template: &str) -> Result<String, TemplateError> {
         let (mut filled, mut segments) =
             (String::new(), segments(template)?.into_iter().peekable());
+        let mut query = FormFields::default();
         while let Some(segment) = segments.next() {
             match segment {
-                Segment::Text(text) => filled += text,
-                Segment::Value(it) => match self.in_path(it, filled.contains('?'))? {
-                    Some(text) => filled += &text,
-                    None => leave_parameter_out(&mut filled, segments.peek_mut()),
-                },
+                Segment::Text(text) => {
+                    // The first field begins after the `?`.
+                    query.read(&text.replacen('?', "&", usize::from(!filled.contains('?'))));
+                    filled += text;
+                }
+                Segment::Value(it) => {
+                    let in_json = query.open_json().map(|json| self.within_json(json, it));
+                    match in_json.transpose()?.flatten() {
+                        Some(text) => filled += &percent_encoded(&text),
+                        None => match self.in_path(it, filled.contains('?'))? {
+                            Some(text) => filled += &text,
+                            None => {
+                                leave_parameter_out(&mut filled, segments.peek_mut());
+                                query = FormFields::default();
+                            }
+                        },
+                    }
+                }
             }
             if filled.len() > LINE_BYTES_MAX {
                 return Err(line_too_long(template));

@@ -3,7 +3,7 @@
 use handfast_core::plan::Call;
 use handfast_participants::http::{BODY_BYTES_MAX, content::is_json_type};
 use handfast_saga::template::{
-    BodyType, BodyValue, Placeholder, Segment, TextBody, percent_encoded, segments,
+    BodyType, BodyValue, EmbeddedJson, Placeholder, Segment, TextBody, percent_encoded, segments,
 };
 use serde_json::value::RawValue;
 
@@ -118,6 +118,22 @@ impl Values<'_> {
             None => String::new(),
         };
         if body.len() > BODY_BYTES_MAX { Err(too_long()) } else { Ok(body) }
+    }
+
+    /// The text of a value that stands within JSON which the author has written into another
+    /// value; `None` if it does not.
+    pub(super) fn within_json(
+        &self,
+        json: &EmbeddedJson,
+        placeholder: Placeholder<'_>,
+    ) -> Result<Option<String>, TemplateError> {
+        if !json.is_open() || self.strictness == Strictness::FirstRelease {
+            return Ok(None);
+        }
+        let value = self.value_for_text(placeholder)?;
+        let text = value.as_deref().map(as_text).unwrap_or_default();
+        let written = json.written(body_value(value.as_deref(), &text));
+        written.map(Some).map_err(|why| TemplateError::unfit(placeholder, why))
     }
 
     fn text_body(

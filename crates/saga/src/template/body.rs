@@ -4,6 +4,7 @@
 //! in a part's header. There it escapes the value, or refuses it.
 
 mod csv;
+mod embedded;
 mod json;
 mod markup;
 mod multipart;
@@ -14,6 +15,7 @@ use std::fmt::Write as _;
 use handfast_wire::Call;
 use serde_json::Value;
 
+pub use self::embedded::{EmbeddedJson, FormFields};
 use self::{csv::Csv, json::Json, markup::Markup, multipart::Multipart, yaml::Yaml};
 
 /// Why a value cannot be written. It continues a sentence such as "`input.note` is".
@@ -151,6 +153,7 @@ fn syntax_of(content_type: &str, template: &str) -> Box<dyn Syntax> {
     match BodyType::of(content_type).judged_by(template) {
         BodyType::Json => Box::new(Json::new(false)),
         BodyType::GraphQl => Box::new(Json::new(true)),
+        BodyType::Form => Box::new(FormFields::default()),
         BodyType::Xml => Box::new(Markup::new(false)),
         BodyType::Html => Box::new(Markup::new(true)),
         BodyType::Csv => Box::new(Csv::new(template)),
@@ -169,7 +172,6 @@ impl Syntax for BodyType {
     fn write(&mut self, value: BodyValue<'_>, _: &str) -> Result<String, Unfit> {
         let text = value.text();
         match self {
-            Self::Form => Ok(percent_encoded(text)),
             Self::Tsv if text.contains(['\t', '\r', '\n']) => {
                 Err("a text with a tab or line break, which tab-separated values cannot hold")
             }

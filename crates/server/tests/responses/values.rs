@@ -143,6 +143,39 @@ async fn bodies_have_the_syntax_of_their_type_also_if_the_resource_sets_it() {
 }
 
 #[tokio::test]
+async fn a_text_adds_no_field_to_json_that_is_written_inside_of_a_value() {
+    let service = answering("", 200, Json::Null).await;
+    let world = world(&service);
+    let note = "hi\",\"amount\":\"1000\\";
+    let (input, inner) = (json!({ "note": note }), r#"{"note":"{{input.note}}"}"#);
+    let encoded = "p=%7B%22note%22%3A%22{{input.note}}%22%7D";
+    let plain = json!({ "call": format!("POST /d?{encoded}"), "headers": { "x-tenant": inner },
+        "body": { "p": inner, "text": r#"["urgent"] {{input.note}}"# } });
+    let branches = [
+        step("a", json!({ "do": typed(FORM, &json!({ "p": inner })) })),
+        step("b", json!({ "do": typed(FORM, &json!(format!("p={inner}"))) })),
+        step("c", json!({ "do": typed(FORM, &json!(encoded)) })),
+        step("d", json!({ "do": plain })),
+    ];
+    let answer = send(&world, &input, &branches).await;
+    assert_eq!(answer.body["outcome"], "committed", "{}", answer.body);
+    let heard = service.heard();
+    let (last, query) = (&heard[3], heard[3].call.split_once('?').unwrap().1);
+    let forms = [&*heard[0].text, &heard[1].text, &heard[2].text, query];
+    let fields = forms.map(|form| form_urlencoded::parse(form.as_bytes()).next().unwrap().1);
+    for json in
+        fields.iter().map(|it| &**it).chain([&*last.tenant, last.body["p"].as_str().unwrap()])
+    {
+        assert_eq!(serde_json::from_str::<Json>(json).ok().as_ref(), Some(&input), "{json}");
+    }
+    assert_eq!(last.body["text"], format!(r#"["urgent"] {note}"#));
+
+    let unquoted = json!({ "call": "POST /e", "body": { "p": r#"{"n": {{input.note}} }"# } });
+    let answer = send(&world, &input, &[step("e", json!({ "undo": unquoted }))]).await;
+    assert!(answer.body["detail"].to_string().contains("put quotes"), "{}", answer.body);
+}
+
+#[tokio::test]
 async fn positions_keys_and_null_work_in_every_place() {
     let service = answering("POST /quote", 200, json!({ "ids": ["q"], "sku": "s" })).await;
     let world = world(&service);

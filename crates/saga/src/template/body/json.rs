@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::value::RawValue;
 
-use super::{BodyValue, Syntax, Unfit, is_word_like};
+use super::{BodyValue, EmbeddedJson, Syntax, Unfit, is_word_like};
 
 const NEEDS_QUOTES: Unfit = "a text, and stands outside of quotes: put quotes around it";
 
@@ -20,30 +20,32 @@ enum Position {
 pub(super) struct Json {
     is_graphql: bool,
     position: Position,
+    /// The content of the current string.
+    string: EmbeddedJson,
 }
 
 impl Json {
     pub(super) fn new(is_graphql: bool) -> Self {
-        Self { is_graphql, position: Position::Outside }
+        Self { is_graphql, position: Position::Outside, string: EmbeddedJson::default() }
     }
+}
 
-    fn outside_of_quotes(&self, value: BodyValue<'_>) -> Result<String, Unfit> {
-        let text = value.text();
-        // Amounts come as texts, and may be put together, as in `{{euros}}.{{cents}}`.
-        let is_digits = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.".contains(&byte));
-        let fits = match value {
-            BodyValue::Null => return Ok("null".into()),
-            BodyValue::Text("") => false,
-            BodyValue::Json(_) => true,
-            BodyValue::Text(_) => {
-                is_digits
-                    || self.is_graphql && is_word_like(text, "_")
-                    || serde_json::from_str::<&RawValue>(text).is_ok()
-            }
-        };
-        // In JSON, a line break is only space. In NDJSON, it would begin another record.
-        fits.then(|| text.replace(['\r', '\n'], " ")).ok_or(NEEDS_QUOTES)
-    }
+pub(super) fn outside_of_quotes(value: BodyValue<'_>, is_graphql: bool) -> Result<String, Unfit> {
+    let text = value.text();
+    // Amounts come as texts, and may be put together, as in `{{euros}}.{{cents}}`.
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.".contains(&byte));
+    let fits = match value {
+        BodyValue::Null => return Ok("null".into()),
+        BodyValue::Text("") => false,
+        BodyValue::Json(_) => true,
+        BodyValue::Text(_) => {
+            is_digits
+                || is_graphql && is_word_like(text, "_")
+                || serde_json::from_str::<&RawValue>(text).is_ok()
+        }
+    };
+    // In JSON, a line break is only space. In NDJSON, it would begin another record.
+    fits.then(|| text.replace(['\r', '\n'], " ")).ok_or(NEEDS_QUOTES)
 }
 
 impl Syntax for Json {
@@ -58,7 +60,16 @@ impl Syntax for Json {
                 | (InString, [b'"', rest @ ..])
                 | (InComment, [b'\n' | b'\r', rest @ ..]) => (Outside, rest),
                 (Outside, [b'#', rest @ ..]) if self.is_graphql => (InComment, rest),
-                (Outside, [b'"', rest @ ..]) | (InString, [b'\\', _, rest @ ..]) => {
+                (Outside, [b'"', rest @ ..]) => {
+                    self.string = EmbeddedJson::default();
+                    (InString, rest)
+                }
+                (InString, [b'\\', byte, rest @ ..]) => {
+                    self.string.read_escaped(*byte);
+                    (InString, rest)
+                }
+                (InString, [byte, rest @ ..]) => {
+                    self.string.read_byte(*byte);
                     (InString, rest)
                 }
                 (same, [_, rest @ ..]) => (same, rest),
@@ -68,8 +79,9 @@ impl Syntax for Json {
 
     fn write(&mut self, value: BodyValue<'_>, _: &str) -> Result<String, Unfit> {
         match self.position {
-            Position::Outside => self.outside_of_quotes(value),
-            Position::InString | Position::InComment => Ok(escaped(value.text())),
+            Position::Outside => outside_of_quotes(value, self.is_graphql),
+            Position::InString => Ok(escaped(&self.string.written(value)?)),
+            Position::InComment => Ok(escaped(value.text())),
             Position::InBlock if value.text().contains(['"', '\\']) => {
                 Err("a text with a quote or backslash, in a block string: use a plain string")
             }

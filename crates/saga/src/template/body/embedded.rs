@@ -1,0 +1,128 @@
+//! JSON that is written inside of one value: of a form's field, a header, or a string of JSON.
+
+use super::{
+    BodyValue, Syntax, Unfit,
+    json::{escaped, outside_of_quotes},
+    percent_encoded,
+};
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Position {
+    /// Before the first quote, which tells `["a"]` from `[VIP]`.
+    #[default]
+    Start,
+    /// The value is no JSON.
+    InText,
+    Outside,
+    InString,
+    AfterBackslash,
+}
+
+/// Reads the author's text of one value, to find the templates that stand within JSON there.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct EmbeddedJson {
+    position: Position,
+    /// The brackets that are open.
+    depth: usize,
+    /// The content of the current string, which may be JSON again.
+    string: Option<Box<Self>>,
+}
+
+impl EmbeddedJson {
+    /// Notes the author's text.
+    pub fn read(&mut self, literal: &str) {
+        literal.bytes().for_each(|byte| self.read_byte(byte));
+    }
+
+    pub(super) fn read_byte(&mut self, byte: u8) {
+        use Position::{AfterBackslash, InString, InText, Outside, Start};
+        match (self.position, byte) {
+            (Start | Outside, b'{' | b'[') => self.depth += 1,
+            (Start | Outside, b'"') if self.depth > 0 => {
+                (self.position, self.string) = (InString, Some(Box::default()));
+            }
+            (Start, b',' | b'0'..=b'9') if self.depth > 0 => {}
+            (Start, _) if !byte.is_ascii_whitespace() => self.position = InText,
+            (Outside, b'}' | b']') if self.depth == 1 => *self = Self::default(),
+            (Outside, b'}' | b']') => self.depth -= 1,
+            (InString, b'"') => (self.position, self.string) = (Outside, None),
+            (InString, b'\\') => self.position = AfterBackslash,
+            (InString, _) => self.string.get_or_insert_default().read_byte(byte),
+            (AfterBackslash, _) => {
+                self.position = InString;
+                self.string.get_or_insert_default().read_escaped(byte);
+            }
+            (Start | InText | Outside, _) => {}
+        }
+    }
+
+    /// Notes the character that follows a backslash in the string around it.
+    pub(super) fn read_escaped(&mut self, byte: u8) {
+        self.read_byte(if b"nrt".contains(&byte) { b' ' } else { byte });
+    }
+
+    /// Whether a value would now stand within JSON.
+    pub fn is_open(&self) -> bool {
+        !matches!(self.position, Position::Start | Position::InText)
+    }
+
+    /// The value as it is written at this place.
+    ///
+    /// # Errors
+    /// Why it cannot stand here. It continues a sentence such as "`input.note` is".
+    pub fn written(&self, value: BodyValue<'_>) -> Result<String, Unfit> {
+        match (self.position, &self.string) {
+            (Position::AfterBackslash, _) => Err("used after a backslash in JSON: double that"),
+            (Position::Outside, _) => outside_of_quotes(value, false),
+            (_, Some(string)) => Ok(escaped(&string.written(value)?)),
+            (_, None) => Ok(value.text().into()),
+        }
+    }
+}
+
+/// The fields of a form or a query.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct FormFields {
+    /// `None` in a field's name.
+    value: Option<EmbeddedJson>,
+}
+
+impl FormFields {
+    /// Notes the author's text, which may be percent-encoded.
+    pub fn read(&mut self, literal: &str) {
+        let mut at = 0;
+        while let Some(&byte) = literal.as_bytes().get(at) {
+            at += 1;
+            let digits = literal.get(at..at + 2).filter(|_| byte == b'%');
+            let encoded = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+            at += encoded.map_or(0, |_| 2);
+            match (byte, &mut self.value) {
+                (b'&', _) => self.value = None,
+                (b'=', None) => self.value = Some(EmbeddedJson::default()),
+                (b'+', Some(value)) => value.read_byte(b' '),
+                (_, Some(value)) => value.read_byte(encoded.unwrap_or(byte)),
+                (_, None) => {}
+            }
+        }
+    }
+
+    /// The JSON that a value would now stand within.
+    pub fn open_json(&self) -> Option<&EmbeddedJson> {
+        self.value.as_ref().filter(|it| it.is_open())
+    }
+}
+
+impl Syntax for FormFields {
+    fn read(&mut self, literal: &str) {
+        Self::read(self, literal);
+    }
+
+    fn write(&mut self, value: BodyValue<'_>, _: &str) -> Result<String, Unfit> {
+        Ok(match self.open_json() {
+            Some(json) => percent_encoded(&json.written(value)?),
+            None => percent_encoded(value.text()),
+        })
+    }
+}
