@@ -47,11 +47,36 @@ fn amounts_that_are_texts_are_never_joined_or_unequal_in_silence() {
 }
 
 #[test]
+fn amounts_with_separators_or_a_currency_are_no_plain_texts() {
+    for (a, b) in [
+        ("1,000.00", "1000"),
+        ("1.000,5", "1 000,50"),
+        ("1'000", "1,000.0"),
+        ("1,00,000", "100000"),
+        ("-$10.50", "-10.5"),
+        ("10,50 €", "€10.5"),
+        ("10.50 EUR", "EUR 10.5"),
+    ] {
+        for operator in ["==", "<", "+"] {
+            let result = value(&format!("input.a {operator} input.b"), a, b);
+            assert!(result.is_err_and(|why| why.contains("double(")), "{a} {operator} {b}");
+        }
+    }
+    assert!(value("double(input.a)", "1,000.00", "").unwrap_err().contains("split(',').join()"));
+    let cured = value("double(input.a.split(',').join()) > 500", "1,000.00", "");
+    assert_eq!(cured.as_deref(), Ok("true"));
+}
+
+#[test]
 fn ids_differ_by_their_characters_and_texts_are_joined_on_purpose() {
     for (text, a, b, wanted) in [
         ("input.a == input.b", "007", "7", "false"),
         ("input.a == input.b", "+4930", "4930", "false"),
         ("input.a == input.b", "10.5", "10.6", "false"),
+        ("input.a == input.b", "10 EUR", "10 USD", "false"),
+        ("input.a == input.b", "INV 100", "100", "false"),
+        ("input.a < input.b", "1.2.3", "1.2.4", "true"),
+        ("input.a + ' 000'", "100", "", "\"100 000\""),
         ("input.a in ['1.1', '1.10']", "1.10", "", "true"),
         ("input.a + input.b", "2027", "01", "\"202701\""),
         ("input.a + input.b", "a", "5", "\"a5\""),

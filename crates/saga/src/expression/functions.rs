@@ -18,7 +18,7 @@ use super::{
     times::{self, duration, timestamp},
     value::{NOT_KEPT, Value, has_field},
 };
-use crate::number_text::{is_amount, is_same_amount};
+use crate::number_text::{is_amount, is_number, is_same_amount, is_written_amount};
 
 /// An operator or function. `a.f(b)` is the same as `f(a, b)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +143,8 @@ const ADDS_TEXTS: &str = "`+` has two numbers that are texts: add them with `dou
 const COMPARES_TEXTS: &str = "it compares two texts that are the same number, written differently: \
                               write `double(a) == double(b)`, or `string(a) == string(b)` for \
                               their characters";
+const NOT_A_NUMBER: &str = "a text is not a number; remove any currency and separators, as in \
+                            `double(a.split(',').join())` for `1,000.00`";
 
 /// The steps that an operation on times costs.
 const TIME_STEPS: usize = 64;
@@ -212,7 +214,7 @@ impl Function {
                 List(a.iter().chain(b.iter()).cloned().collect())
             }
             (Self::Add, [Text(a), Text(b)])
-                if is_amount(a) && is_amount(b) && !run.takes_amounts_as_texts =>
+                if is_written_amount(a) && is_written_amount(b) && !run.takes_amounts_as_texts =>
             {
                 return Err(failed(ADDS_TEXTS));
             }
@@ -258,7 +260,7 @@ impl Function {
             (Self::String, [text @ Text(_)]) => text.clone(),
             (Self::String, [Bool(truth)]) => truth.to_string().as_str().into(),
             (Self::Int | Self::Double, [Text(text)]) => {
-                let number = Number::parse(text).ok_or_else(|| failed("a text is not a number"))?;
+                let number = Number::parse(text).ok_or_else(|| failed(NOT_A_NUMBER))?;
                 run.spend(number.cost())?;
                 return self.apply(&[number.into()], run);
             }
@@ -405,6 +407,8 @@ fn equal(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<bool, Stop> {
 }
 
 fn compare(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<Ordering, Stop> {
+    let is_number =
+        |it: &str| is_number(it) || !run.takes_amounts_as_texts && is_written_amount(it);
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => Ok(a.compare(b)),
         (Value::Bool(a), Value::Bool(b)) => Ok(a.cmp(b)),
@@ -421,10 +425,6 @@ fn compare(a: &Value, b: &Value, run: &mut Run<'_>) -> Result<Ordering, Stop> {
         (Value::Text(a), Value::Text(b)) => Ok(a.cmp(b)),
         _ => Err(unlike(a, b)),
     }
-}
-
-fn is_number(text: &str) -> bool {
-    text.parse::<f64>().is_ok() && text.contains(|c: char| c.is_ascii_digit())
 }
 
 fn sum(items: &[Value], run: &mut Run<'_>) -> Result<Value, Stop> {

@@ -18,7 +18,7 @@ use super::{
     syntax::place,
     value::Value,
 };
-use crate::{number_text::is_amount, template::GID};
+use crate::{number_text::is_written_amount, template::GID};
 
 /// The name under which all outputs are, also of branches whose names are no names in CEL.
 const OUTPUTS: &str = "outputs";
@@ -89,7 +89,9 @@ impl Node {
         use Function::{AddTexts, Join, LowerAscii, String, UpperAscii};
         match self {
             // As in `euros + ".00"`.
-            Self::Value(Value::Text(text)) => !is_amount(text) || text.trim_matches('.') != &**text,
+            Self::Value(Value::Text(text)) => {
+                !is_written_amount(text) || text.trim_matches(['.', ' ']) != &**text
+            }
             Self::Root(root) => root == GID,
             Self::Call(function, _) => {
                 matches!(function, AddTexts | Join | LowerAscii | String | UpperAscii)
