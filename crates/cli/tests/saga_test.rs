@@ -1,6 +1,7 @@
 //! `saga test`, with the files of the manual.
 
 mod comparison;
+mod evidence;
 mod failures;
 
 use serde_json::{Value, json};

@@ -6,6 +6,7 @@
 
 mod evaluate;
 mod functions;
+mod grounds;
 mod number;
 mod pattern;
 mod rounding;
@@ -22,6 +23,7 @@ use std::{
 use handfast_wire::template::Name;
 use parking_lot::Mutex;
 
+pub(crate) use self::grounds::{ContentTest, Grounds, StatusTest};
 pub use self::value::ABSENT_FIELDS;
 use self::{evaluate::Run, tree::Node, value::Value};
 use crate::long_texts::LongTexts;
@@ -190,6 +192,12 @@ impl Expression {
     /// Why it is neither true nor false. The text has no values in it, since they may be secrets.
     pub fn evaluate(&self, input: &str, outputs: &[(&str, &str)]) -> Result<bool, String> {
         self.run(input, outputs, STEPS_MAX).map_err(|stop| stop.explained(STEPS_MAX))
+    }
+
+    /// Why it is true, as a rule for a response.
+    pub(crate) fn grounds(&self, input: &str, values: &[(&str, &str)]) -> Result<Grounds, String> {
+        let grounds = self.start(input, values, STEPS_MAX).grounds(&self.root, true);
+        grounds.map_err(|stop| stop.explained(STEPS_MAX))
     }
 
     /// Its value as JSON; `None` if it needs an output that is not given.

@@ -1,13 +1,13 @@
 //! Rules for the responses of services: their checks, and which of them a response matches.
 //!
 //! The most specific rule wins: a condition, then a status, then a class. A broad rule must not
-//! make a refusal of a response that says nothing about the call. So `4xx`, and conditions that do
-//! not look at `status`, leave such responses alone.
+//! make a success or a refusal of a response that says nothing about the call: see `evidence`.
 //!
 //! A `done` condition about successful responses replaces the usual meaning of 2xx: a response that
 //! no rule confirms has an unknown result. The response to an undo may have another shape or state,
 //! so the condition of the do leaves it unknown only if it reports a failure.
 
+mod evidence;
 mod polls;
 
 use std::{collections::BTreeMap, panic};
@@ -29,6 +29,7 @@ const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
 /// The flags that tell whether a call has succeeded. Others, such as `paid`, tell a state, which a
 /// successful undo reverses.
 const SUCCESS_FLAGS: [&str; 6] = ["ok", "success", "successful", "succeeded", "result", "status"];
+const TOO_BROAD: &str = "it also holds for a call that was taken; test `status` in it";
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -65,6 +66,16 @@ pub trait Response {
     /// Whether its rules compare texts that are amounts as any other texts.
     #[doc(hidden)]
     fn takes_amounts_as_texts(&self) -> bool {
+        false
+    }
+    /// Whether it is the response to a poll, whose errors are not those of the job.
+    #[doc(hidden)]
+    fn is_poll(&self) -> bool {
+        false
+    }
+    /// Whether it may say that an earlier request with the same idempotency key was taken.
+    #[doc(hidden)]
+    fn may_be_about_key(&self) -> bool {
         false
     }
 }
@@ -179,11 +190,18 @@ fn is_inconclusive(status: u16) -> bool {
 
 /// What the rules say about a response; `None` if none of them matches. `input` is JSON.
 pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) -> Option<Match<'a>> {
-    let (status, mut failed) = (response.status(), None);
+    let (status, mut failed, mut is_in_doubt) = (response.status(), None, false);
+    let counts = |rule: &Rule<'_>| evidence::is_enough(*rule, response, input);
+    let is_judged = !response.is_poll() && !is_inconclusive(status);
     for rule in rules.iter().filter(|rule| matches!(rule.form(), Form::Condition)) {
         match holds(rule.text, response, input) {
-            Ok(true) => return Some(Match::Rule(*rule)),
-            Ok(false) => {}
+            Ok(true) if is_in_doubt && rule.meaning == Meaning::Done => {}
+            Ok(true) if counts(rule) => return Some(Match::Rule(*rule)),
+            // It may as well be right, so no other rule must make a success of this response.
+            Ok(true) if is_judged && rule.meaning == Meaning::Refused => {
+                (failed, is_in_doubt) = (Some(Match::Failed(*rule, TOO_BROAD.into())), true);
+            }
+            Ok(_) => {}
             Err(why) => failed = failed.or(Some(Match::Failed(*rule, why))),
         }
     }
@@ -192,7 +210,7 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
     let exact = rules.iter().find(|rule| matches!(rule.form(), Form::Status(it) if it == status));
     let class =
         rules.iter().find(|rule| matches!(rule.form(), Form::Class(it) if it == status / 100));
-    match exact.or(class.filter(|_| !is_special)) {
+    match exact.or(class.filter(|_| !is_special)).filter(|rule| counts(rule)) {
         // The condition that failed might have said that it is not done.
         Some(rule) if rule.meaning != Meaning::Done || failed.is_none() => Some(Match::Rule(*rule)),
         _ if failed.is_some() || status / 100 != 2 || status == 202 => failed,
@@ -267,11 +285,21 @@ fn value_at<'v>(value: &'v Value, path: &[String]) -> Option<&'v Value> {
 }
 
 fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, String> {
-    let expression = Expression::compile(condition)?;
-    let reads = |root: &'static str| expression.reads().iter().filter(move |it| it.root == root);
-    if is_inconclusive(response.status()) && reads("status").next().is_none() {
+    let reads_status = Expression::compile(condition)?.reads().iter().any(|it| it.root == "status");
+    if is_inconclusive(response.status()) && !reads_status {
         return Ok(false);
     }
+    evaluated(condition, response, |expression, values| expression.evaluate(input, values))
+}
+
+/// Calls `evaluate` with a condition and the values of the response that it reads.
+fn evaluated<T>(
+    condition: &str,
+    response: &dyn Response,
+    evaluate: impl FnOnce(&Expression, &[(&str, &str)]) -> Result<T, String>,
+) -> Result<T, String> {
+    let expression = Expression::compile(condition)?;
+    let reads = |root: &'static str| expression.reads().iter().filter(move |it| it.root == root);
     let mut headers = response.headers();
     for name in reads("headers").filter_map(|read| read.path.first()) {
         let value = headers.get(&name.to_ascii_lowercase()).cloned();
@@ -283,8 +311,7 @@ fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, 
     let mut values = vec![("status", &*status), ("headers", &*headers), ("body", &*body)];
     values.extend(response.takes_amounts_as_texts().then_some((AMOUNTS_AS_TEXTS, "")));
     // Values of other people's services reach a library here.
-    let value =
-        panic::catch_unwind(panic::AssertUnwindSafe(|| expression.evaluate(input, &values)));
+    let value = panic::catch_unwind(panic::AssertUnwindSafe(|| evaluate(&expression, &values)));
     value.unwrap_or_else(|_| Err("the evaluator has failed".into()))
 }
 

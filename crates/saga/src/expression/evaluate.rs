@@ -106,7 +106,7 @@ impl<'a> Run<'a> {
         unknown.map_or(Ok(values), Err)
     }
 
-    fn truth(&mut self, node: &Node) -> Result<bool, Stop> {
+    pub(super) fn truth(&mut self, node: &Node) -> Result<bool, Stop> {
         match self.value(node)? {
             Value::Bool(truth) => Ok(truth),
             other => {
@@ -176,7 +176,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn with<T>(&mut self, item: &Value, evaluate: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn with<T>(&mut self, item: &Value, evaluate: impl FnOnce(&mut Self) -> T) -> T {
         self.items.push(item.clone());
         let result = evaluate(self);
         self.items.pop();

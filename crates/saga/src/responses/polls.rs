@@ -1,7 +1,7 @@
 //! What the response to the do of a step with `poll` means. A 2xx says only that the service has
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
-use super::{Match, Meaning, Response, Rule, has_field_of, matching};
+use super::{Match, Meaning, Response, Rule, evidence::Evidence, has_field_of, matching};
 
 /// The meaning of the response to a do.
 #[derive(Debug)]
@@ -21,6 +21,27 @@ pub struct PollRules<'a> {
     pub needs_location: bool,
 }
 
+/// What the poll's rules say about the response to the do. Its status means something else than
+/// that of a poll, and it may not describe the job at all. So a rule such as `done: [200]` or
+/// `refused: ["status != 200"]` must not end a job that has only begun.
+fn judged_by_poll<'a>(
+    rules: &[Rule<'a>],
+    can_poll: bool,
+    response: &dyn Response,
+    input: &str,
+) -> Option<Match<'a>> {
+    matching(rules, response, input).filter(|found| {
+        let Match::Rule(rule) = found else { return true };
+        let evidence = Evidence::of(*rule, response, input);
+        match rule.meaning {
+            // A service that has the result at once names no address to poll.
+            Meaning::Done => evidence.has_field || !can_poll,
+            Meaning::Refused => evidence.has_field || !can_poll && !evidence.has_status,
+            Meaning::InProgress | Meaning::Retry => true,
+        }
+    })
+}
+
 /// `found` is what the do's `own` rules and those of its resource say. `input` is JSON.
 pub fn first_response<'a>(
     found: Option<Match<'a>>,
@@ -31,15 +52,15 @@ pub fn first_response<'a>(
 ) -> FirstResponse<'a> {
     use FirstResponse::{BeginsPolling, Other};
     let (is_accepted, is_2xx) = (response.status() == 202, response.status() / 100 == 2);
-    let by_poll = matching(&poll.rules, response, input);
-    let poll_says = |meaning| matches!(&by_poll, Some(Match::Rule(it)) if it.meaning == meaning);
-    let (is_done, is_refused) = (poll_says(Meaning::Done), poll_says(Meaning::Refused));
     let has = |header: &str| response.headers().contains_key(header);
     let can_poll = !poll.needs_location || has("location") || has("operation-location");
+    let by_poll = judged_by_poll(&poll.rules, can_poll, response, input);
+    let poll_says = |meaning| matches!(&by_poll, Some(Match::Rule(it)) if it.meaning == meaning);
+    let (is_done, is_refused) = (poll_says(Meaning::Done), poll_says(Meaning::Refused));
     let is_redirect = response.status() == 303 && has("location");
     match &found {
         Some(Match::Rule(rule)) if rule.meaning == Meaning::Refused => return Other(found),
-        // A rule such as `status != 200` is meant for polls, and would leave the job running.
+        // The job may still run, so only a poll is trusted with its end, if there can be one.
         _ if is_accepted && is_refused && !can_poll => return Other(by_poll),
         // The step itself says that 202 is not the end, whatever a default says.
         _ if is_accepted => return BeginsPolling,

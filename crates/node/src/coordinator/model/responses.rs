@@ -52,6 +52,15 @@ impl rules::Response for Received<'_> {
         self.filling.strictness() != Strictness::Strict
             || !matches!(self.response.verb(), Verb::Do | Verb::Try | Verb::Ask)
     }
+
+    fn is_poll(&self) -> bool {
+        self.response.verb() == Verb::Do && self.filling.is_polled(self.branch)
+    }
+
+    fn may_be_about_key(&self) -> bool {
+        matches!(self.response.status(), 409 | 422)
+            && !matches!(self.response.usual_reply(), Reply::Refused(_))
+    }
 }
 
 /// A response whose rules compare amounts as texts, to find out why one of them fails.
@@ -72,6 +81,14 @@ impl rules::Response for AmountsAsTexts<'_> {
 
     fn takes_amounts_as_texts(&self) -> bool {
         true
+    }
+
+    fn is_poll(&self) -> bool {
+        self.0.is_poll()
+    }
+
+    fn may_be_about_key(&self) -> bool {
+        self.0.may_be_about_key()
     }
 }
 
