@@ -6,6 +6,7 @@ mod events;
 mod loops;
 mod loss;
 mod settings;
+mod tries;
 
 use std::{
     collections::BTreeMap,
@@ -37,6 +38,8 @@ use crate::{found_within, from};
 #[derive(Default)]
 struct Desk {
     is_down: AtomicBool,
+    /// Whether it refuses the body `misfit`, as an SDK refuses a value of another type.
+    is_outdated: AtomicBool,
     done: Mutex<BTreeMap<String, String>>,
     /// The bodies as they came.
     order: Mutex<Vec<String>>,
@@ -65,6 +68,10 @@ impl Participant for Desk {
             _ if self.is_down.load(SeqCst) => Reply::Unknown("it is down".into()),
             "slow" => Reply::InProgress(100),
             "refused" => Reply::Refused(refusal("service_refused", Cause::Business, "no")),
+            "misfit" if self.is_outdated.load(SeqCst) => {
+                let body = r#"{"code":"bad_input","detail":"input.n: no number"}"#;
+                Reply::Refused(refusal("service_refused", Cause::Business, body))
+            }
             body => {
                 self.order.lock().push(body.into());
                 self.done.lock().insert(call.branch.to_string(), body.into());

@@ -1,17 +1,16 @@
 //! The transactions that the node begins by itself, for a message or an overdue run of a flow.
 //!
-//! A gid's outcome never changes. So a run that was undone for a reason that may pass is followed
-//! by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in order, so
-//! at most one of them commits.
+//! A gid's outcome never changes. So a run that was undone after a [`next_try::failure`] is
+//! followed by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in
+//! order, so at most one of them commits.
 
-use handfast_wire::{self as wire, BranchKind, BranchState, Outcome, State};
+use handfast_wire::{self as wire, Outcome, State};
 
 use crate::{
-    coordinator::{Transactions, quote_without_stack},
+    coordinator::{Transactions, next_try, quote_without_stack},
     platform::{
         backoff::Backoff,
         retry_gids::{TRIES_MAX, gid_of},
-        stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
     },
     problem::{Problem, codes},
 };
@@ -111,32 +110,21 @@ impl<'a> RetriedRuns<'a> {
     }
 }
 
-/// Whether it is a step that may have been done, and that nothing undoes.
-fn may_remain(branch: &wire::BranchView) -> bool {
-    let never = [BranchState::Skipped, BranchState::NotDone, BranchState::Refused];
-    let is_called = branch.kind == BranchKind::Step && !branch.wait;
-    let has_undo = branch.calls.iter().any(|call| call.verb == "undo");
-    is_called && !has_undo && !never.contains(&branch.state)
-}
-
 pub(crate) fn fate(run: &wire::Transaction) -> Fate {
-    let has = |what: &str| run.timeline.iter().any(|entry| entry.what == what);
-    // The message is acknowledged then. A duplicate must not get further than the original.
-    let has_waited = has(WAITS) || has(ACCEPTED_FOR_LATER);
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
-        Outcome::Unknown if has_waited || run.past_no_return => return Fate::Kept,
+        Outcome::Unknown if next_try::has_waited(run) || run.past_no_return => return Fate::Kept,
         Outcome::Unknown => return Fate::Open,
         Outcome::Aborted => {}
     }
-    let is_wrong = |code: &str| codes::find(code).is_some_and(|code| code.status == 422);
-    let reason = run.reason.as_ref().filter(|it| it.retryable || is_wrong(&it.code));
-    let Some(reason) = reason.filter(|_| !has_waited) else { return Fate::Aborted };
+    let Some(reason) = next_try::failure(run) else { return Fate::Aborted };
     let message = quote_without_stack(&run.branches, &reason.message);
     let (gid, why) = (&run.gid, format!("{}: {message}", reason.code));
     match run.state {
-        _ if has(SIGNAL) => Fate::Blocked(format!("{gid} took a signal, and aborted: {why}")),
-        State::Aborted if run.branches.iter().any(may_remain) => {
+        _ if next_try::has_taken_signal(run) => {
+            Fate::Blocked(format!("{gid} took a signal, and aborted: {why}"))
+        }
+        State::Aborted if next_try::has_step_without_undo(run) => {
             Fate::Blocked(format!("{gid} has a step without `undo`, and aborted: {why}"))
         }
         State::Aborted => Fate::Again(format!("{gid} aborted: {why}")),

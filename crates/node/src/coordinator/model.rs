@@ -10,6 +10,7 @@ mod growing;
 mod items;
 mod marked_calls;
 mod messages;
+pub(crate) mod next_try;
 mod records;
 mod replies;
 pub(super) mod requests;

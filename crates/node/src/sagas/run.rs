@@ -10,8 +10,11 @@ use handfast_wire as wire;
 
 use super::{Caused, Definitions, StoredSaga, found};
 use crate::{
-    coordinator::{Begin, checks::Trace, require_marks},
-    platform::context::Permit,
+    coordinator::{Begin, checks::Trace, next_try, require_marks},
+    platform::{
+        context::Permit,
+        retry_gids::{TRIES_MAX, split},
+    },
     problem::{Problem, codes},
 };
 
@@ -135,5 +138,9 @@ impl RunRequest<'_> {
             require_marks(begin, prefix, name, &version.to_string());
         }
         self.caused.pass_on(&saga.saga.definition, begin);
+        // Only subscriptions and flows name a cause, and both begin further tries.
+        if self.caused.causationid.is_some() && split(&begin.gid).1 < TRIES_MAX {
+            next_try::leave_to_last_try(begin);
+        }
     }
 }

@@ -5,13 +5,14 @@ use std::{num::NonZero, sync::Arc, time::Duration};
 use handfast_core::{
     id::RunId,
     rules::{Rules, Time, Verdict},
-    transaction::{Index, Input, Record},
+    transaction::{Index, Input, Live, Record},
 };
+use handfast_log::Entry;
 use tokio::sync::Semaphore;
 
 use super::Execution;
 use crate::coordinator::{
-    model::{Filling, verdict},
+    model::{Filling, next_try, replay, verdict},
     resources::Resource,
 };
 
@@ -48,6 +49,9 @@ impl Checks {
         let under_way = execution.under_way(&check.gid);
         execution.role.tasks().spawn_unboxed(async move {
             let _under_way = under_way;
+            if check.is_left_to_later_try(&for_task).await {
+                return check.answer(&for_task, Verdict::Skip);
+            }
             let place = places.acquire().await;
             let now_ms = for_task.runs.now_ms();
             let evaluate = move || (verdict(&check.filling, check.branch, now_ms), check);
@@ -62,6 +66,27 @@ impl Checks {
 }
 
 impl Check {
+    /// Whether it is a delivery after an abort that another try of the run may make up for.
+    async fn is_left_to_later_try(&self, execution: &Execution) -> bool {
+        if !self.filling.rules(self.branch).is_some_and(next_try::is_left_to_last_try) {
+            return false;
+        }
+        let entries = self.entries(execution).await;
+        let run = replay(&entries).and_then(|it| execution.shown(&self.gid, &it, &Live::default()));
+        run.is_some_and(|run| next_try::may_run_again(&run.with_timeline(&entries)))
+    }
+
+    /// The records of the run. It waits while the log cannot be read.
+    async fn entries(&self, execution: &Execution) -> Vec<Entry> {
+        loop {
+            let gid = Arc::clone(&self.gid);
+            match execution.runs.read(move |reader| reader.stream(&gid)).await {
+                Ok(entries) => return entries,
+                Err(_) => tokio::time::sleep(READ_AGAIN_AFTER).await,
+            }
+        }
+    }
+
     /// An `until` that has passed does not matter if the wait's signal came before it. The time of
     /// a signal is that of its entry in the log.
     async fn with_kept_signal(&self, execution: &Execution, verdict: Verdict) -> Verdict {
@@ -72,13 +97,7 @@ impl Check {
             }
             other => return other,
         };
-        let entries = loop {
-            let gid = Arc::clone(&self.gid);
-            match execution.runs.read(move |reader| reader.stream(&gid)).await {
-                Ok(entries) => break entries,
-                Err(_) => tokio::time::sleep(READ_AGAIN_AFTER).await,
-            }
-        };
+        let entries = self.entries(execution).await;
         let is_in_time = entries.iter().filter(|entry| entry.at_ms < until_ms).any(|entry| {
             let record = serde_json::from_str(&entry.body);
             matches!(record, Ok(Record::Signalled { branch, .. }) if branch == self.branch)

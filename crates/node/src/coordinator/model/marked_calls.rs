@@ -22,7 +22,11 @@ struct FunctionPath<'a> {
 
 impl<'a> FunctionPath<'a> {
     fn of(call: &'a Call) -> Option<Self> {
-        let mut parts = call.path.rsplitn(4, '/').skip(1);
+        Self::parse(&call.path)
+    }
+
+    fn parse(path: &'a str) -> Option<Self> {
+        let mut parts = path.rsplitn(4, '/').skip(1);
         let (version, saga, prefix) = (parts.next()?, parts.next()?, parts.next()?);
         Some(Self { prefix, saga, version })
     }
@@ -42,7 +46,12 @@ pub(crate) fn require_marks(begin: &mut Begin, prefix: &str, saga: &str, version
 
 /// Whether a call goes to a function of this saga, which is given as `NAME@VERSION`.
 pub(super) fn is_function_of(call: &Call, saga: &str) -> bool {
-    FunctionPath::of(call).is_some_and(|it| saga.rsplit_once('@') == Some((it.saga, it.version)))
+    is_function_path(&call.path, saga)
+}
+
+/// The same for the path of a call, which may follow its method.
+pub(super) fn is_function_path(path: &str, saga: &str) -> bool {
+    FunctionPath::parse(path).is_some_and(|it| saga.rsplit_once('@') == Some((it.saga, it.version)))
 }
 
 /// Whether a call with these rules needs the mark.

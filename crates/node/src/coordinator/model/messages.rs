@@ -8,6 +8,7 @@ use handfast_core::{
     work::Work,
 };
 
+use super::next_try::own_condition;
 use crate::{
     problem::{Problem, codes},
     template::{self, PUBLISH, Strictness},
@@ -95,7 +96,7 @@ impl<'a> NewOutput<'a> {
             let (user, planned) =
                 (&known.branches[usize::from(at)], &plan.branches[usize::from(at)]);
             // An output that is still to come may change the value of a condition.
-            let is_settled = plan.rules(at).is_none_or(|rules| rules.only_if.is_none())
+            let is_settled = plan.rules(at).and_then(own_condition).is_none()
                 || planned.uses.iter().all(|used| *used == branch || known.output(*used).is_some());
             let unfit = |why| Problem::new(&codes::BAD_CALL, why).branch(&user.name);
             let rules = plan.rules(at).filter(|rules| !rules.on_abort);
@@ -120,7 +121,7 @@ impl<'a> NewOutput<'a> {
 
 /// The value of a branch's `if`, as far as it is known.
 pub(crate) fn is_wanted(rules: Option<&Rules>, (input, outputs): Values<'_>) -> Option<bool> {
-    let Some(only_if) = rules.and_then(|rules| rules.only_if.as_ref()) else { return Some(true) };
+    let Some(only_if) = rules.and_then(own_condition) else { return Some(true) };
     let evaluate = std::panic::AssertUnwindSafe(|| template::evaluate(only_if, input, outputs));
     std::panic::catch_unwind(evaluate).ok()?.ok()
 }

@@ -1,0 +1,102 @@
+//! Which aborts are followed by another run, and which run sends the message after an abort.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use handfast_node::{context::Unlimited, coordinator::checks::Trace};
+use handfast_wire::Outcome;
+use serde_json::{Value, json};
+
+use super::{World, assert_each, from, until};
+
+const ORDERS: &str = "[subscriptions]
+    orders = { resource = 'events', types = ['Placed'], run = 'order', gid = 'o-{{data.o}}', \
+               attempts = 1 }";
+
+fn sorry(name: &str) -> Value {
+    json!({ "name": name, "kind": "deliver", "when": "aborted", "resource": "events",
+        "message": { "type": "Sorry", "to": format!("{name}-{{{{gid}}}}") } })
+}
+
+impl World {
+    /// The streams with a message after an abort, once there are so many.
+    async fn apologies(&self, count: usize) -> Vec<String> {
+        let all = async || Some(self.events("sorry").await).filter(|all| all.len() >= count);
+        let mut streams: Vec<_> = until(all).await.into_iter().map(|it| it.stream).collect();
+        streams.sort();
+        streams
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_does_not_fit_a_function_is_parked_until_the_function_is_corrected() {
+    let world = World::new(ORDERS).await;
+    world.desk.is_outdated.store(true, SeqCst);
+    // The same response of any other service is its own refusal.
+    world.apply(1, &[]).await;
+    world.append("a", "Placed", json!({ "o": 1, "n": "misfit" })).await;
+    assert_eq!(world.outcome("o-1").await, Outcome::Aborted);
+    world.settled("orders", 0).await;
+
+    let function = json!({ "name": "book", "resource": "desk", "kind": "step",
+        "do": { "call": "POST /handfast/sagas/order/2/book", "body": "{{input.n}}" } });
+    let saga = json!({ "name": "order", "version": 2, "branches": [function] });
+    world.node.sagas().apply("order", from(&saga)).await.unwrap();
+    world.append("a", "Placed", json!({ "o": 2, "n": "refused" })).await;
+    world.append("a", "Placed", json!({ "o": 3, "n": "misfit" })).await;
+    assert_each(&world.settled("orders", 1).await, &["input.n: no number"]);
+    world.desk.is_outdated.store(false, SeqCst);
+    world.retry("orders").await;
+    assert_eq!(world.outcome("o-3:try2").await, Outcome::Committed);
+}
+
+#[tokio::test]
+async fn a_message_is_parked_if_its_run_lacks_a_value() {
+    let world = World::new(ORDERS).await;
+    for (version, (field, value, code)) in (1..).zip([
+        ("if", json!("book.total > 1"), "condition_failed"),
+        ("for_each", json!("book.lines"), "list_failed"),
+        ("do", json!("POST /ship/{{book.id}}"), "missing_output"),
+    ]) {
+        let mut ship = json!({ "name": "ship", "resource": "desk", "kind": "step",
+            "do": "POST /ship", "undo": "POST /undo" });
+        ship[field] = value;
+        world.apply(version, &[ship]).await;
+        world.append(field, "Placed", json!({ "o": version, "n": "one" })).await;
+        let reasons = world.settled("orders", version.into()).await;
+        assert!(reasons.iter().any(|it| it.contains(code)), "{code}: {reasons:#?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_run_that_no_other_can_follow_sends_its_message_after_an_abort() {
+    let mut world = World::new(ORDERS).await;
+    let mut conditional = sorry("sorry_if");
+    conditional["if"] = json!("reason.code == 'step_timeout' || input.o == 0");
+    world.apply(1, &[sorry("sorry"), conditional]).await;
+    world.desk.is_down.store(true, SeqCst);
+    world.append("a", "Placed", json!({ "o": 1, "n": "one" })).await;
+    world.append("b", "Placed", json!({ "o": 2, "n": "refused" })).await;
+    world.settled("orders", 2).await;
+    let own = from(json!({ "gid": "own", "input": { "o": 3, "n": "three" } }));
+    world.node.sagas().run("order", own, &Trace::default(), &Unlimited).await.unwrap();
+    assert_eq!(world.apologies(2).await, ["sorry-own", "sorry_if-own"]);
+
+    world.restart(ORDERS).await;
+    world.desk.is_down.store(false, SeqCst);
+    world.retry("orders").await;
+    assert_eq!(world.outcome("o-1:try2").await, Outcome::Committed);
+    assert_eq!(world.apologies(3).await, ["sorry-o-2:try2", "sorry-own", "sorry_if-own"]);
+}
+
+#[tokio::test]
+async fn a_run_with_a_step_without_undo_sends_its_message_after_an_abort() {
+    let world = World::new(ORDERS).await;
+    let payout = json!({ "name": "payout", "resource": "desk", "kind": "step",
+        "do": "POST /pay", "retry": { "attempts": 1 } });
+    let saga = json!({ "name": "order", "version": 1, "branches": [payout, sorry("sorry")] });
+    world.node.sagas().apply("order", from(&saga)).await.unwrap();
+    world.desk.is_down.store(true, SeqCst);
+    world.append("a", "Placed", json!({ "o": 1 })).await;
+    assert_each(&world.settled("orders", 1).await, &["without `undo`"]);
+    assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
+}
