@@ -10,10 +10,7 @@ mod axum;
 mod callee;
 mod calls;
 
-use hyper::{
-    HeaderMap, StatusCode,
-    header::{HeaderName, HeaderValue},
-};
+use hyper::{HeaderMap, StatusCode, header::HeaderValue};
 use uuid::Uuid;
 
 pub(crate) use self::account::CallAccount;
@@ -115,6 +112,8 @@ impl Handfast {
 
 /// One run of a called service's handler.
 struct HandlerRun {
+    /// The name that the caller has given the call.
+    call: String,
     callee: Callee,
     abandoned: AbortOnDrop,
 }
@@ -129,8 +128,9 @@ impl HandlerRun {
         for (name, value) in calls::trace(headers) {
             to_node.insert(name, value);
         }
+        let call = header.call.clone();
         let open = Open::new(handfast, header.ticket.gid().into(), Role::Callee(header));
-        Ok(Self { abandoned: AbortOnDrop::new(&open), callee: Callee(open) })
+        Ok(Self { call, abandoned: AbortOnDrop::new(&open), callee: Callee(open) })
     }
 
     async fn finish<T, E>(self, returned: Result<T, E>) -> Result<(HeaderMap, T), Error<E>> {
@@ -159,9 +159,17 @@ impl HandlerRun {
             return Err(Error::Incomplete(why.into()));
         }
         let names = Vec::from_iter(progress.reported.iter().map(String::as_str)).join(", ");
-        let names = if names.is_empty() { NO_BRANCHES } else { &names };
-        let names = HeaderValue::try_from(names).map_err(|e| Error::Incomplete(e.to_string()))?;
-        Ok((HeaderMap::from_iter([(HeaderName::from_static(JOINED), names)]), value))
+        // Without its name, a second `none` of this call could count for a call that was lost.
+        let report: &[_] = match names.is_empty() {
+            true => &[(JOINED, NO_BRANCHES), (JOINED_CALL, self.call.as_str())],
+            false => &[(JOINED, names.as_str())],
+        };
+        let mut headers = HeaderMap::new();
+        for (name, text) in report {
+            let text = HeaderValue::from_str(text).map_err(|e| Error::Incomplete(e.to_string()))?;
+            headers.insert(*name, text);
+        }
+        Ok((headers, value))
     }
 }
 

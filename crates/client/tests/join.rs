@@ -131,6 +131,20 @@ async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
 }
 
 #[tokio::test]
+async fn two_responses_of_a_plain_block_do_not_hide_a_lost_call() {
+    let service = Script::new(vec![open(200)]).await.client();
+    let (verb, body) = end_of(|tx| {
+        let (_lost, sent) = (tx.headers().unwrap(), tx.headers().unwrap());
+        for _ in 0..2 {
+            let joined = service.join(&sent, async |_| Ok::<_, ()>(())).now_or_never().unwrap();
+            tx.joined(StatusCode::OK, &joined.unwrap().0).unwrap();
+        }
+    })
+    .await;
+    assert!(verb == "abort" && body["reason"].as_str().unwrap().contains("`call1`"), "{body}");
+}
+
+#[tokio::test]
 async fn a_lost_response_is_retryable_unless_the_service_has_aborted_first() {
     let own = "the call that has added `call1:a` got 502 Bad Gateway (by shop)";
     for (message, expected) in [(own, ("unreported_branch", true)), ("no", ("caller_abort", false))]

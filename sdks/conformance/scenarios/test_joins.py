@@ -375,6 +375,14 @@ def test_two_responses_to_one_call_do_not_count_for_another(caller, transfer):
     assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
 
 
+def test_the_branches_of_one_call_do_not_count_for_another(caller, transfer):
+    """A cache replays the response of `call1` to the call after it."""
+    transfer.call_first()
+    transfer.fields["actions"].reverse()
+    transfer.route(first=gateway(200, "call1:shop"))
+    assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
+
+
 @pytest.mark.parametrize("status", [None, 200, 307])
 def test_a_savepoint_does_not_clear_a_call_that_has_not_joined(caller, transfer, status):
     transfer.fields["actions"][0] = transfer.savepoint(transfer.call_first())
@@ -414,6 +422,7 @@ def test_a_service_without_branches_may_say_no(world, caller, transfer, status, 
     assert told(transfer.run(caller)) == transfer.outcome() == expected
     [response] = responses
     assert (response.status_code, response.headers.get("handfast-joined")) == (status, joined)
+    assert response.headers.get("handfast-joined-call") == (joined and "call1")
 
 
 def test_a_redirect_without_branches_has_not_joined(caller, transfer):

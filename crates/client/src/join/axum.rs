@@ -13,14 +13,13 @@ use axum_core::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use hyper::{Request, header::HeaderValue, http::request::Parts};
+use hyper::{Request, http::request::Parts};
 use tower_layer::Layer;
 use tower_service::Service;
 
 use super::{Callee, Error, HandlerRun, JOINED_CALL};
 use crate::{
     Handfast,
-    open::Role,
     wire::{
         axum::problem,
         join::{JOINED, NO_BRANCHES},
@@ -96,24 +95,14 @@ async fn respond(run: HandlerRun, response: Response, is_handler_reached: bool) 
     let status = response.status();
     let is_declined = status.is_client_error() && is_handler_reached && is_empty(&run.callee);
     let returned = if status.as_u16() < 400 || is_declined { Ok } else { Err };
-    let call = call_name(&run.callee);
     let mut response = run.finish(returned(response)).await.into_response();
-    if response.headers().get(JOINED).is_some_and(|it| it == NO_BRANCHES) {
-        // A redirect without work says that the work is to be asked for elsewhere.
-        if status.is_redirection() {
-            response.headers_mut().remove(JOINED);
-        } else if let Some(call) = call {
-            response.headers_mut().insert(JOINED_CALL, call);
-        }
+    let headers = response.headers_mut();
+    // A redirect without work says that the work is to be asked for elsewhere.
+    if status.is_redirection() && headers.get(JOINED).is_some_and(|it| it == NO_BRANCHES) {
+        headers.remove(JOINED);
+        headers.remove(JOINED_CALL);
     }
     response
-}
-
-fn call_name(Callee(open): &Callee) -> Option<HeaderValue> {
-    match &*open.role {
-        Role::Callee(header) => HeaderValue::from_str(&header.call).ok(),
-        Role::Opener { .. } => None,
-    }
 }
 
 /// Whether nothing of this call is in the transaction, and nothing has failed to join it.

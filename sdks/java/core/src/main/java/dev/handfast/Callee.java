@@ -55,6 +55,10 @@ final class Callee implements Member {
     return gid;
   }
 
+  String call() {
+    return call;
+  }
+
   List<String> added() {
     return added;
   }

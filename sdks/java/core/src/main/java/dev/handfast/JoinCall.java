@@ -22,6 +22,7 @@ public final class JoinCall {
   /** The header of the response that has the service's branches. */
   public static final String JOINED_HEADER = "Handfast-Joined";
 
+  static final String JOINED_CALL_HEADER = "Handfast-Joined-Call";
   static final String NO_BRANCHES = "none";
 
   /** A call's response does not say which branches its service has added. */

@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.ReentrantLock;
@@ -11,8 +12,8 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * The part of a called service in its caller's transaction. It takes sessions, deliveries and
- * further calls. Call {@link #prepare} or {@link #end} before any byte of the response is sent.
- * Later work, as in a streamed body, throws, and aborts the transaction unless that has committed.
+ * further calls. Call {@link #endWithHeaders} before any byte of the response is sent. Later work,
+ * as in a streamed body, throws, and aborts the transaction unless that has committed.
  */
 @NullMarked
 public final class JoinedTransaction extends Transaction implements AutoCloseable {
@@ -85,6 +86,22 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
     } finally {
       ending.unlock();
     }
+  }
+
+  /**
+   * Ends this part as {@link #end} does. Without branches the headers also name the call, so that
+   * the caller cannot count two of its responses for a call that was lost.
+   *
+   * @return all headers that the response must have
+   */
+  public Map<String, String> endWithHeaders(int status) {
+    String names = end(status).orElse(null);
+    if (names == null) {
+      return Map.of();
+    }
+    return names.equals(JoinCall.NO_BRANCHES)
+        ? Map.of(JoinCall.JOINED_HEADER, names, JoinCall.JOINED_CALL_HEADER, callee.call())
+        : Map.of(JoinCall.JOINED_HEADER, names);
   }
 
   /** The response may have told the caller already that all work is prepared. */

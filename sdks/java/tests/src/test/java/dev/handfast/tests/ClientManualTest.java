@@ -123,8 +123,7 @@ class ClientManualTest {
               tx.join("stock", stock)
                   .createStatement()
                   .execute("INSERT INTO account VALUES ('carol', 5)");
-              tx.end(204)
-                  .ifPresent(names -> exchange.getResponseHeaders().set("Handfast-Joined", names));
+              tx.endWithHeaders(204).forEach(exchange.getResponseHeaders()::set);
               exchange.sendResponseHeaders(204, -1);
             } catch (CallRefusedException e) {
               exchange.sendResponseHeaders(e.status(), -1);

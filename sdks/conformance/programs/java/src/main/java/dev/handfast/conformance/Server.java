@@ -97,8 +97,7 @@ final class Server {
       if (tx.refusal().isPresent()) {
         throw tx.refusal().get();
       }
-      tx.end(status)
-          .ifPresent(names -> exchange.getResponseHeaders().set(JoinCall.JOINED_HEADER, names));
+      tx.endWithHeaders(status).forEach(exchange.getResponseHeaders()::set);
     } catch (CallRefusedException e) {
       status = e.status();
       response = e.body();
