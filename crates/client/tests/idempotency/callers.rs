@@ -53,6 +53,16 @@ async fn only_requests_that_change_something_need_a_key() {
 }
 
 #[tokio::test]
+async fn a_call_that_joins_a_transaction_can_have_no_key() {
+    let (app, count) = in_memory(Rule::default());
+    let ticket = "handfast-join: t-1/5ec2e7/call1";
+    let refused = send(&app, request("POST /payments", &[KEY, ticket], "")).await;
+    assert_eq!((refused.status, count.get()), (400, 0));
+    assert_eq!(refused.code(), "key_with_join");
+    assert_eq!(send(&app, request("POST /payments", &[ticket], "")).await.status, 200);
+}
+
+#[tokio::test]
 async fn keys_of_different_callers_never_meet() {
     let (app, _) = in_memory(Rule::default());
     for (headers, number) in [

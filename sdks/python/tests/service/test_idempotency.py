@@ -89,6 +89,7 @@ def test_rules_refuse_requests(kind, node):
     service = Service(kind, node.url, rule)
     assert code(service.send(path="/P%61y/7/", key=None)) == (400, "key_missing")
     assert code(service.send(path="/pay/7", key="a b")) == (400, "key_invalid")
+    assert code(service.send(headers={"handfast-join": "t/5ec2e7/call1"})) == (400, "key_with_join")
     assert code(service.send(path="/pay/7")) == (400, "caller_missing")
     assert code(service.send(path="/pay/7", content=b"1234")) == (413, "body_too_long")
     assert service.runs == 0

@@ -132,6 +132,13 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
       assert.equal(service.runs, 2);
     });
 
+    test("a call that joins a transaction can have no key", async () => {
+      await using service = await start({});
+      const response = await service.post("{}", { "handfast-join": "t/5ec2e7/call1" });
+      assert.equal(service.runs, 0);
+      assert.equal(await codeOf(response), "400 key_with_join");
+    });
+
     test("a 429 may be retried, and a 500 is stored", async () => {
       const statuses = [429, 500, 204];
       await using service = await start({}, () => ({ status: statuses.shift() }));
