@@ -110,8 +110,8 @@ func (tx *Tx) noteResponse(call *joinCall, response *http.Response) error {
 		doom = noReport{call.mistake("has the status 409 without `Handfast-Joined`, so it may " +
 			"have been late, or have arrived twice: retry the whole transaction")}
 	case slices.ContainsFunc(branches, call.isForeign):
-		err := call.mistake("has a response with the branches of another call, so its service may " +
-			"not have got it: keep caches and replayed responses away from calls that join")
+		err := call.mistake("has a response with the branches of another call, so it may not " +
+			"have arrived: keep caches and replayed responses away from calls that join")
 		tx.failure = cmp.Or(tx.failure, err)
 		return err
 	case len(branches) > 0 && status >= 400:
