@@ -345,6 +345,7 @@ impl Service {
     ) -> Result<ServiceResponse<'_>, Reply> {
         let ServiceCall { verb, within, absent, is_repeated, .. } = call;
         let question = Question { verb, absent, is_repeated, uses_refusal: options.uses_refusal };
+        let own_headers = call.call.headers.clone();
         let request = self.request(call, options, authorization);
         let request = request.map_err(|why| unsendable(verb, why))?;
         let (base, uri) = (self.caller.address(), request.uri().clone());
@@ -364,6 +365,7 @@ impl Service {
                 Err(error) => return Err(Reply::Unknown(bounded(error.to_string()))),
             };
         shorten_error(&mut answer);
+        answer.credentials.add_of_branch(&own_headers);
         let address = answer.headers.get(LOCATION).or(answer.headers.get("operation-location"));
         let path = address.and_then(|_| {
             uri.path().strip_prefix(base.path().trim_end_matches('/')).map(String::from)

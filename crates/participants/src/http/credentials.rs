@@ -112,6 +112,24 @@ impl Credentials {
         self.0.is_empty()
     }
 
+    /// Adds the credentials in the headers of one branch. Those may come from an input or an
+    /// output, with which programs compute, so they are hidden only in errors.
+    pub(crate) fn add_of_branch(&mut self, headers: &[(String, String)]) {
+        let secret = headers.iter().filter(|(name, value)| is_credential_header(name, value));
+        let patterns = credentials_in_headers(&Vec::from_iter(secret.cloned())).into_iter();
+        let patterns: Vec<_> = patterns
+            .flat_map(
+                |(Credential::Certain(it) | Credential::Possible(it) | Credential::Name(it))| {
+                    Pattern::all_of(&Credential::Name(it))
+                },
+            )
+            .collect();
+        if !patterns.is_empty() {
+            let own = Version { source: Source::Headers, value: String::new(), patterns };
+            self.0 = self.0.iter().cloned().chain([Arc::new(own)]).collect();
+        }
+    }
+
     /// The text without the credentials in it. JSON stays JSON, with the same structure.
     pub(crate) fn hide<'a>(&self, text: &'a str, kind: TextKind) -> Cow<'a, str> {
         match self.places(text, kind) {
