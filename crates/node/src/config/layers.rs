@@ -248,6 +248,13 @@ impl Layers {
         });
     }
 
+    /// For a value that may be a secret, although its setting is none.
+    pub(super) fn hide_value_of_last_fault(&mut self) {
+        if let Some(fault) = self.faults.last_mut() {
+            fault.value = None;
+        }
+    }
+
     fn put(&mut self, key: String, text: String, origin: Origin) {
         self.given.insert(key, Given { text, origin });
     }

@@ -260,8 +260,26 @@ fn unusable(token: &str) -> Option<String> {
     if token.trim() != token {
         return Some("the token begins or ends with a space, which no request can carry".into());
     }
+    if is_placeholder(token) {
+        let why = "the token is the placeholder of a variable, which anybody can guess: set that \
+                   variable";
+        return Some(why.into());
+    }
     let is_short = token.len() < TOKEN_CHARS_MIN;
     is_short.then(|| format!("the token is shorter than {TOKEN_CHARS_MIN} characters"))
+}
+
+/// Whether a text is what Kubernetes or a template leaves behind for a variable that is not set.
+fn is_placeholder(text: &str) -> bool {
+    let is_name = |name: &[u8]| {
+        let is_allowed = |byte: &u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_');
+        name.first().is_some_and(u8::is_ascii_uppercase) && name.iter().all(is_allowed)
+    };
+    match text.as_bytes() {
+        [b'$', b'{', .., b'}'] | [b'$', b'(', .., b')'] | [b'{', b'{', .., b'}', b'}'] => true,
+        [b'$', name @ ..] | [b'%', name @ .., b'%'] => is_name(name),
+        _ => false,
+    }
 }
 
 fn speaks(url: &str) -> Result<BranchContent, &'static str> {

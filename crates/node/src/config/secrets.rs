@@ -32,6 +32,10 @@ pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Opt
             Some(text) => (variable_key, Secret::Text(text.to_owned())),
             None => {
                 from.fault(variable_key, "there is no such variable");
+                // A shell may have put the secret in the place of its name.
+                if !is_variable_name(&name) {
+                    from.hide_value_of_last_fault();
+                }
                 return None;
             }
         },
@@ -52,6 +56,12 @@ pub(super) fn read(from: &mut Layers, file_key: &str, variable_key: &str) -> Opt
         from.warn_at(key, format!("it {what}"));
     }
     Some(secret)
+}
+
+/// Whether a text is written as the names of variables usually are, and is no hexadecimal key.
+fn is_variable_name(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+        && (text.contains('_') || !text.contains(|c: char| c.is_ascii_digit()))
 }
 
 /// Warns if other users can read the file with a secret that a setting names.
