@@ -171,6 +171,51 @@ test("an issuer's keys, audience, roles and names are its own, also after a relo
   check(await byToken(node, people.jwt({ groups: ["shop"] })), /^403/);
 });
 
+test("a logout token, and a key for another purpose, give no access", async () => {
+  const { issuers, node } = await withIssuers({ usual: [], other: [] });
+  const events = { "http://schemas.openid.net/event/backchannel-logout": {} };
+  check(await byToken(node, issuers.usual.jwt({ ...SRE, events })), /^401 .*logout token/);
+  issuers.other.keySet.keys[0].key_ops = ["deriveKey"];
+  check(await byToken(node, issuers.other.jwt(SRE)), /^503 .*no key for signatures/);
+});
+
+test("a withdrawn key loses its followers, also if it was the last", async () => {
+  const issuer = await Issuer.start();
+  const node = await startNode(section("", issuer));
+  const jwt = issuer.jwt(SRE);
+  const follower = await fetch(`${node.url}/v1/events?follow=true`, { headers: bearer(jwt) });
+  assert.equal(follower.status, 200);
+  const ended = assert.rejects(follower.text());
+  issuer.keySet = { keys: [] };
+  // A JWT that names another key makes the node read the keys.
+  const header = Buffer.from(`{"alg":"EdDSA","kid":"other"}`).toString("base64url");
+  check(await byToken(node, jwt.replace(/^[^.]+/, header)), /^503/);
+  check(await byToken(node, jwt), /^503 .*no key for signatures/);
+  await ended;
+});
+
+test("a worker that loses its role gets no later event or call", async () => {
+  const issuer = await Issuer.start();
+  const workers = `[resources.workers]\nurl = "worker:"\nlease_ms = 600000\n`;
+  const node = await startNode(workers + section("", issuer, `roles.write = "dev"`));
+  const [operator, worker] = [SRE, { groups: "dev" }].map((claims) => bearer(issuer.jwt(claims)));
+  await fetch(`${node.url}/v1/groups/g`, { method: "PUT", headers: operator });
+  const poll = { worker: "w", sagas: ["order@1"], take: 1, wait_ms: 60_000 };
+  const waiting = [
+    send(node, "/v1/groups/g:take", worker, { wait_ms: 60_000 }),
+    send(node, "/v1/workers/workers:poll", worker, poll),
+  ];
+  await until("both wait", async () => {
+    const group = await send(node, "/v1/groups/g", operator);
+    return group.waiting === 1 && (await send(node, "/v1/workers", operator)).workers.length === 1;
+  });
+  file(workers + section("", issuer), node.config);
+  assert.equal((await send(node, "/v1/config:reload", operator, {})).status, 200);
+  await send(node, "/v1/events:append", operator, { events: [{ stream: "s", type: "T" }] });
+  for (const response of waiting) check(await response, /^503 .*token were changed/);
+  check(await send(node, "/v1/workers/workers:poll", worker, poll), /^403/);
+});
+
 test("settings that leave the issuer in doubt are refused", () => {
   const [a, b] = [{ url: "https://a.invalid" }, { url: "https://b.invalid" }];
   const toml = [

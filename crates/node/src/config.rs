@@ -334,7 +334,7 @@ impl Config {
             }
             layers.warn(format!(
                 "`auth.tokens.{name}` is the same token as `auth.tokens.{first}`: a caller that \
-                 sends it is treated as `{first}`, with that role"
+                 sends it gets the lower of their roles"
             ));
         }
         scope::warn_of_overlaps(&self.scopes, layers);

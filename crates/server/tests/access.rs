@@ -161,7 +161,8 @@ async fn a_token_without_payloads_sees_states_on_every_route() {
     ok(&world, "POST /v1/groups/a:failed", failed).await;
     ok(&world, "PUT /v1/projections/a", json!({ "version": 1, "position": 0, "error": CARD }))
         .await;
-    for path in ["transactions?state=stuck", "overview", "sagas/a/runs", "groups/a"] {
+    ok(&world, "POST /v1/transactions:retry", json!({ "filter": { "error": CARD } })).await;
+    for path in ["transactions?state=stuck", "overview", "sagas/a/runs", "groups/a", "audit"] {
         shows_card(&world, &format!("/v1/{path}")).await;
     }
 
@@ -186,6 +187,14 @@ async fn a_token_without_payloads_sees_states_on_every_route() {
     assert_eq!(shown["branches"][0]["state"], "stuck");
     assert_eq!(shown["reason"]["code"], "service_refused");
     assert!(text(&world, "reader", "/v1/transactions/a").await.contains(CARD));
+}
+
+#[tokio::test]
+async fn a_token_without_payloads_neither_guesses_nor_measures_a_hidden_text() {
+    let world = World::new(&borrowed(&flags(&[])));
+    for line in ["GET /v1/transactions?%65rror=guess", "HEAD /v1/transactions/a"] {
+        assert_eq!(send(&world, "states", line, Json::Null).await.status, 403, "{line}");
+    }
 }
 
 #[tokio::test]
@@ -223,6 +232,75 @@ async fn the_role_read_does_not_see_an_input_in_a_databases_error() {
             let shown = text(&world, "reader", path).await;
             assert!(shown.contains("(hidden") && !shown.contains(CARD), "{path}: {shown}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_role_read_does_not_see_a_databases_error_where_it_is_quoted() {
+    let Some(Site { world, databases }) = Site::new(&[POSTGRES], &borrowed(&flags(&[]))).await
+    else {
+        return;
+    };
+    let function = "CREATE OR REPLACE FUNCTION conflict(card text) RETURNS int LANGUAGE plpgsql AS \
+                    $$ BEGIN RAISE '% has changed', card USING ERRCODE = '40001'; END $$";
+    databases[0].run(function).await;
+    let sql = json!([["SELECT conflict($1)", ["{{input.card}}"]]]);
+    let saga = json!({ "name": "a", "version": 1, "timeout_ms": 60_000,
+        "branches": [{ "name": "b", "resource": "d0", "sql": sql }] });
+    ok(&world, "PUT /v1/sagas/a", saga).await;
+    let run = json!({ "gid": "a", "input": { "card": CARD } });
+    send(&world, "root", "POST /v1/sagas/a:run", run).await;
+    ok(&world, "POST /v1/transactions:retry", json!({ "filter": { "error": CARD } })).await;
+    for path in ["/v1/transactions/a", "/v1/sagas/a/runs", "/v1/audit"] {
+        shows_card(&world, path).await;
+        assert!(text(&world, "writer", path).await.contains(CARD), "{path}");
+        let shown = text(&world, "reader", path).await;
+        assert!(shown.contains("(hidden") && !shown.contains(CARD), "{path}: {shown}");
+    }
+}
+
+#[tokio::test]
+async fn a_credential_of_a_branch_is_hidden_in_the_error_that_repeats_it() {
+    let service = Service::start(|heard| (401, json!({ "unknown": heard.api_key }))).await;
+    let world = World::new(&borrowed(&flags(&[("resources.svc.url", &service.url)])));
+    let call = json!({ "call": "POST /pay", "headers": { "X-Api-Key": "hush-hush" } });
+    let branch = json!({ "name": "pay", "resource": "svc", "kind": "step", "do": call });
+    let run = json!({ "gid": "a", "wait": "none", "branches": [branch] });
+    ok(&world, "POST /v1/transactions", run).await;
+    let pauses = Pauses::start();
+    let shown = loop {
+        match text(&world, "reader", "/v1/transactions/a").await {
+            shown if shown.contains("Unauthorized") => break shown,
+            _ => pauses.wait().await,
+        }
+    };
+    assert!(shown.contains("[hidden]") && !shown.contains("hush"), "{shown}");
+}
+
+#[tokio::test]
+async fn a_secret_of_two_tokens_gets_the_lower_role() {
+    let mut flags = flags(&[]);
+    let of_reader = flags.iter().find(|it| it.0 == "auth.tokens.reader.sha256").unwrap().1.clone();
+    for name in ["a", "z"] {
+        flags.push((format!("auth.tokens.{name}.role"), "operate".into()));
+        flags.push((format!("auth.tokens.{name}.sha256"), of_reader.clone()));
+    }
+    let world = World::new(&borrowed(&flags));
+    assert_eq!(send(&world, "reader", "GET /v1/login", Json::Null).await.body["role"], "read");
+}
+
+#[test]
+fn a_variable_gives_no_placeholder_as_a_token_and_no_secret_to_the_log() {
+    let faults = |name: &str, value: &str| {
+        let flags = flags(&[("auth.tokens.a.role", "read"), ("auth.tokens.a.token_env", name)]);
+        let variables = [("T".to_owned(), value.to_owned())].into_iter();
+        Config::load(None, variables, &flags).unwrap_err().to_string()
+    };
+    for text in ["${TOKEN_OF_THE_SHOP}", "$(TOKEN_OF_THE_SHOP)", "$TOKEN_OF_THE_SHOP"] {
+        assert!(faults("T", text).contains("placeholder"), "{text}");
+    }
+    for (name, is_shown) in [("SHOP_TOKEN2", true), ("sk_live_hush", false), ("9F86D081", false)] {
+        assert_eq!(faults(name, "").contains(name), is_shown, "{name}");
     }
 }
 

@@ -54,6 +54,7 @@ mod services;
 mod sessions;
 mod shard;
 mod shown;
+mod sign_on;
 mod steps;
 mod timeline;
 mod transactions;

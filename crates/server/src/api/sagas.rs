@@ -1,5 +1,7 @@
 //! Sagas: stores, shows and runs definitions.
 
+use std::sync::Arc;
+
 use axum::{
     Extension,
     extract::{FromRef, Request, State},
@@ -20,13 +22,13 @@ use crate::{
         Problem,
         asked::{Asked, NoQuery},
         auth::{
-            Caller,
-            Role::{Operate, Read, Write},
+            Auth, Caller,
+            Role::{self, Operate, Read, Write},
             Scope,
         },
         body::{self, Json},
         codes,
-        door::{Access, Place, Routes},
+        door::{Access, OF_DATABASE, Place, Routes, may_quote_database},
         path_param::PathParam,
     },
 };
@@ -182,10 +184,25 @@ async fn show(
 async fn runs(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
+    Extension(role): Extension<Role>,
+    Extension(auth): Extension<Arc<Auth>>,
     PathParam(name): PathParam,
     _: NoQuery,
 ) -> Result<Json<wire::SagaRuns>, Problem> {
-    Ok(Json(api.sagas().within(&scope).runs(&name).await?))
+    let sagas = api.sagas().within(&scope);
+    let mut runs = sagas.runs(&name).await?;
+    // The door cannot hide these, because only the definition has the resources of the branches.
+    for counted in runs.versions.iter_mut().filter(|it| role == Read && !it.failures.is_empty()) {
+        let saga = sagas.show(&name, Some(counted.version)).await?;
+        let branches = saga.definition.branches.iter().filter(|it| auth.is_database(&it.resource));
+        let at_databases = Vec::from_iter(branches.map(|it| &*it.name));
+        for failure in &mut counted.failures {
+            if may_quote_database(&failure.code, failure.branch.as_deref(), &at_databases) {
+                failure.message = OF_DATABASE.into();
+            }
+        }
+    }
+    Ok(Json(runs))
 }
 
 /// Passes `POST /v1/sagas/{name}:verb` to the handler of the verb.

@@ -187,6 +187,18 @@ impl Auth {
         rights(self) == rights(other)
     }
 
+    /// Returns when the issuer has withdrawn the key by which a caller was admitted.
+    pub(crate) async fn until_key_is_withdrawn(&self, admitted: &Rights) {
+        let found = admitted.session.as_ref().and_then(|session| {
+            let issuer = self.issuers.iter().find(|it| it.settings.issuer == session.issuer)?;
+            Some((Arc::clone(issuer), session.key_digest))
+        });
+        match found {
+            Some((issuer, digest)) => issuer.until_withdrawn(digest).await,
+            None => std::future::pending().await,
+        }
+    }
+
     pub(crate) fn has_tokens(&self) -> bool {
         !self.tokens.is_empty() || !self.issuers.is_empty()
     }
@@ -324,9 +336,8 @@ impl Auth {
     pub(crate) fn token_of(&self, secret: &[u8]) -> Option<&Token> {
         let digest: [u8; 32] = Sha256::digest(secret).into();
         // All tokens are compared, so that the duration does not show which one was similar.
-        self.tokens.iter().fold(None, |found, token| {
-            if same(&token.digest, &digest) { Some(token) } else { found }
-        })
+        // A secret that was given to two tokens by mistake gets the lower role.
+        self.tokens.iter().filter(|token| same(&token.digest, &digest)).min_by_key(|it| it.role)
     }
 
     pub(crate) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Denied> {

@@ -22,6 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{FutureExt, future::BoxFuture};
+use handfast_client::wire::header::decoded;
 use handfast_core::id::check_name;
 use handfast_participants::http::BODY_BYTES_MAX;
 use tokio::sync::Semaphore;
@@ -33,6 +34,7 @@ pub use self::{
 };
 pub(crate) use self::{
     app::Switch,
+    hiding::{OF_DATABASE, may_quote_database},
     place::{Place, Unchanged},
     routes::Way,
     tokens::Tokens,
@@ -218,7 +220,7 @@ impl Door {
             Err(unknown) => return unknown.into_response(),
         };
         request.extensions_mut().insert(rights.caller.clone());
-        if let Err(refused) = at.check(&rights, request.uri().path()) {
+        if let Err(refused) = at.check(&rights, &request) {
             return self.refuse(&at.way, request, refused).await;
         }
         if let Some(condition) = &self.condition
@@ -232,12 +234,11 @@ impl Door {
         request.extensions_mut().insert(rights.clone());
         request.extensions_mut().insert(Bound(body_bytes_max));
         request.extensions_mut().insert(place.clone());
-        let mut response = match &self.around {
-            None => next.run(request).await,
-            Some(around) => {
-                request.extensions_mut().insert(Declared(path));
-                around(id, request, next).await
-            }
+        let waits_for_work = waits_for_work(path, request.uri().path());
+        let handled = self.handle(path, id, request, next);
+        let mut response = match waits_for_work {
+            true => Box::pin(self.tokens.unless_changed(&tokens, &rights, handled)).await,
+            false => handled.await,
         };
         if is_get {
             response = hiding::hide(&tokens, &rights, path, response).await;
@@ -245,15 +246,40 @@ impl Door {
         }
         place.charge(response, is_get).await
     }
+
+    async fn handle(
+        &self,
+        route: &'static str,
+        id: &str,
+        mut request: Request,
+        next: Next,
+    ) -> Response {
+        match &self.around {
+            None => next.run(request).await,
+            Some(around) => {
+                request.extensions_mut().insert(Declared(route));
+                around(id, request, next).await
+            }
+        }
+    }
+}
+
+/// Whether a request may wait for events or calls that do not exist yet.
+fn waits_for_work(route: &str, path: &str) -> bool {
+    match route {
+        "/v1/workers/{resource}" => true,
+        "/v1/groups/{group}" => decoded(path).is_some_and(|path| path.ends_with(":take")),
+        _ => false,
+    }
 }
 
 impl Entrance {
-    fn check(&self, rights: &Rights, path: &str) -> Result<(), Problem> {
-        rights.check(self.way.access.role(path))?;
+    fn check(&self, rights: &Rights, request: &Request) -> Result<(), Problem> {
+        rights.check(self.way.access.role(request.uri().path()))?;
         if !self.is_scoped {
             rights.scope.check_all("this request")?;
         }
-        hiding::check_route(rights, &self.way.method, self.way.path)
+        hiding::check_request(rights, &self.way, request)
     }
 }
 

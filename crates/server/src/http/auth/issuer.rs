@@ -20,8 +20,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep_until},
+    sync::{Notify, Semaphore},
+    time::{Instant, sleep_until, timeout},
 };
 
 use crate::http::{Problem, codes};
@@ -32,8 +32,12 @@ const RESPONSE_BYTES_MAX: usize = 2 << 20;
 const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json";
 /// Where an API server of Kubernetes has its keys, at each of its addresses.
 const KUBERNETES_KEYS: &str = "/openid/v1/jwks";
-/// After this time the keys are read again, so that one that was withdrawn stops working.
+/// After this time one request reads the keys again, while the others go on with them.
+const KEYS_RENEWED_AFTER: Duration = Duration::from_secs(4 * 60);
+/// After this time every request waits for that, so that a withdrawn key stops working.
 const KEYS_FRESH: Duration = Duration::from_secs(5 * 60);
+/// The least time between two tries to renew them.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(30);
 /// How long they are used while the issuer does not answer.
 const KEYS_LAST: Duration = Duration::from_secs(24 * 3600);
 /// The least time between two fetches: anybody can send a JWT that names an unknown key.
@@ -48,6 +52,9 @@ pub(crate) struct Issuer {
     published: Mutex<Option<Arc<Published>>>,
     /// Held during a fetch, so that all requests share one.
     last_fetch: tokio::sync::Mutex<Option<Fetch>>,
+    /// The end of the last fetch, if it has failed. Requests read it during the next one.
+    failed_at: Mutex<Option<Instant>>,
+    fetched: Notify,
     pub(super) exchanges: Semaphore,
     /// Whether the issuer has refused the client's secret as Basic, and taken it in the form.
     pub(super) wants_secret_in_form: AtomicBool,
@@ -101,9 +108,17 @@ impl Fetch {
 
 impl Issuer {
     pub(super) fn new(settings: Oidc) -> Self {
-        let (published, last_fetch, wants_secret_in_form) = Default::default();
+        let (published, last_fetch, failed_at, fetched, wants_secret_in_form) = Default::default();
         let exchanges = Semaphore::new(EXCHANGES_MAX);
-        Self { settings, published, last_fetch, exchanges, wants_secret_in_form }
+        Self {
+            settings,
+            published,
+            last_fetch,
+            failed_at,
+            fetched,
+            exchanges,
+            wants_secret_in_form,
+        }
     }
 
     /// This issuer with new settings. It keeps its keys, because it may be away just now, and its
@@ -130,18 +145,45 @@ impl Issuer {
         self.published.lock().clone().filter(|it| it.read_at.elapsed() < KEYS_LAST)
     }
 
-    /// Reads the keys if they are old, or if none has this id. While one request reads old ones
-    /// again, the others go on with them.
+    pub(super) fn has_key(&self, digest: u64) -> bool {
+        self.keys().iter().any(|key| key.digest == digest)
+    }
+
+    /// Returns when the issuer no longer has this key. Meanwhile it keeps the keys fresh.
+    pub(super) async fn until_withdrawn(self: Arc<Self>, digest: u64) {
+        loop {
+            let fetched = self.fetched.notified();
+            if !self.has_key(digest) {
+                return;
+            }
+            if timeout(RENEWAL_PAUSE, fetched).await.is_err() {
+                // In a task, because a slow reader must not hold up a fetch that others wait for.
+                let issuer = Arc::clone(&self);
+                tokio::spawn(async move { issuer.renew_old_keys().await });
+            }
+        }
+    }
+
+    async fn renew_old_keys(&self) {
+        let age = self.published().map(|it| it.read_at.elapsed());
+        let Some(age) = age.filter(|age| *age >= KEYS_RENEWED_AFTER) else { return };
+        let is_down = self.failed_at.lock().is_some_and(|at| at.elapsed() < 2 * RENEWAL_PAUSE);
+        let last = match age >= KEYS_FRESH && !is_down {
+            true => Some(self.last_fetch.lock().await),
+            false => self.last_fetch.try_lock().ok(),
+        };
+        if let Some(mut last) = last
+            && last.as_ref().is_none_or(|last| last.ended_at.elapsed() >= RENEWAL_PAUSE)
+        {
+            *last = Some(self.fetch().await);
+        }
+    }
+
+    /// Reads the keys if they are old, or if none has this id.
     pub(super) async fn fetch_key(&self, id: Option<&str>) -> Result<(), Problem> {
         let asked_at = Instant::now();
-        let known = self.published().filter(|it| it.keys.iter().any(|key| key.has_id(id)));
-        if let Some(known) = known {
-            if known.read_at.elapsed() >= KEYS_FRESH
-                && let Ok(mut last) = self.last_fetch.try_lock()
-                && last.as_ref().is_none_or(|last| last.ended_at.elapsed() >= 30 * PAUSE)
-            {
-                *last = Some(self.fetch().await);
-            }
+        if self.keys().iter().any(|key| key.has_id(id)) {
+            self.renew_old_keys().await;
             return Ok(());
         }
         let mut last = self.last_fetch.lock().await;
@@ -158,7 +200,15 @@ impl Issuer {
 
     async fn fetch(&self) -> Fetch {
         let began_at = Instant::now();
-        let result = self.read().await.map(|read| *self.published.lock() = Some(Arc::new(read)));
+        let result = self.read().await.and_then(|read| {
+            let lack = format!("{} has no key for signatures", read.addresses.jwks_uri);
+            let result = if read.keys.is_empty() { Err(lack) } else { Ok(()) };
+            // Also a set without keys withdraws the earlier ones.
+            *self.published.lock() = Some(Arc::new(read));
+            result
+        });
+        *self.failed_at.lock() = result.is_err().then(Instant::now);
+        self.fetched.notify_waiters();
         if let Err(why) = &result {
             let key = self.settings.key("issuer");
             tracing::warn!(why, "the keys of `{key}` could not be read");
@@ -183,13 +233,11 @@ impl Issuer {
             }
         };
         let set = self.key_set(&addresses.jwks_uri).await?;
+        let keys = set["keys"].as_array();
+        let keys = keys.ok_or_else(|| format!("{} is not a set of keys", addresses.jwks_uri))?;
         // An issuer may also have keys of kinds that the node does not know.
-        let keys: Vec<_> =
-            set["keys"].as_array().into_iter().flatten().filter_map(SigningKey::of).collect();
-        if keys.is_empty() {
-            return Err(format!("{} has no key for signatures", addresses.jwks_uri));
-        }
-        Ok(Published { read_at: Instant::now(), addresses, keys: keys.into() })
+        let keys = keys.iter().filter_map(SigningKey::of).collect();
+        Ok(Published { read_at: Instant::now(), addresses, keys })
     }
 
     pub(super) async fn addresses(&self) -> Result<Addresses, Problem> {
@@ -287,7 +335,12 @@ impl Issuer {
 
 impl SigningKey {
     fn of(published: &Value) -> Option<Self> {
-        if published.get("use").is_some_and(|it| it != "sig") || published["kty"] == "oct" {
+        let signs =
+            |operations: &Vec<Value>| operations.iter().any(|it| it == "verify" || it == "sign");
+        if published.get("use").is_some_and(|it| it != "sig")
+            || !published["key_ops"].as_array().is_none_or(signs)
+            || published["kty"] == "oct"
+        {
             return None;
         }
         let numbers = ["n", "e", "x", "y"].map(|name| published[name].as_str().unwrap_or_default());

@@ -16,6 +16,8 @@ pub(crate) const LEEWAY_S: u64 = 30;
 /// All headers of a request may have 64 KiB.
 pub(crate) const BYTES_MAX: usize = 48 << 10;
 pub(super) const UNKNOWN_KEY: &str = "is signed with a key that the issuer does not have";
+/// Marks a logout token, by OpenID Connect's Back-Channel Logout.
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// A JWT with a valid signature, issuer and time.
 pub(super) struct VerifiedJwt<'i> {
@@ -57,6 +59,9 @@ pub(super) async fn verify<'i>(
     let header = header.filter(|it| !AlgorithmFamily::Hmac.algorithms().contains(&it.alg));
     let header =
         header.ok_or_else(|| refused("is not signed with RSA, ES256, ES384 or Ed25519"))?;
+    if header.crit.as_ref().is_some_and(|names| names != &["b64"]) {
+        return Err(refused("needs an extension in `crit` that the node does not have"));
+    }
     let named = insecure_decode_claims::<IssuerClaim>(jwt).ok();
     let issuer = named.and_then(|named| issuers.iter().find(|it| it.settings.issuer == named.iss));
     let issuer = issuer.ok_or_else(|| {
@@ -65,6 +70,10 @@ pub(super) async fn verify<'i>(
     })?;
     issuer.fetch_key(header.kid.as_deref()).await?;
     let (claims, key_digest) = verified_claims(issuer, &header, jwt, audience)?;
+    // The issuer signs these for the same audience, and they have a subject too.
+    if !claims["events"][LOGOUT_EVENT].is_null() {
+        return Err(refused("is a logout token, and gives no access"));
+    }
     Ok(VerifiedJwt { issuer, key_id: header.kid, key_digest, claims })
 }
 
@@ -99,6 +108,9 @@ fn verified_claims(
             }
             Err(ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name)) => {
                 return Err(refused(&format!("lacks a valid claim `{name}`")));
+            }
+            Err(_) if signatures::is_too_short(&key.public) => {
+                "is signed with an RSA key of fewer than 2,048 bits"
             }
             Err(_) => "has a wrong signature",
         };

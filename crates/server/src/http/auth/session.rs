@@ -32,7 +32,7 @@ pub(crate) struct Session {
     /// The claim `iss`.
     pub issuer: String,
     key_id: Option<String>,
-    key_digest: u64,
+    pub(super) key_digest: u64,
     caller: String,
     /// Whether `caller` was named for a scope, which needs a name that nobody else can choose.
     is_named_for_scope: bool,
@@ -148,7 +148,7 @@ impl SessionSecret {
             .ok_or_else(login_ended)?;
         let key_id = session.key_id.as_deref();
         issuer.fetch_key(key_id).await?;
-        if !issuer.keys().iter().any(|key| key.digest == session.key_digest) {
+        if !issuer.has_key(session.key_digest) {
             return Err(jwt::refused(jwt::UNKNOWN_KEY));
         }
         session.rights(issuer)

@@ -22,6 +22,11 @@ pub(super) fn install() {
     }
 }
 
+/// Whether it is an RSA key that `ring` refuses for its length.
+pub(super) fn is_too_short(key: &DecodingKey) -> bool {
+    matches!(key.kind(), DecodingKeyKind::RsaModulusExponent { n, .. } if n.len() < 2048 / 8)
+}
+
 struct PublicKey(Algorithm, DecodingKey);
 
 fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {

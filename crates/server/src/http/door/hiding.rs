@@ -5,12 +5,14 @@
 
 use axum::{
     body::Body,
+    extract::Request,
     http::{Method, header},
     response::{IntoResponse as _, Response},
 };
 use http_body_util::BodyExt as _;
 use serde_json::{Map, Value};
 
+use super::Way;
 use crate::http::{
     Problem,
     auth::{Auth, Rights, Role},
@@ -18,20 +20,38 @@ use crate::http::{
 };
 
 const HIDDEN: &str = "(hidden)";
-const OF_DATABASE: &str = "(hidden: a database may repeat the input; the role `write` sees it)";
+pub(crate) const OF_DATABASE: &str =
+    "(hidden: a database may repeat the input; the role `write` sees it)";
 
 /// The beginnings of the routes that answer with nothing but data.
 const ONLY_DATA: [&str; 3] = ["/v1/events", "/v1/streams/", "/v1/snapshots/"];
 /// The routes that answer with definitions, which are program text.
 const ONLY_DEFINITIONS: [&str; 3] = ["/v1/sagas/{name}", "/v1/schemas", "/v1/schemas/{*type}"];
 /// The routes whose answers have the errors of branches.
-const WITH_ERRORS: [&str; 4] =
-    ["/v1/transactions", "/v1/transactions/{gid}", "/v1/sagas/{name}/runs", "/v1/overview"];
+const WITH_ERRORS: [&str; 5] = [
+    "/v1/transactions",
+    "/v1/transactions/{gid}",
+    "/v1/sagas/{name}/runs",
+    "/v1/overview",
+    "/v1/audit",
+];
+/// The codes of aborts whose message has the last error of their branch, whatever its resource.
+const QUOTING_CODES: [&str; 6] = [
+    "deadlock",
+    "lock_timeout",
+    "serialization",
+    "statement_timeout",
+    "step_timeout",
+    "unreachable",
+];
+/// In an entry of the audit trail: the error by which a bulk command has selected.
+const SELECTED_ERROR: &str = "filter.error";
 
 /// The fields that hold data.
 const DATA: [&str; 7] = ["body", "filter", "input", "item", "output", "output_json", "response"];
 /// The texts that may quote data: errors of others, and conditions.
-const TEXTS: [&str; 14] = [
+const TEXTS: [&str; 15] = [
+    SELECTED_ERROR,
     "accept",
     "answer",
     "detail",
@@ -49,12 +69,20 @@ const TEXTS: [&str; 14] = [
 ];
 
 /// Only a GET passes through [`hide`]. The checks that `read` may post quote or compare data.
-pub(super) fn check_route(rights: &Rights, method: &Method, route: &str) -> Result<(), Problem> {
-    let is_hidden = method == Method::GET && !ONLY_DATA.iter().any(|it| route.starts_with(it));
-    if rights.sees_payloads || is_hidden {
+pub(super) fn check_request(rights: &Rights, way: &Way, request: &Request) -> Result<(), Problem> {
+    if rights.sees_payloads {
         return Ok(());
     }
-    let detail = "this answers with data, and the token sees only states and names";
+    // The response to a HEAD has the length of all that is hidden.
+    let is_get = way.method == Method::GET && request.method() != Method::HEAD;
+    let mut query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
+    let detail = if !is_get || ONLY_DATA.iter().any(|it| way.path.starts_with(it)) {
+        "this answers with data, and the token sees only states and names"
+    } else if query.any(|(name, _)| name == "error") {
+        "`error` selects by the text of errors, and the token sees only states and names"
+    } else {
+        return Ok(());
+    };
     Err(Problem::new(&codes::FORBIDDEN, detail).cure("Use a token without `payloads = false`."))
 }
 
@@ -111,7 +139,10 @@ fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
         Value::Object(fields) => fields,
         _ => return,
     };
-    hide_in_timeline(auth, fields);
+    hide_in_transaction(auth, fields);
+    if fields.get("filter.resource").is_none_or(|it| is_at_database(auth, Some(it))) {
+        hide_texts(fields, &[SELECTED_ERROR]);
+    }
     if fields.get("code").is_some_and(is_code_of_statement) {
         hide_texts(fields, &["message"]);
     }
@@ -130,12 +161,18 @@ fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
     own.for_each(|(_, value)| hide_errors_of_databases(auth, value));
 }
 
-fn hide_in_timeline(auth: &Auth, transaction: &mut Map<String, Value>) {
+fn hide_in_transaction(auth: &Auth, transaction: &mut Map<String, Value>) {
     let Some(Value::Array(branches)) = transaction.get("branches") else { return };
     let at_databases = branches.iter().filter(|it| is_at_database(auth, it.get("resource")));
     let names: Vec<Value> = at_databases.map(|branch| branch["name"].clone()).collect();
-    let reason = transaction.get("reason").filter(|it| is_code_of_statement(&it["code"]));
-    let reason = reason.and_then(|it| it["message"].as_str()).map(str::to_owned);
+    let at_databases = Vec::from_iter(names.iter().filter_map(Value::as_str));
+    let reason = transaction.get_mut("reason").filter(|it| {
+        let (code, branch) = (it["code"].as_str().unwrap_or_default(), it["branch"].as_str());
+        is_code_of_statement(&it["code"]) || may_quote_database(code, branch, &at_databases)
+    });
+    let reason = reason.and_then(|it| it.get_mut("message"));
+    let reason = reason.map(|message| std::mem::replace(message, OF_DATABASE.into()));
+    let reason = reason.as_ref().and_then(Value::as_str);
     let Some(Value::Array(timeline)) = transaction.get_mut("timeline") else { return };
     for entry in timeline.iter_mut().filter_map(Value::as_object_mut) {
         if entry.get("branch").is_some_and(|branch| names.contains(branch)) {
@@ -143,10 +180,20 @@ fn hide_in_timeline(auth: &Auth, transaction: &mut Map<String, Value>) {
             let attempt = entry.get_mut("attempt").and_then(Value::as_object_mut);
             attempt.into_iter().for_each(|attempt| hide_texts(attempt, &["answer"]));
         } else if let Some((Value::String(detail), reason)) =
-            entry.get_mut("detail").zip(reason.as_ref().filter(|it| !it.is_empty()))
+            entry.get_mut("detail").zip(reason.filter(|it| !it.is_empty()))
         {
             *detail = detail.replace(reason, OF_DATABASE);
         }
+    }
+}
+
+/// Whether the message of an abort may have the error of one of the branches `at_databases`.
+pub(crate) fn may_quote_database(code: &str, branch: Option<&str>, at_databases: &[&str]) -> bool {
+    match branch {
+        // It lists the last errors of all branches that were late.
+        _ if code == "deadline" => !at_databases.is_empty(),
+        Some(branch) => QUOTING_CODES.contains(&code) && at_databases.contains(&branch),
+        None => false,
     }
 }
 

@@ -65,8 +65,42 @@ impl Tokens {
         let left = reader.expires.filter(|_| is_endless).map(left);
         let left = left.map_or(Duration::MAX, Duration::from_secs);
         let (tokens, admitted) = (self.clone(), Arc::clone(admitted));
-        let ended = async move { drop(timeout(left, tokens.invalid(&admitted, &reader)).await) };
+        let ended = async move {
+            tokio::select! {
+                _ = timeout(left, tokens.invalid(&admitted, &reader)) => {}
+                () = tokens.until_key_is_withdrawn(&reader), if is_endless => {}
+            }
+        };
         response.map(|body| Body::from_stream(until(body, ended)))
+    }
+
+    /// Ends a wait for events or calls when the token of the `worker` is changed or removed. The
+    /// worker may still have the right, so it is told to repeat the request, and is checked anew.
+    pub(super) async fn unless_changed(
+        &self,
+        admitted: &Arc<Auth>,
+        worker: &Rights,
+        response: impl Future<Output = Response>,
+    ) -> Response {
+        tokio::select! {
+            biased;
+            () = self.invalid(admitted, worker) => {
+                let detail = "the settings of the token were changed while the request waited";
+                Problem::new(&codes::NOT_READY, detail).cure("Send it again.").into_response()
+            }
+            response = response => response,
+        }
+    }
+
+    async fn until_key_is_withdrawn(&self, reader: &Rights) {
+        loop {
+            let replaced = self.0.replaced.notified();
+            let auth = self.now();
+            tokio::select! {
+                () = auth.until_key_is_withdrawn(reader) => return,
+                () = replaced => {}
+            }
+        }
     }
 
     fn is_valid(&self, admitted: &Arc<Auth>, reader: &Rights) -> bool {
