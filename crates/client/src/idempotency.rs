@@ -74,7 +74,6 @@ use self::{
     rule::Checked,
     stream::{BoxError, Streamed},
 };
-use crate::wire::join::JOIN;
 
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
@@ -159,11 +158,7 @@ impl<S> Idempotency<S> {
         }
         let rule = self.rule_of(method, path);
         if changes(method) && request.headers().contains_key(&rule.key_header) {
-            // The response would be stored before the outcome, which the service never learns.
-            return match request.headers().contains_key(JOIN) {
-                true => Way::Refuse(Refusal::Joins, rule),
-                false => Way::Exchange(rule),
-            };
+            return Way::Exchange(rule);
         }
         match rule.rule.key_required && changes(method) {
             true => Way::Refuse(Refusal::NoKey, rule),

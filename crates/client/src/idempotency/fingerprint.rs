@@ -5,7 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use hyper::{HeaderMap, Method, header::COOKIE, http::request::Parts};
+use hyper::{
+    HeaderMap, Method,
+    header::{COOKIE, HeaderName},
+    http::request::Parts,
+};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -13,6 +17,7 @@ use super::{
     json::Json,
     rule::{Checked, Source},
 };
+use crate::wire::join::JOIN;
 
 /// What a request is.
 pub struct Fingerprint {
@@ -25,7 +30,9 @@ pub struct Fingerprint {
 pub fn fingerprint(rule: &Checked, head: &Parts, body: Body<'_>) -> Fingerprint {
     let mut parts = of_route(&head.method, head.uri.path());
     parts.insert("query".into(), of_text(head.uri.query().unwrap_or_default()));
-    for name in &rule.headers {
+    // A joined call's work may be rolled back, so its response is no answer to any other call.
+    let join = head.headers.contains_key(JOIN).then_some(JOIN);
+    for name in rule.headers.iter().map(HeaderName::as_str).chain(join) {
         let mut digest = Sha256::new();
         head.headers.get_all(name).iter().for_each(|value| add(&mut digest, value.as_bytes()));
         parts.insert(format!("header {name}"), text_of(digest));

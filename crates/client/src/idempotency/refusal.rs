@@ -20,8 +20,6 @@ pub enum Refusal {
     NoKey,
     /// The key cannot be read.
     BadKey(BadCall),
-    /// The request has a key, and joins a transaction.
-    Joins,
     /// The rule requires one of these headers.
     NoCaller(String),
     /// The body has more bytes than this.
@@ -53,10 +51,6 @@ pub enum Refusal {
 
 const NEW_KEY: &str = "Send it with a new key, unless it repeats an earlier request.";
 const SAME_KEY: &str = "Send the same request again, with the same key.";
-const MAY_ABORT: &str =
-    "Its response would be replayed even if the transaction aborts. The request did not run.";
-const USE_GID: &str =
-    "Send and require no Idempotency-Key here: give the caller's transaction a gid instead.";
 const ASK: &str = "Find out whether it was done before you send it with a new key.";
 
 /// The status, the code, whether the same request may succeed later, and the title.
@@ -74,9 +68,6 @@ impl Refusal {
         match self {
             Self::NoKey => (400, "key_missing", false, "Idempotency-Key is missing"),
             Self::BadKey(_) => (400, "key_invalid", false, "Idempotency-Key is invalid"),
-            Self::Joins => {
-                (400, "key_with_join", false, "Idempotency-Key comes with Handfast-Join")
-            }
             Self::Unfit(_) => (500, "keys_refused", false, "The store refuses the request"),
             Self::NoCaller(_) => (400, "caller_missing", false, "The caller is not known"),
             Self::TooLong(_) => (413, "body_too_long", false, "The body is too long"),
@@ -104,7 +95,6 @@ impl Refusal {
                 "Send the header Idempotency-Key with a new UUID for each request.",
             ),
             Self::BadKey(bad) => (bad.to_string(), "Use a UUID, with or without quotes."),
-            Self::Joins => (MAY_ABORT.into(), USE_GID),
             Self::Unfit(why) => (format!("{why}. The request did not run."), "Tell its operator."),
             Self::NoCaller(headers) => {
                 (format!("The request has none of these: {headers}."), "Say who sends it.")

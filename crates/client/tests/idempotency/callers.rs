@@ -53,13 +53,14 @@ async fn only_requests_that_change_something_need_a_key() {
 }
 
 #[tokio::test]
-async fn a_call_that_joins_a_transaction_can_have_no_key() {
+async fn a_joined_response_is_repeated_only_for_its_own_call() {
     let (app, count) = in_memory(Rule::default());
-    let ticket = "handfast-join: t-1/5ec2e7/call1";
-    let refused = send(&app, request("POST /payments", &[KEY, ticket], "")).await;
-    assert_eq!((refused.status, count.get()), (400, 0));
-    assert_eq!(refused.code(), "key_with_join");
-    assert_eq!(send(&app, request("POST /payments", &[ticket], "")).await.status, 200);
+    let call = |ticket| send(&app, request("POST /payments", &[KEY, ticket], ""));
+    for _ in 0..2 {
+        assert_eq!(call("handfast-join: t/5ec2e7/call1").await.status, 200);
+    }
+    assert_eq!(call("handfast-join: t:try2/7e2ce5/call1").await.code(), "key_reused");
+    assert_eq!(count.get(), 1);
 }
 
 #[tokio::test]

@@ -82,6 +82,14 @@ def test_a_response_is_repeated_without_its_secrets(kind, node):
     assert service.runs == 4
 
 
+def test_a_joined_response_is_repeated_only_for_its_own_call(kind, node):
+    service, ticket = Service(kind, node.url), {"handfast-join": "t/5ec2e7/call1"}
+    assert [service.send(headers=ticket).status_code for _ in range(2)] == [201, 201]
+    for other in ({"handfast-join": "t:try2/7e2ce5/call1"}, {}):
+        assert service.send(headers=other).json()["differs"] == ["header handfast-join"]
+    assert service.runs == 1
+
+
 def test_rules_refuse_requests(kind, node):
     rule = Rule(
         route="POST /pay/{id}", key_required=True, caller_required=True, request_bytes_max=3
@@ -89,7 +97,6 @@ def test_rules_refuse_requests(kind, node):
     service = Service(kind, node.url, rule)
     assert code(service.send(path="/P%61y/7/", key=None)) == (400, "key_missing")
     assert code(service.send(path="/pay/7", key="a b")) == (400, "key_invalid")
-    assert code(service.send(headers={"handfast-join": "t/5ec2e7/call1"})) == (400, "key_with_join")
     assert code(service.send(path="/pay/7")) == (400, "caller_missing")
     assert code(service.send(path="/pay/7", content=b"1234")) == (413, "body_too_long")
     assert service.runs == 0

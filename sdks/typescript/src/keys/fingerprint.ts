@@ -3,6 +3,7 @@
 import { createHash, type Hash } from "node:crypto";
 
 import type { Incoming } from "../incoming.js";
+import { JOIN } from "../joining/headers.js";
 import { at, type Canonical, canonical } from "./canonical.js";
 import type { Rule } from "./rule.js";
 
@@ -15,7 +16,8 @@ export function fingerprint(
   const [route, query] = splitPath(path);
   const parts = ofRoute(method, route);
   parts.query = named(sha256(query));
-  for (const name of rule.headers) {
+  // A joined call's work may be rolled back, so its response is no answer to any other call.
+  for (const name of headers.has(JOIN) ? [...rule.headers, JOIN] : rule.headers) {
     const [digest, value] = [sha256(""), headers.get(name)];
     if (value !== null) add(digest, Buffer.from(value, "latin1"));
     parts[`header ${name.toLowerCase()}`] = named(digest);

@@ -4,7 +4,6 @@ import { BadCall, readKey } from "../call.js";
 import type { Handfast } from "../client.js";
 import { messageOf, ProblemError } from "../errors.js";
 import { BadBody, type Incoming } from "../incoming.js";
-import { JOIN } from "../joining/headers.js";
 import { hasCode } from "../retry.js";
 import type * as wire from "../wire.js";
 import { callerOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
@@ -19,8 +18,6 @@ const SAFE = ["GET", "HEAD", "OPTIONS", "TRACE", "CONNECT"];
 const POLL = /^\/\.handfast\/keys\/([^/]+)\/([^/]+)(\/.*)$/;
 const BROKE_OFF = "An earlier run of this request broke off.";
 const NO_REQUEST = "It was never sent, it may be tried again, or its answer has expired.";
-const MAY_ABORT =
-  "Its response would be replayed even if the transaction aborts. The request did not run.";
 const AWAY = "Their store does not answer. The request did not run.";
 
 /** The settings of the middleware. */
@@ -71,8 +68,6 @@ export class Keys {
     incoming: Incoming,
     work: () => Promise<Response>,
   ): Promise<Response> {
-    // The response would be stored before the outcome, which the service never learns.
-    if (incoming.headers.has(JOIN)) return refuse(rule, "key_with_join", MAY_ABORT);
     const asked = await read(rule, incoming);
     if (asked instanceof Response) return asked;
     let begun: wire.BegunKey;

@@ -13,11 +13,6 @@ const REFUSALS = {
     "Send the header Idempotency-Key with a new UUID for each request.",
   ],
   key_invalid: [400, "Idempotency-Key is invalid", "Use a UUID, with or without quotes."],
-  key_with_join: [
-    400,
-    "Idempotency-Key comes with Handfast-Join",
-    "Send and require no Idempotency-Key here: give the caller's transaction a gid instead.",
-  ],
   keys_refused: [500, "The store refuses the request", "Tell its operator."],
   caller_missing: [400, "The caller is not known", "Say who sends it."],
   body_too_long: [413, "The body is too long", "Send less, or ask for a higher limit."],

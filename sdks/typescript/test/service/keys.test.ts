@@ -132,11 +132,14 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
       assert.equal(service.runs, 2);
     });
 
-    test("a call that joins a transaction can have no key", async () => {
+    test("a joined response is repeated only for its own call", async () => {
       await using service = await start({});
-      const response = await service.post("{}", { "handfast-join": "t/5ec2e7/call1" });
-      assert.equal(service.runs, 0);
-      assert.equal(await codeOf(response), "400 key_with_join");
+      const call = (ticket: string) => service.post("{}", { "handfast-join": ticket });
+      assert.equal((await call("t/5ec2e7/call1")).status, 201);
+      assert.equal((await call("t/5ec2e7/call1")).status, 201);
+      assert.equal(await codeOf(await call("t:try2/7e2ce5/call1")), "422 key_reused");
+      assert.equal(await codeOf(await service.post("{}")), "422 key_reused");
+      assert.equal(service.runs, 1);
     });
 
     test("a 429 may be retried, and a 500 is stored", async () => {

@@ -47,7 +47,9 @@ def of_route(method: str, path: str) -> dict[str, str]:
 def fingerprint(rule: Rule, request: Request) -> tuple[dict[str, str], bool]:
     """A digest of each part, and whether the whole body counts."""
     parts = {**of_route(request.method, request.path), "query": _digest(_raw(request.query))}
-    for name in map(str.lower, rule.headers):
+    # A joined call's work may be rolled back, so its response is no answer to any other call.
+    join = ["handfast-join"] if request.values("handfast-join") else []
+    for name in map(str.lower, [*rule.headers, *join]):
         parts[f"header {name}"] = _digest(b"".join(sized(_raw(v)) for v in request.values(name)))
     kind, parameters = _content_type(request)
     value, whole = _MISSING, None

@@ -27,9 +27,6 @@ _WAIT_MAX = 25.0
 # Most begins without an answer that are followed up at once. Each may be a thread.
 _LOST_MAX = 256
 _DETAILS = {
-    "key_with_join": (
-        "Its response would be replayed even if the transaction aborts. The request did not run."
-    ),
     "key_running": "A request with the same key is being processed.",
     "key_unknown": "An earlier run of this request broke off.",
     "no_such_key": "It was never sent, it may be tried again, or its answer has expired.",
@@ -76,8 +73,7 @@ class Keys:
             return None
         rule = self._rule(head.method, head.path)
         if head.values(rule.key_header.lower()):
-            # The response would be stored before the outcome, which the service never learns.
-            return _refuse(rule, "key_with_join") if head.values("handfast-join") else rule
+            return rule
         if not rule.key_required:
             return None
         detail = f"This operation is idempotent and it requires correct usage of {rule.key_header}."
