@@ -1,6 +1,7 @@
 //! Workers, as their protocol shows them to the node.
 
 mod leases;
+mod locks;
 mod refusals;
 
 use std::time::Duration;

@@ -24,7 +24,7 @@ pub(crate) use self::{
     cuts::across::CutStep,
     deadlocks::shares::{GiveWay, ReportWaits},
     gates::WriteWaitingForCut,
-    locking::{LocksAtOwner, NamedLocks},
+    locking::{LocksAtOwner, NamedLocks, RunningSteps},
     serial::{
         PrepareWait, SharedLock,
         table::across::{AskLocks, KeepLocks, PollLocks, keep_polling, use_owners_table},
@@ -54,13 +54,14 @@ pub(crate) struct Isolation {
     cuts: Cuts,
     serial: DatabaseLocks,
     locks: NamedLocks,
+    steps: Arc<RunningSteps>,
 }
 
 impl Isolation {
     /// `other_nodes` are those whose transactions can meet this node's at the resources.
     pub(crate) fn new(
         resources: &Arc<Resources>,
-        locks: NamedLocks,
+        (locks, steps): (NamedLocks, Arc<RunningSteps>),
         other_nodes: Option<&Members>,
     ) -> Self {
         let runs = resources.runs();
@@ -77,6 +78,7 @@ impl Isolation {
             cuts: Cuts::new(other_nodes.cloned()),
             serial: DatabaseLocks::new(),
             locks,
+            steps,
         }
     }
 
@@ -116,6 +118,10 @@ impl Isolation {
 
     pub(crate) fn named_locks(&self) -> &NamedLocks {
         &self.locks
+    }
+
+    pub(crate) fn running_steps(&self) -> &RunningSteps {
+        &self.steps
     }
 
     fn gate(&self, resource: &Resource) -> &Arc<Gate> {

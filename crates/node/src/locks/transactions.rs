@@ -148,7 +148,7 @@ impl Locks {
 
     /// After a start of the node: releases the locks of transactions that need none any more, by
     /// their gid and the start in which they began.
-    pub(crate) fn release_unneeded(&self, needs: impl Fn(&str, u32) -> bool) {
+    pub(crate) fn release_unneeded(&self, mut needs: impl FnMut(&str, u32) -> bool) {
         let all: Vec<_> = {
             let held = self.holders().lock();
             held.iter()

@@ -129,8 +129,9 @@ impl Api {
         poll.running.retain(|lease| is_here(lease));
         let reported = Vec::from_iter(results.iter().map(|it| it.lease.clone()));
         let (table, (receipt, mut receipts)) = (self.runs.table(), mpsc::channel(1));
-        let is_taken_over = |gid: &str, run| {
-            table.is_taken_over(run) && table.gid(run).is_some_and(|own| *own == *gid)
+        let is_taken_over = |gid: &str, run| match table.gid(run) {
+            Some(own) => *own == *gid && table.is_taken_over(run),
+            None => self.isolation.may_keep_locks(gid),
         };
         let context = PollContext { scope, receipt: &receipt, is_taken_over: &is_taken_over };
         let (mut orders, has_news) = workers.hear((poll, results), &context)?;

@@ -193,7 +193,7 @@ impl ReplyOnce<'_> {
     /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
     /// its time.
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
-        let CallRequest { run, branch, verb, within, filling, .. } = &self.request;
+        let CallRequest { gid, run, branch, verb, within, filling } = &self.request;
         if resource.can.takes_snapshots
             && let Some(held) = self.execution.isolation.holds_calls(resource)
         {
@@ -204,6 +204,8 @@ impl ReplyOnce<'_> {
             return Some(Reply::Unsent(fault));
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
+        // Before the look at the decision, so that an abort either stops the call or sees it.
+        let _running = is_act.then(|| self.execution.isolation.running_steps().begin_call(gid));
         if is_act && self.execution.runs.table().is_decided(*run) {
             return Some(Reply::Unsent("it was decided while the call waited".into()));
         }
@@ -244,8 +246,7 @@ impl ReplyOnce<'_> {
             && is_act
             && filling.is_output_checked(*branch)
         {
-            let (of, output) =
-                ((&self.request.gid, *run, *branch), filling.output(*branch, answer.clone()));
+            let (of, output) = ((gid, *run, *branch), filling.output(*branch, answer.clone()));
             Box::pin(self.execution.check_output(of, &output)).await;
         }
         reply

@@ -12,7 +12,6 @@ use std::{
 
 use handfast_core::{
     id::{RequestId, RunId},
-    machine::Machine as _,
     plan::{CallContext, Verb},
     transaction::{Answer, Decision, Effect, Index, Input, Item, Known, Transaction},
     vote::{Ack, Proof},
@@ -370,25 +369,9 @@ impl Turn<'_> {
         self.checks.start(self.execution, Check { gid, run, branch, filling, queued_at });
     }
 
-    /// Releases the locks of a transaction that has ended. A run may also be closed because it was
-    /// a repeated request.
-    fn release_locks(&mut self, gid: &str) {
-        let machine = self.partition.machine(gid);
-        let is_open = machine
-            .is_some_and(|(saved, live)| live.voting.is_some() || Transaction::is_open(saved));
-        if is_open || self.execution.isolation.named_locks().held_by(gid).is_empty() {
-            return;
-        }
-        // Its end may not be on disk yet. After a crash it would go on without its locks.
-        if let Err(error) = self.partition.flush(self.execution.runs.now_ms()) {
-            return tracing::error!(%error, gid, "its locks are kept until the next start");
-        }
-        self.execution.isolation.named_locks().release(gid);
-    }
-
     fn close(&mut self, gid: &Arc<str>, run: RunId) {
         self.stuck_log.close(run);
-        self.release_locks(gid);
+        self.execution.isolation.release_locks(self.partition, gid);
         self.execution.runs.loss().closed(self.partition, gid, run);
         let Some(open) = self.execution.forget(run) else { return };
         for armed in open.timers() {

@@ -1,5 +1,6 @@
 //! Locks that a transaction holds from before its first branch until it has ended everywhere.
 
+mod running_steps;
 mod sweep;
 mod table;
 
@@ -11,21 +12,28 @@ use std::{
 
 use handfast_core::{
     id::RunId,
+    machine::Machine as _,
     share::{Blocks, block},
+    transaction::{Known, Transaction},
 };
+use handfast_log::LogError;
 use handfast_wire as wire;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+pub(crate) use self::running_steps::RunningSteps;
 use self::table::{OwnersLocks, PendingLocks};
 use super::Isolation;
 use crate::coordinator::{
     model::{Begin, Rejected},
     role::Role,
-    runs::{Loss, Runs},
+    runs::Runs,
 };
 use crate::{
     locks::{self, Asker, ListLocks, Locks},
-    platform::cluster::node_calls::{Members, To},
+    platform::{
+        cluster::node_calls::{Members, To},
+        partition_host::Partition,
+    },
     problem::Problem,
 };
 
@@ -85,6 +93,85 @@ impl Isolation {
         }
         self.role.unless_handing_over(taken.map(Some))
     }
+
+    /// Releases the locks of a transaction that has ended, as soon as none of its steps can run. A
+    /// run may also be closed because it was a repeated request.
+    pub(crate) fn release_locks(
+        self: &Arc<Self>,
+        partition: &mut Partition<Transaction>,
+        gid: &str,
+    ) {
+        if self.locks.held_by(gid).is_empty() {
+            return;
+        }
+        let (saved, live) = match partition.look(gid) {
+            Ok(state) => state.unwrap_or_default(),
+            Err(error) => return report_kept(gid, &error),
+        };
+        let is_open = live.voting.is_some() || Transaction::is_open(&saved);
+        if is_open || saved.known.is_some_and(|known| self.keeps_locks(gid, &known)) {
+            return;
+        }
+        // Its end may not be on disk yet. After a crash it would go on without its locks.
+        match partition.flush(self.runs.now_ms()) {
+            Ok(()) => self.locks.release(gid),
+            Err(error) => report_kept(gid, &error),
+        }
+    }
+
+    /// After a start: releases the locks of transactions that are not open. Of one that had not
+    /// been recorded, nothing can have happened. But if the log has lost its end, its records may
+    /// be gone.
+    pub(crate) fn release_ended<'a>(
+        self: &Arc<Self>,
+        partition: &mut Partition<Transaction>,
+        open: impl Iterator<Item = &'a Arc<str>>,
+    ) {
+        let NamedLocks::Here(locks) = &self.locks else { return };
+        // Only if a transaction has a lock: millions may be open.
+        let open = LazyCell::new(|| open.map(|gid| &**gid).collect::<HashSet<&str>>());
+        locks.release_unneeded(|gid, epoch| {
+            if open.contains(gid) {
+                return true;
+            }
+            if self.runs.loss().is_before(RunId { epoch, number: 0 }) {
+                report_lost(gid, &locks.held_by(gid).join(", "));
+                return true;
+            }
+            let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
+            known.is_some_and(|known| self.keeps_locks(gid, &known))
+        });
+    }
+
+    /// Whether the locks of an ended transaction wait for its steps, or a sweep may yet find so.
+    pub(crate) fn may_keep_locks(&self, gid: &str) -> bool {
+        let is_unswept = match &self.locks {
+            NamedLocks::Here(_) => false,
+            NamedLocks::AtOwner(locks) => !locks.table.lock().known.holds(gid),
+        };
+        is_unswept || self.steps.are_awaited(gid)
+    }
+
+    /// Whether a step of an ended transaction may still run. If so, its locks are released later.
+    fn keeps_locks(self: &Arc<Self>, gid: &str, known: &Known) -> bool {
+        let has_begun_here = match &self.locks {
+            NamedLocks::Here(_) => known.run.epoch == self.runs.table().epoch,
+            NamedLocks::AtOwner(locks) => locks.table.were_taken_here(gid),
+        };
+        let isolation = Arc::clone(self);
+        self.steps.keep_locks(gid, (!has_begun_here).then_some(known), |gid| async move {
+            let runs = Arc::clone(&isolation.runs);
+            // A stop cuts calls off, so it leaves the locks to the next start.
+            while !isolation.role.is_stopping() {
+                let (isolation, gid) = (Arc::clone(&isolation), Arc::clone(&gid));
+                if runs.ask(move |partition| isolation.release_locks(partition, &gid)).await.is_ok()
+                {
+                    return;
+                }
+                sleep(table::BRIEFLY).await;
+            }
+        })
+    }
 }
 
 impl NamedLocks {
@@ -97,7 +184,7 @@ impl NamedLocks {
     }
 
     /// Releases the locks of a transaction whose end is durable.
-    pub(crate) fn release(&self, gid: &str) {
+    fn release(&self, gid: &str) {
         match self {
             Self::Here(locks) => locks.ended(gid),
             Self::AtOwner(locks) => locks.release(gid),
@@ -146,8 +233,11 @@ impl NamedLocks {
             let sweep = locks.sweep([block(&view.gid)].into_iter().collect());
             let _ = Box::pin(timeout(table::BRIEFLY, sweep)).await;
         }
-        Box::pin(locks.until_released(&view.gid)).await;
-        view.locks.clear();
+        if !locks.steps.are_awaited(&view.gid) {
+            Box::pin(locks.until_released(&view.gid)).await;
+        }
+        let is_kept = locks.steps.are_awaited(&view.gid);
+        view.locks = if is_kept { locks.table.names(&view.gid) } else { Vec::new() };
     }
 
     /// Asks the owner for the locks of an open transaction that has some, or has just moved here.
@@ -169,15 +259,20 @@ impl NamedLocks {
 pub(crate) struct LocksAtOwner {
     role: Arc<Role>,
     runs: Arc<Runs>,
+    steps: Arc<RunningSteps>,
     members: Members,
     table: OwnersLocks,
 }
 
 impl LocksAtOwner {
     /// Also starts the sweeps.
-    pub(crate) fn start(runs: &Arc<Runs>, members: Members) -> Arc<Self> {
-        let (role, runs) = (Arc::clone(runs.role()), Arc::clone(runs));
-        let locks = Arc::new(Self { role, runs, members, table: OwnersLocks::default() });
+    pub(crate) fn start(
+        runs: &Arc<Runs>,
+        steps: &Arc<RunningSteps>,
+        members: Members,
+    ) -> Arc<Self> {
+        let (role, runs, steps) = (Arc::clone(runs.role()), Arc::clone(runs), Arc::clone(steps));
+        let locks = Arc::new(Self { role, runs, steps, members, table: OwnersLocks::default() });
         locks.role.tasks().spawn(sweep::keep_sweeping(Arc::clone(&locks)));
         locks
     }
@@ -187,6 +282,10 @@ fn has_ended(view: &wire::Transaction) -> bool {
     matches!(view.state, wire::State::Committed | wire::State::Aborted)
 }
 
+fn report_kept(gid: &str, error: &LogError) {
+    tracing::error!(%error, gid, "its locks are kept until the next start");
+}
+
 fn report_lost(gid: &str, locks: &str) {
     tracing::error!(
         gid,
@@ -194,22 +293,4 @@ fn report_lost(gid: &str, locks: &str) {
         "the log has lost the outcome of a transaction with locks: check its participants, then \
          use `handfast lock release`"
     );
-}
-
-/// After a start: releases the locks of transactions that are not open. Of one that had not been
-/// recorded, nothing can have happened. But if the log has lost its end, its records may be gone.
-pub(crate) fn release_ended<'a>(
-    locks: &Locks,
-    open: impl Iterator<Item = &'a Arc<str>>,
-    loss: &Loss,
-) {
-    // Only if a transaction has a lock: millions may be open.
-    let open = LazyCell::new(|| open.map(|gid| &**gid).collect::<HashSet<&str>>());
-    locks.release_unneeded(|gid, epoch| {
-        let is_unclear = !open.contains(gid) && loss.is_before(RunId { epoch, number: 0 });
-        if is_unclear {
-            report_lost(gid, &locks.held_by(gid).join(", "));
-        }
-        is_unclear || open.contains(gid)
-    });
 }

@@ -7,10 +7,12 @@ use handfast_core::{id::Cluster, share::first_run, transaction::Transaction};
 use super::Lifecycle;
 use crate::coordinator::{
     execution::{Execution, Protocols, lanes},
-    isolation::{Isolation, LocksAtOwner, NamedLocks, keep_polling, locking, use_owners_table},
+    isolation::{
+        Isolation, LocksAtOwner, NamedLocks, RunningSteps, keep_polling, use_owners_table,
+    },
     recovery::ended,
     resources::{NewResource, Resources},
-    runs::{LoadedTransactionLog, RunsSettings, loss},
+    runs::{RunsSettings, loss},
 };
 use crate::{
     events::{Events, RemoteStore},
@@ -61,27 +63,34 @@ pub(super) fn reads_replies(ownership: &Ownership) -> bool {
 /// `locks` are the node's own, which a share does not have.
 pub(super) fn isolation_and_execution(
     resources: &Arc<Resources>,
-    (locks, loaded): (Option<Locks>, &LoadedTransactionLog),
+    locks: Option<Locks>,
     protocols: Protocols,
 ) -> (Arc<Isolation>, Arc<Execution>) {
     let runs = resources.runs();
     let ownership = runs.role().ownership();
     let own = || locks.expect("only a share has no locks");
+    let steps = RunningSteps::new(resources);
     let (locks, share) = match ownership.role() {
-        ClusterRole::Single => {
-            let (locks, open) = (own(), loaded.loaded_gids.iter().chain(&loaded.sleeping_gids));
-            locking::release_ended(&locks, open, runs.loss());
-            (NamedLocks::Here(locks), None)
-        }
-        // The transactions that hold its locks are open at the shares.
-        ClusterRole::Owner(_) => (NamedLocks::Here(own()), None),
+        ClusterRole::Single | ClusterRole::Owner(_) => (NamedLocks::Here(own()), None),
         ClusterRole::Share(members) => {
-            (NamedLocks::AtOwner(LocksAtOwner::start(runs, members.clone())), Some(members))
+            (NamedLocks::AtOwner(LocksAtOwner::start(runs, &steps, members.clone())), Some(members))
         }
     };
-    let isolation = Arc::new(Isolation::new(resources, locks, ownership.members()));
+    let isolation = Arc::new(Isolation::new(resources, (locks, steps), ownership.members()));
     let execution = Execution::new(resources, &isolation, protocols, share);
     (isolation, Arc::new(execution))
+}
+
+/// After a start: releases the locks of the transactions that are not among the `open` ones. Those
+/// that hold an owner's locks are open at the shares, which sweep for themselves.
+pub(super) fn release_ended<'a>(
+    parts: &Lifecycle,
+    partition: &mut Partition<Transaction>,
+    open: impl Iterator<Item = &'a Arc<str>>,
+) {
+    if let ClusterRole::Single = parts.role.ownership().role() {
+        parts.isolation.release_ended(partition, open);
+    }
 }
 
 /// Starts the work with the other nodes that must not miss the first turn.

@@ -181,8 +181,7 @@ impl Lifecycle {
         let role = Arc::new(Role::new(ownership, tasks));
         let (runs, loaded) = Runs::open((&role, &telemetry), log, of_runs)?;
         let resources = Arc::new(Resources::new(Arc::clone(&runs)));
-        let (isolation, execution) =
-            roles::isolation_and_execution(&resources, (locks, &loaded), protocols);
+        let (isolation, execution) = roles::isolation_and_execution(&resources, locks, protocols);
         let recovery =
             Arc::new(Recovery::new(&resources, &isolation, &execution, settings.recovery_interval));
         let api = Arc::new(Api::new(&resources, &isolation, &execution, &recovery));
@@ -212,12 +211,13 @@ impl Lifecycle {
         loaded: LoadedTransactionLog,
         retention: Duration,
     ) -> Result<(), LogError> {
-        let LoadedTransactionLog { mut recovered, sleeping_gids, .. } = loaded;
+        let LoadedTransactionLog { mut recovered, loaded_gids, sleeping_gids } = loaded;
         let (partition, tasks) = (&mut recovered.partition, self.role.tasks());
         let decided_at = ordered::entered_in(partition, Blocks::ALL)?;
         for (gid, ..) in partition.machines() {
             self.isolation.database_locks().restore(partition, gid, None);
         }
+        roles::release_ended(self, partition, loaded_gids.iter().chain(&sleeping_gids));
         partition.allow_deferred_requests();
         roles::connect(self, partition);
         gates::watch(&self.isolation, partition);

@@ -4,6 +4,7 @@
 //! calls and the requests that wait.
 
 pub mod protocol;
+mod running;
 mod table;
 mod texts;
 
@@ -129,7 +130,7 @@ pub(crate) struct Workers {
 pub(crate) struct PollContext<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) receipt: &'a Receipt,
-    /// Whether this run of this gid is open here, and has come from an earlier node.
+    /// Whether this run of this gid has come from an earlier node, and its functions still matter.
     pub(crate) is_taken_over: &'a (dyn Fn(&str, RunId) -> bool + Sync),
 }
 
@@ -175,8 +176,9 @@ impl Workers {
         }
     }
 
-    pub(crate) fn add(&self, gid: &Arc<str>, call: FunctionCall<WaitingTask>) {
-        self.change(None, |state| state.table.add(gid, call));
+    /// No recall comes between making the call and adding it.
+    pub(crate) fn add(&self, gid: &Arc<str>, call: impl FnOnce() -> FunctionCall<WaitingTask>) {
+        self.change(None, |state| state.table.add(gid, call()));
     }
 
     /// Gives the next do of a branch this reply, without asking a worker.

@@ -144,19 +144,17 @@ impl ReplyOnce<'_> {
         };
         if verb == Verb::Do && (self.may_be_undone() || workers.has_kept(gid, &call.branch)) {
             // No function runs for it, so it is no attempt to show or to count.
-            workers.add(gid, call.never_handed_out());
+            workers.add(gid, || call.never_handed_out());
             drop(pin);
             return end.await.ok();
         }
         table.asked(run, branch, kind);
         let _calling = resource.calling(kind);
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
-        workers.add(gid, call);
+        // The abort may have come before the call is in the queue, and has released the locks.
+        let is_aborted = || verb == Verb::Do && table.is_decided(run);
+        workers.add(gid, || if is_aborted() { call.never_handed_out() } else { call });
         drop(pin);
-        // The abort may have come before the call was in the queue.
-        if verb == Verb::Do && table.is_decided(run) {
-            workers.recall(gid);
-        }
         let ended = end.await.ok()?;
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         let described;

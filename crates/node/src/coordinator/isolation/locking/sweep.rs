@@ -5,14 +5,14 @@
 //!
 //! A lease belongs to the one try that asked for it. If this share holds the block and does not
 //! have that try, no run can begin with the lease any more. It is then needed only if the log shows
-//! an open transaction.
+//! an open transaction, or one with a step that may still run.
 
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use handfast_core::{id::RunId, machine::Machine as _, share::Blocks, transaction::Transaction};
+use handfast_core::{id::RunId, share::Blocks, transaction::Transaction};
 use tokio::time::{Instant, sleep};
 
 use super::LocksAtOwner;
@@ -114,10 +114,11 @@ impl LocksAtOwner {
         for (gid, mut held) in listed.into_iter().filter(|(gid, _)| self.role.holds(gid)) {
             // Nobody knows whether one with damaged records is open.
             let Ok(seen) = partition.look(&gid) else { continue };
-            let open = seen.and_then(|(saved, live)| match live.voting {
+            let (saved, live) = seen.unwrap_or_default();
+            let open = match live.voting {
                 Some(voting) => Some(voting.run),
-                None => Transaction::is_open(&saved).then_some(saved.known?.run),
-            });
+                None => saved.known.as_ref().filter(|known| !known.finished).map(|known| known.run),
+            };
             if let Some(run) = open {
                 self.table.adopt(&gid, run, held);
                 continue;
@@ -127,6 +128,14 @@ impl LocksAtOwner {
             let unclear: Vec<_> = unclear.map(|held| held.lock).collect();
             if !unclear.is_empty() && !self.table.lock().known.holds(&gid) {
                 super::report_lost(&gid, &unclear.join(", "));
+            }
+            if let Some(known) = saved.known.filter(|_| !held.is_empty()) {
+                let inherited = (!self.table.were_taken_here(&gid)).then_some(&known);
+                // A later sweep releases them.
+                if self.steps.keep_locks(&gid, inherited, |_| async {}) {
+                    self.table.adopt(&gid, known.run, held);
+                    continue;
+                }
             }
             for held in &held {
                 self.table.lock().remove(&gid, held.asker);

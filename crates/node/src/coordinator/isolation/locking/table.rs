@@ -55,6 +55,8 @@ pub(super) struct Table {
 struct Entry {
     asker: Asker,
     state: State,
+    /// Whether a request of this share has asked for them, and their block has not left since.
+    is_taken_here: bool,
     held: Vec<Held>,
     /// Closes when the entry is removed.
     life: watch::Sender<()>,
@@ -92,6 +94,11 @@ impl OwnersLocks {
         kept.flat_map(|entry| &entry.held).map(|held| (*held.lock).into()).collect()
     }
 
+    /// Whether a transaction with locks has run only at this share.
+    pub(super) fn were_taken_here(&self, gid: &str) -> bool {
+        self.lock().of(gid).any(|entry| entry.is_taken_here && entry.state != State::Taking)
+    }
+
     /// Whether a request of this share needs the locks of a try, or a run for which `is_open`
     /// holds.
     pub(super) fn needs(&self, gid: &str, asker: Asker, is_open: impl Fn(RunId) -> bool) -> bool {
@@ -103,7 +110,7 @@ impl OwnersLocks {
         })
     }
 
-    /// Notes locks that an open run has from before it came to this share.
+    /// Notes locks that a run has from before it came to this share.
     pub(super) fn adopt(&self, gid: &str, run: RunId, held: Vec<Held>) {
         let (mut table, state) = (self.lock(), State::Kept(run));
         for held in held {
@@ -146,7 +153,8 @@ impl Table {
         held: Vec<Held>,
     ) -> watch::Receiver<()> {
         let (life, gone) = watch::channel(());
-        self.by_gid.entry(gid).or_default().push(Entry { asker, state, held, life });
+        let entry = Entry { asker, state, is_taken_here: state == State::Taking, held, life };
+        self.by_gid.entry(gid).or_default().push(entry);
         gone
     }
 

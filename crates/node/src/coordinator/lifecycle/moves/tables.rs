@@ -17,6 +17,7 @@ pub(super) fn adopted(
 ) {
     tracing::debug!(blocks = blocks.len(), loaded = gids.len(), "transactions have come");
     lifecycle.resources.all_workers().for_each(|workers| workers.blocks_came(blocks));
+    lifecycle.isolation.running_steps().blocks_came(blocks);
     lifecycle.isolation.named_locks().adopted(gids);
     gids.iter().for_each(|gid| lifecycle.isolation.database_locks().restore(partition, gid, None));
 }

@@ -34,7 +34,7 @@ pub(crate) struct CallLease {
 #[derive(Clone, Copy)]
 pub(crate) struct LeaseHolder<'a> {
     pub(crate) worker: &'a Arc<str>,
-    /// Whether the lease's run has come from an earlier node, and is still open.
+    /// Whether the lease's run has come from an earlier node, and its functions still matter.
     pub(crate) is_taken_over: bool,
     /// Whether it was silent for so long that the earlier node may have ended the lease.
     pub(crate) was_silent: bool,
@@ -183,6 +183,14 @@ impl<C, R> CallTable<C, R> {
     pub(crate) fn has_kept(&self, gid: &str, branch: &str) -> bool {
         let mut attempts = self.runs.get(gid).into_iter().flat_map(|run| &run.attempts);
         attempts.any(|it| it.serial.time_of_day_ms == KEPT && *it.branch == *branch)
+    }
+
+    pub(crate) fn is_running(&self, gid: &str) -> bool {
+        self.runs.get(gid).is_some_and(|run| run.attempts.iter().any(FunctionAttempt::is_running))
+    }
+
+    pub(crate) fn may_attach(&self, gid: &str) -> bool {
+        self.time(gid).is_unsure
     }
 
     pub(crate) fn has_calls(&self, sagas: &[String], may_take: impl Fn(&str) -> bool) -> bool {
