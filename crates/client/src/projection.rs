@@ -98,7 +98,7 @@ pub trait Projection: Send + Sync {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is declared in a way that cannot work.
+    /// It is declared in a way that cannot work, or its tables have events that the node lacks.
     #[error("{0}")]
     Setup(String),
     /// A later version has taken over. This one has nothing to do any more.

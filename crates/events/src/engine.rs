@@ -245,6 +245,11 @@ impl Engine {
         self.shared.view()?.read_backwards((after, before), filter, limit, visit)
     }
 
+    /// As [`NodeStore::has_position`](crate::NodeStore::has_position).
+    pub(crate) fn has_position(&self, position: Position) -> Result<bool, ReadError> {
+        Ok(self.shared.view()?.first_from(position)?.is_some_and(|(found, _)| found == position))
+    }
+
     /// Gives back some of the disk space of deleted events: it reads or rewrites one file, while
     /// appends and reads go on. Returns false if there is nothing to do for now.
     ///

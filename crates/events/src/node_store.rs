@@ -55,6 +55,15 @@ pub trait NodeStore: Store + Any {
         visit: &mut Visit<'_>,
     ) -> Result<Position, ReadError>;
 
+    /// Whether the store has given out this position, also if its event is deleted. It has not
+    /// if it has skipped the position after a loss. An engine that cannot tell says yes.
+    ///
+    /// # Errors
+    /// As for [`Store::read`].
+    fn has_position(&self, position: Position) -> Result<bool, ReadError> {
+        Ok(position <= self.last_position())
+    }
+
     /// The time of the last event. No later one gets an earlier time.
     fn last_time_ms(&self) -> u64;
 
@@ -120,6 +129,10 @@ impl NodeStore for Engine {
         visit: &mut Visit<'_>,
     ) -> Result<Position, ReadError> {
         self.read_backwards(between, filter, limit, visit)
+    }
+
+    fn has_position(&self, position: Position) -> Result<bool, ReadError> {
+        self.has_position(position)
     }
 
     fn last_time_ms(&self) -> u64 {

@@ -200,7 +200,12 @@ impl<P: Projection> Projector<P> {
         loop {
             let left = ms(end.saturating_duration_since(Instant::now()));
             filter.wait_ms = waits.then_some(left);
-            let page = self.hf.read_events(&filter).await?;
+            let page = self.hf.read_events(&filter).await.map_err(|error| match error {
+                crate::Error::NotFound(why) if why.code == "no_such_position" => {
+                    Error::Setup(format!("{}. Raise `VERSION` to build it anew", why.detail))
+                }
+                error => error.into(),
+            })?;
             if !waits || !page.events.is_empty() || filter.after == Some(page.next) || left == 0 {
                 return Ok(page);
             }

@@ -234,6 +234,10 @@ fn positions_skip_ahead_after_a_loss(stores: &mut Moving<'_, '_, '_>) {
     assert_eq!(copy.last_time_ms(), source.last_time_ms());
     assert_eq!(read_all(&*copy), read_all(&*source));
     assert_eq!(append(&*copy, vec![event("new", "X")]).first, skipped + 1);
+    let kept = source.last_position();
+    let has = |position| copy.has_position(position).expect("has_position");
+    assert!((1..=kept).chain([skipped, skipped + 1]).all(has), "deleted events count too");
+    assert!(![kept + 1, skipped - 1, skipped + 2].into_iter().any(has));
     let wanted = [read_all(&*source), vec![(skipped + 1, "new".into(), 1)]].concat();
     assert_eq!(read_all(&*copy), wanted);
 

@@ -156,7 +156,7 @@ impl View<'_> {
     }
 
     /// The first event from a position on that can be read, and its time.
-    fn first_from(&self, position: Position) -> Result<Option<(Position, u64)>, ReadError> {
+    pub fn first_from(&self, position: Position) -> Result<Option<(Position, u64)>, ReadError> {
         let mut scan = self.scan(position).map_err(|fault| self.unread(fault))?;
         loop {
             match scan.next_frame() {

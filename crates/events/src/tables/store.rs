@@ -218,6 +218,11 @@ impl NodeStore for TableStore {
         Ok(self.shared.read((low..=end - 1, true), filter, limit, visit)?)
     }
 
+    fn has_position(&self, position: Position) -> Result<bool, ReadError> {
+        let row = self.shared.ask(|tables| tables.last_before(u64::MAX, position..=position))?;
+        Ok(row.is_some() && position <= self.last_position())
+    }
+
     fn last_time_ms(&self) -> u64 {
         self.shared.published.lock().head.at_ms
     }

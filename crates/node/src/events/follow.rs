@@ -82,6 +82,7 @@ impl Events {
         }
         permit.wait()?;
         let (begin, ending) = (resume_after.map_or(begin, Begin::After), self.ending());
+        self.check_not_lost(begin).await?;
         let last = self.recent().join(self.open_store()?);
         let seat = Seat(self.clone());
         if self.recent().followers() > FOLLOWERS_MAX {

@@ -1,4 +1,5 @@
-//! The positions that a restore or another loss has skipped. No event has them, so they are no lag.
+//! The positions that a restore or another loss has skipped. No event has them, so they are no lag,
+//! and a reader that is at one of them has read events that the store has lost.
 //!
 //! The store does not list them. But it skips only before it is opened, and so far at once that a
 //! few reads find every gap.
@@ -7,6 +8,9 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use handfast_events::{NodeStore, query::Filter, store::Position};
 use handfast_log::sqlite::ACCEPTED_LOSS;
+
+use super::{Events, checks::Begin};
+use crate::problem::{Problem, codes};
 
 /// The distance between two probes. So every gap has a probe with this many positions after it.
 const STEP: u64 = ACCEPTED_LOSS / 2;
@@ -51,11 +55,40 @@ impl Gaps {
         Self(gaps.into())
     }
 
+    /// The last position of the gap that has this one. A gap includes the deleted events beside it.
+    fn end_after(&self, position: Position) -> Option<Position> {
+        self.0.iter().find(|(before, end)| *before < position && position < *end).map(|gap| gap.1)
+    }
+
     /// How many events were appended after one position, and up to another.
     pub(crate) fn events_between(&self, after: Position, to: Position) -> u64 {
         let skipped =
             self.0.iter().map(|(before, end)| to.min(*end).saturating_sub(after.max(*before)));
         to.saturating_sub(after) - skipped.sum::<u64>()
+    }
+}
+
+impl Events {
+    /// Refuses a reader that continues from a lost event. What it has computed includes events that
+    /// the store lacks, and it would get those again that are appended again.
+    pub(super) async fn check_not_lost(&self, begin: Begin) -> Result<(), Problem> {
+        let Begin::After(after) = begin else { return Ok(()) };
+        let Some(end) = self.gaps().end_after(after) else { return Ok(()) };
+        // A reader passes damaged events by continuing just before the next position.
+        let is_kept = self.with_store(move |store| {
+            Ok::<_, Problem>(store.has_position(after)? || store.has_position(after + 1)?)
+        });
+        if is_kept.await?? {
+            return Ok(());
+        }
+        let detail = format!(
+            "position {after} was lost when the event store was restored or lost its end, so a \
+             reader that has come so far has read events that the store no longer has"
+        );
+        Err(Problem::new(&codes::NO_SUCH_POSITION, detail).cure(format!(
+            "Rebuild what it has computed, from `after=0`; for a projection, raise its version. To \
+             keep the effects of the lost events instead, continue with `after={end}`."
+        )))
     }
 }
 

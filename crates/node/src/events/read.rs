@@ -37,6 +37,9 @@ impl Events {
         let (begin, filter) = checks::filter(asked)?;
         checks::direction(backwards, before, wait_ms.is_some())?;
         let (range, limit) = ((begin, before.unwrap_or(u64::MAX)), checks::limit(limit)?);
+        if !backwards {
+            self.check_not_lost(begin).await?;
+        }
         if let Some(wait_ms) = wait_ms {
             narrowing.check_endless()?;
             self.wait(begin, wait_ms, permit).await?;

@@ -63,6 +63,8 @@ async fn readers_are_told_which_events_are_damaged_and_how_to_go_on() {
 async fn a_copy_of_the_segments_can_be_put_back() {
     let world = World::new(&[]);
     world.appended(one("s", "T")).await;
+    world.appended(one("deleted", "T")).await;
+    assert_eq!(world.post("/v1/streams/deleted:delete", "{}").await.status, 200);
     let copy = world.config.data_dir.with_file_name("copy");
     fs::create_dir(&copy).unwrap();
     for entry in fs::read_dir(world.config.data_dir.join("events")).unwrap() {
@@ -74,16 +76,24 @@ async fn a_copy_of_the_segments_can_be_put_back() {
     // This one is lost.
     let lost = world.appended(one("s", "T")).await["position"].as_u64().unwrap();
     let put_back = |data: &Path| {
+        fs::rename(data.join("events/retention"), copy.join("retention")).unwrap();
         fs::remove_dir_all(data.join("events")).unwrap();
         fs::rename(copy, data.join("events")).unwrap();
         fs::write(data.join("events/accept-loss"), "").unwrap();
     };
     let world = world.restart_after(put_back).await;
     assert_eq!(world.positions("").await.0, [1]);
-    // A reader that had read further misses nothing.
     let next = world.appended(one("s", "T")).await["position"].as_u64().unwrap();
     assert!(next > lost + 1, "{next}");
-    assert_eq!(world.positions(&format!("after={lost}")).await, (vec![next], next));
+    assert_eq!(world.positions(&format!("after={}", lost - 1)).await, (vec![next], next));
+    // A reader that had read further is told so, although the store has passed its position.
+    for how in ["limit=1", "follow=true"] {
+        let refused = world.get(&format!("/v1/events?after={lost}&{how}")).await;
+        assert_eq!((refused.status.as_u16(), refused.code()), (404, "no_such_position"));
+        let cure = refused.body["cure"].as_str().unwrap();
+        assert!(cure.contains(&format!("`after={}`", next - 1)), "{cure}");
+    }
+    assert_eq!(world.positions(&format!("after={}", next - 1)).await, (vec![next], next));
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ from ._events.read_model_versions import Mismatch, Replaced, Row, Versions
 from ._io import Backoff, block
 from ._link.node_calls import Link, present
 from ._serving.guards import guarded_handler, one_transaction, watch_other_connections
-from .errors import BadRequest, Forbidden
+from .errors import BadRequest, Forbidden, NotFound
 from .events import PAGE, Event, Filter, checked, last_position, read_page
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ __all__ = ["AsyncReadModel", "Mismatch", "ReadModel", "Replaced"]
 _log = logging.getLogger("handfast")
 # How often progress is reported, and how long events are waited for.
 _TICK = 1.0
+_REBUILD_WITHOUT_VERSIONS = "Empty its tables and delete its row in `handfast_projection`"
 
 
 class ReadModel:
@@ -136,7 +137,10 @@ class _Projector:
             except Replaced as replaced:
                 _log.info("%s", replaced)
                 return
-            except (Mismatch, BadRequest, Forbidden):
+            except Mismatch as error:
+                await self._report(str(error))
+                raise
+            except (BadRequest, Forbidden):
                 raise
             except Exception as error:
                 _log.exception("the read model `%s` tries again", self._row.name)
@@ -173,9 +177,7 @@ class _Projector:
     async def _step(self, wait: float) -> None:
         """Applies a page, unless another process has done so."""
         after = self._row.position
-        events, following = await read_page(
-            self._link, after, self._which, limit=self._limit, wait=wait
-        )
+        events, following = await self._read(after, self._limit, wait)
         if following <= after:
             return
         # If this fails, single steps find the event, and apply all before it.
@@ -193,7 +195,7 @@ class _Projector:
             if row.state == "building":
                 until, position = await self._versions.replace_earlier(db), row.position
                 while position < until:
-                    events, following = await read_page(self._link, position, self._which)
+                    events, following = await self._read(position, PAGE, wait=0)
                     # The earlier version may be from before the event store was restored.
                     if following <= position:
                         break
@@ -202,6 +204,16 @@ class _Projector:
                 row = row._replace(position=position, state="swapping")
                 await self._versions.write(db, row)
         self._row = row
+
+    async def _read(self, after: int, limit: int, wait: float) -> tuple[list[Event], int]:
+        try:
+            return await read_page(self._link, after, self._which, limit=limit, wait=wait)
+        except NotFound as error:
+            if error.code != "no_such_position":
+                raise
+            cure = "Raise `version`" if self._row.tables else _REBUILD_WITHOUT_VERSIONS
+            message = f"`{self._row.name}`: {error.detail}. {cure} to build it anew"
+            raise Mismatch(message) from error
 
     async def _apply_all(self, events: list[Event], connection: Any, db: Db) -> None:
         if not events:

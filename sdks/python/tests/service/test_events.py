@@ -2,11 +2,13 @@
 import asyncio
 import dataclasses
 import json
+import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 from pathlib import Path
 
+import httpx
 import pytest
 from beds import add, any_database, bed, credit, install
 
@@ -182,3 +184,27 @@ def test_processes_share_a_read_model(any_database, hf):
     any_database.run("UPDATE handfast_projection SET position = 41")
     with pytest.raises(Mismatch, match="another event store"):
         model().run()
+
+
+def test_a_read_model_stops_if_the_store_has_lost_its_events(postgres):
+    install(postgres)
+    with Node() as node:
+        hf, data, copy = Handfast(node.url), node.directory / "data", node.directory / "copy"
+        model = ReadModel(hf, "sums", postgres.connect, lambda _, db: finish(add(db, 1)))
+        hf.events.append(*numbered(1))
+        node.kill()
+        shutil.copytree(data, copy)
+        node.start()
+        hf.events.append(*numbered(1))
+        model.catch_up()
+        node.kill()
+        shutil.rmtree(data)
+        copy.rename(data)
+        (data / "accept-loss").touch()
+        node.start()
+        hf.events.append(*numbered(2))
+        for go_on in [model.catch_up, model.run]:
+            with pytest.raises(Mismatch, match=r"position 2 was lost .* build it anew"):
+                go_on()
+        assert "was lost" in httpx.get(f"{node.url}/v1/projections", trust_env=False).text
+    assert credit(postgres) == 1002

@@ -8,9 +8,9 @@ codes! {
         "No event was ever appended to a stream of this name."
         "Use a name from `handfast stream ls`.";
     NO_SUCH_POSITION "no_such_position" 404 "No such position"
-        "The position is beyond the end of the event store. It comes from another store, or the \
-         directory `events` was replaced; a reader that continued from it would miss events."
-        "Read from the beginning, with `after=0`.";
+        "The position is beyond the end of the event store, or was lost in a restore. Its reader \
+         has read events that this store does not have."
+        "Read from the beginning, with `after=0`, and rebuild what the reader has computed.";
     NO_SUCH_SCHEMA "no_such_schema" 404 "No such schema"
         "The event type has no schema, or not this version."
         "Register it with `handfast schema apply`; `handfast schema ls` lists the schemas.";
