@@ -157,7 +157,7 @@ class Participant(_Base):
         Acknowledge the event afterwards. After any error, handle it again: nothing is done twice.
         """
         call, work = self._call(event), blocking(handler)
-        with transaction(self._database) as db:
+        with transaction(self._database, for_barrier=True) as db:
             events = _events(_run_once(call, db, lambda: self._stored(event, work(event, db))))
         block(self._publish(call.gid, event, events))
 
@@ -167,7 +167,7 @@ class Participant(_Base):
         There is no reply to a command that came after its undo, or if the work returns `LATER`.
         """
         call, to = _command(command)
-        with transaction(self._database) as db:
+        with transaction(self._database, for_barrier=True) as db:
             return _reply(call, to, _run_once(call, db, lambda: work(command, db)))
 
 
@@ -201,7 +201,7 @@ class AsyncParticipant(_Base):
             return self._stored(event, await handler(event, db))
 
         call = self._call(event)
-        async with transaction_async(self._database) as db:
+        async with transaction_async(self._database, for_barrier=True) as db:
             events = _events(await _run_once_async(call, db, work))
         await self._publish(call.gid, event, events)
 
@@ -210,7 +210,7 @@ class AsyncParticipant(_Base):
     ) -> Reply | None:
         """As `Participant.answer`."""
         call, to = _command(command)
-        async with transaction_async(self._database) as db:
+        async with transaction_async(self._database, for_barrier=True) as db:
             return _reply(call, to, await _run_once_async(call, db, lambda: work(command, db)))
 
 

@@ -118,6 +118,35 @@ def test_a_session_on_the_function_s_connection_joins(engine, database):
     assert (handled(engine, commits).status_code, credit(database)) == (200, 998)
 
 
+def test_commit_hooks_run_once_and_only_for_work(engine, database):
+    sessions, heard = maker(engine), []
+
+    @sqlalchemy.event.listens_for(sessions, "before_commit")
+    def take_fee(db):
+        heard.append(len(db.dirty))
+        db.execute(text(DEBIT))
+
+    sqlalchemy.event.listen(sessions, "after_commit", lambda _: heard.append(credit(database)))
+
+    def pays(db):
+        db.get(Card, 7).credit = 500
+
+    def refuses(db):
+        pays(db)
+        raise Refused("no")
+
+    statuses = [handled(sessions, work).status_code for work in (refuses, pays, pays)]
+    assert (statuses, heard, credit(database)) == ([409, 200, 200], [1, 500], 500)
+
+    saga = new_saga()
+
+    @saga.external
+    def a():
+        """Its lease is no work either."""
+
+    assert (in_flask(sessions, saga)("g").status_code, heard) == (200, [1, 500])
+
+
 def test_a_scoped_session_cannot_commit_by_itself(engine, database):
     scoped = scoped_session(maker(engine))
     scoped.get(Card, 7)

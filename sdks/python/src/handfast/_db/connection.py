@@ -217,7 +217,7 @@ class _Django(Db):
 class _Alchemy(Db):
     def __init__(self, connection: Any) -> None:
         self._is_session = hasattr(connection, "get_bind")
-        dialect = (connection.get_bind() if self._is_session else connection).dialect
+        dialect = (bind_of(connection) if self._is_session else connection).dialect
         super().__init__(connection, _vendor(dialect.name))
         self.style = dialect.paramstyle
 
@@ -258,6 +258,17 @@ class _Alchemy(Db):
     async def for_hooks(self) -> tuple[Db, str]:
         _, core = await self.blocking_objects()
         return _Alchemy(core), core.get_nested_transaction()._savepoint
+
+
+def bind_of(session: Any) -> Any:
+    """The engine or connection of a SQLAlchemy session."""
+    from sqlalchemy.exc import UnboundExecutionError
+
+    try:
+        return session.get_bind()
+    except UnboundExecutionError as error:
+        cure = "use one session for each database, and give it that engine as its `bind`"
+        raise UnboundExecutionError(f"the session has no single database: {cure}") from error
 
 
 def _vendor(name: str) -> str:
@@ -305,11 +316,12 @@ async def _enter(stack: AsyncExitStack, manager: Any) -> Any:
 
 
 @asynccontextmanager
-async def transaction_async(source: Any) -> AsyncIterator[Any]:
+async def transaction_async(source: Any, *, for_barrier: bool = False) -> AsyncIterator[Any]:
     """A new transaction, which commits unless the block raises.
 
     `source` is an engine, session maker or scoped session of SQLAlchemy, the alias of a Django
     database, a pool of psycopg, or a function that opens a connection.
+    With `for_barrier`, the commit hooks of a session run only for work in `Db.savepoint`.
     """
     async with AsyncExitStack() as stack:
         if isinstance(source, str):
@@ -319,7 +331,12 @@ async def transaction_async(source: Any) -> AsyncIterator[Any]:
             stack.enter_context(atomic(using=source))
             yield connections[source]
         elif "sqlalchemy" in _libraries(source):
+            until_after_commit = stack.enter_context(ExitStack())
             db = await _enter(stack, getattr(source, "session_factory", source).begin())
+            if for_barrier and hasattr(db, "get_bind"):
+                from .._local.session_hooks import only_for_work
+
+                until_after_commit.enter_context(only_for_work(getattr(db, "sync_session", db)))
             stack.enter_context(_lent(db, source))
             yield db
         elif "psycopg_pool" in _libraries(source):
@@ -383,11 +400,11 @@ async def _close(connection: Any) -> None:
 
 
 @contextmanager
-def transaction(source: Any) -> Iterator[Any]:
+def transaction(source: Any, *, for_barrier: bool = False) -> Iterator[Any]:
     """As `transaction_async`, for a blocking source."""
     if is_async_source(source):
         raise TypeError(USE_ASYNC)
-    manager = transaction_async(source)
+    manager = transaction_async(source, for_barrier=for_barrier)
     with ExitStack() as stack:
         connection = finish(manager.__aenter__())
         stack.push(lambda kind, error, trace: finish(manager.__aexit__(kind, error, trace)))

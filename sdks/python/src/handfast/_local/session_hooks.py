@@ -55,6 +55,34 @@ def replaced(dispatch: Any, **calls: Callable[..., None]) -> Iterator[None]:
             setattr(dispatch, name, listeners)
 
 
+def only_for_work(session: Session) -> contextlib.AbstractContextManager[None]:
+    """For a transaction of the barrier, whose outermost savepoint has the application's work.
+
+    SQLAlchemy runs the commit hooks for that savepoint and again for the transaction, which also
+    commits without work, as for a refusal or a duplicate. Here they run once, and only for work:
+    `before_commit` before its last flush, and `after_commit` after the real commit.
+    """
+    dispatch, has_work = session.dispatch, False
+    before, after = (
+        listeners.for_modify(dispatch)
+        for listeners in (dispatch.before_commit, dispatch.after_commit)
+    )
+
+    def before_commit(session: Session) -> None:
+        if session.in_nested_transaction():
+            before(session)
+
+    def after_commit(session: Session) -> None:
+        nonlocal has_work
+        savepoint = session.get_nested_transaction()
+        if savepoint and savepoint.parent is session.get_transaction():
+            has_work = True
+        elif savepoint or has_work:
+            after(session)
+
+    return replaced(dispatch, before_commit=before_commit, after_commit=after_commit)
+
+
 def run_logged(listeners: Any, *arguments: object) -> None:
     """The outcome stands, so an error stops neither the caller nor the other listeners."""
     for listener in list(listeners):

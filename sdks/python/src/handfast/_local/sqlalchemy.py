@@ -19,7 +19,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from .._db.connection import _in_transaction
+from .._db.connection import _in_transaction, bind_of
 from . import session_hooks
 from .interface import (
     AskOutcome,
@@ -92,7 +92,7 @@ class _SqlAlchemy:
     def __init__(self, db: Any, target: Session | Connection) -> None:
         self.db = db
         self._target = target
-        self._bind = target.get_bind() if isinstance(target, Session) else target
+        self._bind = bind_of(target) if isinstance(target, Session) else target
         name = self._bind.dialect.name
         self.database = {"postgresql": "postgres", "mariadb": "mysql"}.get(name, name)
         self._session: wire.Session | None = None

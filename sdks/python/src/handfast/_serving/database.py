@@ -27,7 +27,7 @@ async def run_behind_barrier(call: Call, source: Any, work: GuardedWork) -> barr
             return await resolved(work(connection, output))
 
     watch_other_connections(source)
-    async with transaction_async(source) as connection:
+    async with transaction_async(source, for_barrier=True) as connection:
         db = adapt(connection)
         is_first = await is_unused(db, source)
         return await barrier._run_step(call, db, run, marks=True)

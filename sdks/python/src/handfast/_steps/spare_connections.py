@@ -36,7 +36,7 @@ async def lease_transaction(source: Any) -> AsyncIterator[Any]:
         elif "sqlalchemy" in libraries and not callable(source):
             db = await _enter(stack, transaction_async(_free_engine(source)))
         else:
-            db = await _enter(stack, transaction_async(source))
+            db = await _enter(stack, transaction_async(source, for_barrier=True))
             if "sqlalchemy" in libraries:
                 session = getattr(db, "sync_session", db)
                 bind = _free_engine(session.get_bind())
