@@ -214,6 +214,14 @@ async def test_a_session_that_nobody_closes_returns_its_connection(app):
     assert engine.pool.checkedout() == 0
 
 
+@over([("postgres", "session")])
+async def test_a_session_without_a_single_database_is_told_the_cure(app):
+    session = orm.Session(binds={Item: app.db.get_bind()})
+    cure = pytest.raises(sa.exc.UnboundExecutionError, match="one session for each database")
+    with cure, app.hf.transaction() as tx:
+        tx.join("db", session)
+
+
 @both("django")
 async def test_django_runs_on_commit_only_after_the_outcome(app):
     seen = []
@@ -273,10 +281,15 @@ async def test_an_outbox_aborts_only_if_its_commit_has_surely_failed(app):
             await app.run(f"INSERT INTO {table} VALUES (1), (1)")
     app.database.run(
         f"CREATE FUNCTION {table}() RETURNS trigger LANGUAGE plpgsql AS "
-        "'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); RETURN NULL; END';"
+        "'BEGIN IF NEW.n < 0 THEN RAISE ''negative''; END IF; "
+        "PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); RETURN NULL; END';"
         f"CREATE CONSTRAINT TRIGGER cut AFTER INSERT ON {table} INITIALLY DEFERRED "
         f"FOR EACH ROW EXECUTE FUNCTION {table}()"
     )
+    app.gid = uuid.uuid4().hex
+    with pytest.raises(Aborted):
+        async with app.outbox():
+            await app.run(f"INSERT INTO {table} VALUES (-1)")
     app.gid = uuid.uuid4().hex
     with pytest.raises(Unknown):
         async with app.outbox():

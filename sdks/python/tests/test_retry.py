@@ -32,7 +32,9 @@ def test_the_victim_of_a_deadlock_runs_again(world):
         def work(tx):
             db = tx.join("db", orm.Session(engine))
             for row in (first, 1 - first):
-                db.execute(sa.text(f"UPDATE {table} SET n = n + 1 WHERE id = {row}"))
+                # MySQL drops the savepoint, and the error of its rollback hides the deadlock.
+                with db.begin_nested():
+                    db.execute(sa.text(f"UPDATE {table} SET n = n + 1 WHERE id = {row}"))
                 if row == first and ":try" not in tx.gid:
                     met.wait()
             return tx.gid.partition(":")[2]
@@ -57,6 +59,21 @@ def test_the_attempts_end(world):
     assert (raised.value.gid, raised.value.retryable) == (f"{gid}:try2", True)
     assert isinstance(raised.value.__cause__, psycopg.errors.SerializationFailure)
     assert hf.retry(gid, lambda tx: tx.gid) == f"{gid}:try3"
+
+
+@pytest.mark.parametrize("kind", ["postgres"])
+def test_an_error_of_the_application_hides_a_lock_timeout_but_no_deadlock(world):
+    _, _, hf, gid = world
+    errors = [psycopg.errors.DeadlockDetected(), psycopg.errors.LockNotAvailable()]
+
+    def work(tx):
+        try:
+            raise errors.pop(0)
+        except psycopg.Error:
+            raise KeyError(tx.gid) from None
+
+    with pytest.raises(KeyError, match=":try2"):
+        hf.retry(gid, work)
 
 
 def test_work_that_would_not_run_is_refused():

@@ -45,10 +45,12 @@ export class TooLateError extends ProblemError {
 /** Whether this is a serialization failure or a deadlock, perhaps in the error of an ORM. */
 export function isConflict(error: unknown, depth = 0): boolean {
   if (typeof error !== "object" || error === null || depth === CAUSES_MAX) return false;
-  const { code, sqlState, cause, driverError } = error as Record<string, unknown>;
+  const { code, sqlState, errno, cause, driverError } = error as Record<string, unknown>;
   // PostgreSQL's codes; the states of MariaDB and MySQL, also in an XA branch; Prisma's code.
   const codes: unknown[] = ["40001", "40P01", "XA102", "P2034"];
   if (codes.includes(code) || codes.includes(sqlState)) return true;
+  // MariaDB's serialization failure has no state of its own.
+  if (errno === 1020 && sqlState !== undefined) return true;
   return isConflict(driverError ?? cause, depth + 1);
 }
 

@@ -69,6 +69,15 @@ for (const [dialect, needs, create] of [
       assert.deepEqual([await count(1), await count(2)], [2, 2]);
     });
 
+    if (dialect === "mysql") {
+      test("a block runs again after MariaDB's serialization failure", async () => {
+        const { gid } = await node.client.retry("changed", async (tx) => {
+          if (tx.gid === "changed") await db.rows("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1020");
+        });
+        assert.equal(gid, "changed:try2");
+      });
+    }
+
     test("retries end at an abort that is not confirmed", async () => {
       const gids: string[] = [];
       const deaf = new Handfast(node.url, {

@@ -9,7 +9,7 @@ import (
 // IsConflict reports whether err has a serialization failure or a deadlock in it.
 func IsConflict(err error) bool {
 	return hasCode(err, func(code string) bool {
-		return slices.Contains([]string{"40001", "40P01", "1213", "1614"}, code)
+		return slices.Contains([]string{"40001", "40P01", "1020", "1213", "1614"}, code)
 	})
 }
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-# A serialization failure, a deadlock, and a lock that was not free in time.
-_POSTGRES_CONFLICTS = ("40001", "40P01", "55P03")
-_MYSQL_CONFLICTS = (1020, 1205, 1213, 1613, 1614)
+# A serialization failure or a deadlock.
+_ROLLBACKS = ("40001", "40P01", 1020, 1213, 1613, 1614)
+# A lock that was not free in time.
+_LOCK_TIMEOUTS = ("55P03", 1205)
+# PostgreSQL's classes for bad data, a constraint, and an error that a trigger has raised.
+_REFUSAL_CLASSES = ("22", "23", "P0")
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -16,17 +19,32 @@ def is_of_a_database(error: BaseException) -> bool:
 
 def is_conflict(error: BaseException) -> bool:
     """Whether the work met another transaction, so that it may succeed when it runs again."""
-    return any(
-        _sqlstate(cause) in _POSTGRES_CONFLICTS
-        or (is_of_a_database(cause) and bool(cause.args) and cause.args[0] in _MYSQL_CONFLICTS)
-        for cause in _causes(error)
+    # A later error can hide a deadlock, as when MySQL has dropped the savepoint to roll back to.
+    # But the application may have its own answer to a lock timeout, such as "the seat is taken".
+    return any(_has_code(one, _LOCK_TIMEOUTS) for one in _causes(error)) or any(
+        _has_code(one, _ROLLBACKS) for one in _causes_and_contexts(error)
     )
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Whether the database said that it rolled back: for a constraint, or for a conflict."""
+    """Whether the database said that it rolled back: for the data, or for a conflict."""
     states = map(_sqlstate, _causes(error))
-    return any(state.startswith("23") or state in _POSTGRES_CONFLICTS for state in states)
+    conflicts = _ROLLBACKS + _LOCK_TIMEOUTS
+    return any(state.startswith(_REFUSAL_CLASSES) or state in conflicts for state in states)
+
+
+def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:
+    number = error.args[0] if is_of_a_database(error) and error.args else None
+    return _sqlstate(error) in codes or (isinstance(number, int) and number in codes)
+
+
+def _causes_and_contexts(error: BaseException) -> list[BaseException]:
+    found = [error]
+    for one in found:
+        for earlier in (one.__cause__, one.__context__):
+            if earlier is not None and not any(earlier is known for known in found):
+                found.append(earlier)
+    return found
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:

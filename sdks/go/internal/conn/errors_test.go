@@ -1,0 +1,19 @@
+package conn
+
+import (
+	"fmt"
+	"testing"
+)
+
+// MySQLError stands for the driver's type of that name.
+type MySQLError struct{ Number uint16 }
+
+func (*MySQLError) Error() string { return "an error of the server" }
+
+func TestMariaDBsSerializationFailureIsAConflict(t *testing.T) {
+	for number, isConflict := range map[uint16]bool{1020: true, 1062: false} {
+		if IsConflict(fmt.Errorf("wrapped: %w", &MySQLError{number})) != isConflict {
+			t.Errorf("IsConflict of %d is not %v", number, isConflict)
+		}
+	}
+}
