@@ -34,7 +34,8 @@ func (tx *Tx) hold(ctx context.Context, branch Branch, body object) (isHeld bool
 				branch.Name))
 		}
 	}
-	if !branch.runsAtOnce() && tx.onRollback(drop) {
+	// A message for an abort cannot wait, because the node takes no branch after the abort.
+	if !branch.runsAtOnce() && branch.When != "aborted" && tx.onRollback(drop) {
 		tx.held = append(tx.held, held)
 		return true, nil
 	}

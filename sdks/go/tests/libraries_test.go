@@ -213,6 +213,23 @@ func TestGormWorksWithHooksAndNestedTransactions(t *testing.T) {
 	})
 }
 
+// GORM releases no savepoint, so all that follows one seems to be inside it.
+func TestAMessageForAnAbortDoesNotWaitForGormsSavepoint(t *testing.T) {
+	database, gid := must(handfastgorm.New(postgres.gorm(&gorm.Config{}))), rand.Text()
+	block := func(ctx context.Context, tx *handfast.Tx) error {
+		db := must(database.Join(ctx, tx, postgres.resource))
+		must(0, db.Transaction(func(*gorm.DB) error { return nil }))
+		must(0, tx.Deliver(ctx, handfast.Branch{
+			Name: "sorry", Resource: "mailer", When: "aborted",
+			Message: handfast.Message{Type: "sorry"},
+		}))
+		return errOwn
+	}
+	_, _ = hf.Transaction(t.Context(), handfast.Request{GID: gid}, block)
+	postgres.expect(t, gid, "aborted")
+	expectMail(t, gid, "sorry")
+}
+
 func TestGormsStatementCacheLetsNoWriteEscape(t *testing.T) {
 	onBoth(t, func(t *testing.T, s *server, gid string) {
 		orm, write := s.gorm(&gorm.Config{PrepareStmt: true}), "INSERT INTO account VALUES (?, 0)"

@@ -38,6 +38,16 @@ async def test_a_message_is_sent_only_if_its_savepoints_stay(app):
         assert app.types() == ["Kept", "Later", *always]
 
 
+@over([("postgres", "session"), ("mysql", "django")])
+async def test_a_message_for_an_abort_does_not_wait_for_its_savepoint(app):
+    with pytest.raises(KeyError):
+        async with app.joined() as tx:
+            async with app.savepoint():
+                tx.deliver("bus", "Sorry", when="aborted")
+            raise KeyError
+    assert (app.ended(), app.types()) == ("aborted", ["Sorry"])
+
+
 @both("session", "psycopg", "async_psycopg", "django")
 async def test_savepoints_in_plain_sql_count_too(app):
     async with app.joined() as tx:

@@ -134,7 +134,9 @@ export class Additions {
     const branch = parseJson(text, keepDigits) as wire.Branch;
     const savepoints = this.#savepointsAround();
     const runsNow = branch.kind === "step" || branch.kind === "wait";
-    if (!runsNow && savepoints.length > 0) return this.#hold(branch, savepoints);
+    // A message for an abort cannot wait, because the node takes no branch after the abort.
+    const canWait = !runsNow && branch.when !== "aborted";
+    if (canWait && savepoints.length > 0) return this.#hold(branch, savepoints);
     if (branch.kind === "step") this.forbidRollback(`the step \`${branch.name}\``, savepoints);
     await this.#send((around) => !around.some(({ isOpen }) => isOpen));
     return this.member.add(branch);

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from .. import wire
 from .._local.watch import Savepoint, caller
+
+
+def can_be_held(branch: wire.Branch) -> bool:
+    """A message for an abort cannot wait, because the node takes no branch after the abort."""
+    return branch.get("kind") != "wait" and branch.get("when") != "aborted"
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,7 @@ from .._local.watch import Savepoint, caller
 from ..branches import exact
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import Committed, path_of, seen_in, step_time, unknown, wait
-from .added_branch import Addition
+from .added_branch import Addition, can_be_held
 from .join_headers import JOIN
 from .service_calls import CallNotJoined, Calls
 
@@ -164,7 +164,7 @@ class Work:
             if addition.kind == "step":
                 self._check_additions()
                 self._irrevocable.append(addition)
-            elif addition.kind != "wait" and (self._held or addition.is_in_savepoint):
+            elif can_be_held(branch) and (self._held or addition.is_in_savepoint):
                 self._held.append(addition)
                 return None
             return await self._send(addition)
