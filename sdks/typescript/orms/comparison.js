@@ -55,16 +55,33 @@ export function compareWithOwnTransactions(stage) {
     assert.equal(await compare(app, replicas(scoped), putAndCount), 3);
     assert.equal((await compare(app, app.orm, (db) => app.put(db, 1)))[1], "P2002");
 
-    const strict = openPrisma(stage, false, { isolationLevel: "Serializable" });
-    t.after(() => strict.close());
-    for (const [source, refusal] of [
-      [strict.orm, /weaker level than serializable/],
-      [replicas(app.orm).$extends({}), /apply `readReplicas` last/],
+    await assert.rejects(
+      stage.run((tx) => tx.join("db", replicas(app.orm).$extends({}))),
+      /apply `readReplicas` last/,
+    );
+  });
+
+  test("the ORM's default isolation level applies", async (t) => {
+    // Each is not the default of its database.
+    const [ofPrisma, ofTypeorm, count] =
+      stage.dialect === "mysql"
+        ? ["ReadCommitted", "READ COMMITTED", 3]
+        : ["RepeatableRead", "REPEATABLE READ", 2];
+    for (const open of [
+      () => openPrisma(stage, false, { isolationLevel: ofPrisma }),
+      () => openTypeorm(stage, "typeorm", { isolationLevel: ofTypeorm }),
     ]) {
-      await assert.rejects(
-        stage.run((tx) => tx.join("db", source)),
-        refusal,
-      );
+      const app = await open();
+      t.after(() => app.close());
+      const countAfterRival = (id) => async (db) => {
+        await app.count(db);
+        await stage.db.rows(`INSERT INTO item VALUES (${id})`);
+        return app.count(db);
+      };
+      assert.equal(await compare(app, app.orm, countAfterRival(3)), count);
+      const ask = { resource: "shop", call: "GET /ask" };
+      const outbox = stage.node.client.outbox(undefined, app.orm, { ask }, countAfterRival(4));
+      assert.equal((await outbox).value, count + 1);
     }
   });
 

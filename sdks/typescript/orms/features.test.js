@@ -1,6 +1,7 @@
 // The hooks and special features of each ORM.
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 
 import { AbortedError, Handfast, UnknownError, outsideTransaction } from "handfast";
@@ -200,6 +201,63 @@ onEachDatabase((stage) => {
       );
     });
   });
+
+  test("the result of `join` keeps its session if the pool joins again", async (t) => {
+    for (const [at, open] of [openTypeorm, openPrisma, openDrizzle].entries()) {
+      const { orm, put } = await using(t, open(stage));
+      await stage.run(async (tx) => {
+        const first = await tx.join("db", orm);
+        const failing = stage.run(async (inner) => {
+          await put(await inner.join("db", orm), 0);
+          await put(first, 10 + at);
+          fail();
+        });
+        await assert.rejects(failing, /no credit/);
+        await put(await tx.join("db", orm, "second"), 20 + at);
+        await put(first, 30 + at);
+      });
+    }
+    assert.deepEqual(await stage.ids(), [10, 11, 12, 20, 21, 22, 30, 31, 32]);
+  });
+
+  test("a message for an abort does not wait for its nested transaction", async (t) => {
+    const { orm } = await using(t, openDrizzle(stage));
+    const gid = randomUUID();
+    const failing = stage.node.client.transaction(gid, async (tx) => {
+      const db = await tx.join("db", orm);
+      const sql = [["INSERT INTO item VALUES (1)"]];
+      await db.transaction(() => tx.deliver("sorry", "db", { when: "aborted", do: { sql } }));
+      fail();
+    });
+    await assert.rejects(failing, /no credit/);
+    await stage.node.settle(gid);
+    assert.deepEqual(await stage.ids(), [1]);
+  });
+
+  if (stage.dialect === "postgres") {
+    test("Prisma: local settings belong to their nested transaction", async (t) => {
+      const { orm } = await using(t, openPrisma(stage));
+      const read = () => orm.$queryRaw`
+        SELECT concat(current_setting('app.tenant', true), current_setting('lock_timeout')) AS seen`;
+      // As in Prisma's example of row security.
+      const readAs = (tenant) =>
+        orm.$transaction([
+          orm.$executeRaw`SELECT set_config('app.tenant', ${tenant}, TRUE)`,
+          orm.$executeRaw`SET LOCAL lock_timeout = '9min'`,
+          read(),
+        ]);
+      const { value } = await stage.run(async (tx) => {
+        await tx.join("db", orm);
+        await orm.$executeRaw`SET LOCAL lock_timeout = '7min'`;
+        const inside = await Promise.all([readAs("a"), readAs("b")]);
+        return [...inside.map((results) => results.at(-1)), await read()];
+      });
+      assert.deepEqual(
+        value.map(([{ seen }]) => seen),
+        ["a9min", "b9min", "7min"],
+      );
+    });
+  }
 
   test("the result of `join` works in the transaction from any scope", async (t) => {
     for (const open of [openTypeorm, openPrisma, openDrizzle]) {

@@ -97,6 +97,17 @@ function suite(stage, open, joins) {
     assert.deepEqual(await stage.ids(), []);
   });
 
+  test("nested transactions that start together take turns", async () => {
+    const append = () =>
+      app.nested(app.orm, async (db) => {
+        const count = await app.count(db);
+        await app.nested(app.orm, (inner) => app.put(inner, count + 1));
+      });
+    const failing = () => app.nested(app.orm, (db) => app.put(db, 9).then(fail));
+    await run(() => Promise.all([append(), assert.rejects(failing(), /no credit/), append()]));
+    assert.deepEqual(await stage.ids(), [1, 2]);
+  });
+
   test("a write after the block raises", async () => {
     const ended = gate();
     let late, leaked;

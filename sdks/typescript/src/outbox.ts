@@ -46,7 +46,7 @@ async function commitLocally<T>(
   const borrowed = await Borrowed.from(target.pool);
   additions.addConnection(borrowed.shared);
   try {
-    await borrowed.send(["BEGIN"]);
+    await borrowed.begin(["BEGIN"], target.level);
     // First, so that the mark ends with the work, whatever ends the transaction.
     await mark(borrowed.client as Connection, gid);
     // `client` would make the mark wait for the statement that repeats it.

@@ -115,7 +115,7 @@ export class Run {
   async #join(name: string, resource: string, source: object): Promise<unknown> {
     const found = targetOf(source);
     const capture = (target: JoinTarget): [JoinTarget, Session] => {
-      const session = this.#sessions.get(name) ?? this.#begin(name, resource, target.pool);
+      const session = this.#sessions.get(name) ?? this.#begin(name, resource, target);
       if (session.pool.core === target.pool.core && session.resource === resource) {
         return [target, session];
       }
@@ -132,10 +132,10 @@ export class Run {
     return handle;
   }
 
-  #begin(name: string, resource: string, pool: Session["pool"]): Session {
+  #begin(name: string, resource: string, { pool, level }: JoinTarget): Session {
     // First, so that the pool refuses the block's writes if the branch is refused.
     this.#block.capture(pool, async () => (await session.begun).shared);
-    const session: Session = new Session(resource, pool, () => this.#add(name, resource));
+    const session: Session = new Session(resource, pool, level, () => this.#add(name, resource));
     this.#sessions.set(name, session);
     this.additions.addConnection(session);
     return session;

@@ -15,7 +15,13 @@ export interface JoinedPool {
   connection(): Promise<SharedConnection>;
 }
 
+/** Runs `work` so that a pool gives it one session's connection, wherever it is called from. */
+export type Enter = <T>(work: () => T) => T;
+
 const intercepted = new WeakSet<object>();
+
+const ambiguous = (): Promise<never> =>
+  Promise.reject(new Error("the pool has joined twice: use the connections that `join` returned"));
 
 /** The scope of a block, with its joined pools and the hooks of their ORMs. */
 export class Block extends Scope {
@@ -60,10 +66,6 @@ export class Block extends Scope {
   /** From now on, code in this block gets `connection` from the pool. */
   capture(pool: DriverPool, connection: () => Promise<SharedConnection>): void {
     if (!intercepted.has(pool.core)) interceptPool(pool);
-    const ambiguous = () =>
-      Promise.reject(
-        new Error("the pool has joined twice: use the connections that `join` returned"),
-      );
     const isSecond = this.#pools.has(pool.core);
     this.#pools.set(pool.core, { block: this, connection: isSecond ? ambiguous : connection });
   }
@@ -74,9 +76,19 @@ export class Block extends Scope {
     return scope?.isWithin(this) ? scope : undefined;
   }
 
-  /** Runs `work` in this block, wherever it is called from. */
-  enter<T>(work: () => T): T {
-    return this.callerScope ? work() : this.run(work);
+  /** The way into this block's session on `shared`, a connection of a pool that it has captured. */
+  entryTo({ core }: DriverPool, shared: SharedConnection): Enter {
+    const own: JoinedPool = { block: this, connection: () => Promise.resolve(shared) };
+    const onConnection: Enter = (work) => {
+      const found = Block.joined(core);
+      const isOnlyJoin = found === this.#pools.get(core) && found?.connection !== ambiguous;
+      if (found === own || isOnlyJoin) return work();
+      // An inner block or a second session has joined the same pool.
+      const scope = new Block();
+      scope.#pools.set(core, own);
+      return scope.run(work);
+    };
+    return (work) => (this.callerScope ? onConnection(work) : this.run(() => onConnection(work)));
   }
 
   /** Runs the hooks before the commit, also those that a hook adds. */

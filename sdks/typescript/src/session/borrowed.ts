@@ -6,6 +6,7 @@ import { mysql2Pool } from "./drivers/mysql2.js";
 import { postgresPool } from "./drivers/postgres.js";
 import { withoutScope } from "./scope.js";
 import { SharedConnection } from "./shared.js";
+import { LEVELS } from "./statements.js";
 
 /** @throws TypeError for anything else, such as a single client or a cluster of pools. */
 export function driverPoolOf(pool: unknown): DriverPool {
@@ -41,6 +42,16 @@ export class Borrowed {
     // One round trip. The drivers for MySQL refuse several statements in one string by default.
     const texts = driver.dialect === "postgres" ? [statements.join("; ")] : statements;
     for (const text of texts) await driver.query(text);
+  }
+
+  /** Sends the statements that begin the transaction, which gets `level` if that is given. */
+  async begin(statements: string[], level: string | undefined): Promise<void> {
+    if (level === undefined || !LEVELS.includes(level)) return this.send(statements);
+    // MySQL takes the level of the next transaction, and PostgreSQL that of the open one.
+    const start = statements.findIndex((one) => /^(?:BEGIN|XA START)\b/.test(one));
+    const at = this.shared.driver.dialect === "postgres" ? start + 1 : start;
+    await this.send(statements.toSpliced(at, 0, `SET TRANSACTION ISOLATION LEVEL ${level}`));
+    this.shared.level = level;
   }
 
   /** Returns the connection to its pool. No transaction may be open. */

@@ -30,6 +30,8 @@ export type Joined<J extends Joinable> =
 /** The pool of a joinable object, and how the application works on its connection. */
 export interface JoinTarget {
   pool: DriverPool;
+  /** The isolation level of the ORM's own transactions, if its options have one. */
+  level: string | undefined;
   /** Call it after the block has captured the pool. */
   handle(block: Block, borrowed: Borrowed): Promise<unknown>;
 }
@@ -51,12 +53,16 @@ export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
   const orm = ORMS.find((one) => one.recognizes(source));
   const target = (pool: DriverPool): JoinTarget => {
     for (const other of ORMS) if (other !== orm) other.watchPool?.(pool);
+    const level = orm?.levelOf?.(source);
     return {
       pool: withRefusals(pool),
+      level,
       handle: async (block, { client, shared }) => {
         if (!orm) return client;
-        await shared.requireLevel(orm.levelOf?.(source));
-        return await block.enter(() => orm.handle(source, block));
+        // The session may have begun with an earlier join of the same pool.
+        await shared.requireLevel(level);
+        const enter = block.entryTo(pool, shared);
+        return await enter(() => orm.handle(source, enter, block));
       },
     };
   };

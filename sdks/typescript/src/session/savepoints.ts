@@ -1,5 +1,6 @@
 /** The open savepoints of a connection that several borrowers share. */
 
+import { LocalSettings } from "./local-settings.js";
 import type { Scope } from "./scope.js";
 import { type Trail, currentTrail } from "./trail.js";
 
@@ -20,6 +21,7 @@ export class Savepoint {
   /** Whether code has added a branch while it was open, without having waited for it. */
   hasBranchOffTrail = false;
   readonly onRollback: (() => void)[] = [];
+  readonly localSettings = new LocalSettings();
   /** `undefined` after the borrower has left it open: then it is everybody's. */
   borrower: object | undefined;
   /** The call of an ORM that it stands for, if that is known. */

@@ -21,9 +21,10 @@ export class Session {
   constructor(
     readonly resource: string,
     readonly pool: DriverPool,
+    level: string | undefined,
     add: () => Promise<wire.Session>,
   ) {
-    this.begun = this.#begin(add);
+    this.begun = this.#begin(level, add);
   }
 
   /** Whether the application's work has met a deadlock or a serialization failure. */
@@ -51,7 +52,7 @@ export class Session {
     if (!this.#active) throw new Error(`the session at \`${this.resource}\` has not begun`);
     const { borrowed, statements } = this.#active;
     await borrowed.shared.finish();
-    await this.#send(statements.prepare);
+    await this.#closeOnError(borrowed, borrowed.send(statements.prepare));
     this.#active = undefined;
     if (!statements.close) return borrowed.release();
     // MariaDB lets nobody else finish the branch while this connection lives, so it has no `reset`.
@@ -66,7 +67,7 @@ export class Session {
     await borrowed.releaseAfter(statements.rollback);
   }
 
-  async #begin(add: () => Promise<wire.Session>): Promise<Borrowed> {
+  async #begin(level: string | undefined, add: () => Promise<wire.Session>): Promise<Borrowed> {
     const { dialect } = this.pool;
     const statements = await add();
     if (statements.database !== dialect) {
@@ -77,20 +78,19 @@ export class Session {
     this.#shared = borrowed.shared;
     borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
-    await this.#send(statements.begin);
+    await this.#closeOnError(borrowed, borrowed.begin(statements.begin, level));
     // The first statement is BEGIN.
     borrowed.shared.openedBy(() => borrowed.send(statements.begin.slice(1)));
     return borrowed;
   }
 
-  async #send(statements: string[]): Promise<void> {
-    const borrowed = this.#active?.borrowed;
+  async #closeOnError(borrowed: Borrowed, sending: Promise<void>): Promise<void> {
     try {
-      await borrowed?.send(statements);
+      await sending;
     } catch (error) {
       // The connection's state is not known, so it must not return to its pool.
       this.#active = undefined;
-      await borrowed?.close();
+      await borrowed.close();
       throw error;
     }
   }

@@ -20,6 +20,7 @@ import { type Statement, split } from "./split.js";
 import { type Control, LEVELS, controlOf, hidesStatements } from "./statements.js";
 import { type Opening, TableLocks } from "./table-locks.js";
 import { currentTrail, withTrail } from "./trail.js";
+import { type Turn, Turns } from "./turns.js";
 
 const ENDED =
   "the transaction has ended: await every statement inside its block, and start work that " +
@@ -43,10 +44,13 @@ function senderOf(borrower: Loan): Sender {
 export class SharedConnection {
   /** Whether a statement has met a deadlock or a serialization failure, even a caught one. */
   hasConflict = false;
+  /** The isolation level that the SDK has given the transaction, if any. */
+  level: string | undefined;
   /** Told of each statement that would have ended the transaction, or has come after its end. */
   onForbidden: ((error: Error) => void) | undefined;
   onLateWork: ((error: Error) => void) | undefined;
   readonly #savepoints = new Savepoints();
+  readonly #turns = new Turns();
   #queue: Promise<unknown> = Promise.resolve();
   #unfinishedStatements = 0;
   #acceptedStatements = 0;
@@ -93,6 +97,7 @@ export class SharedConnection {
   /** Refuses all further statements, and waits for those that were accepted. Never throws. */
   async seal(refusal?: Error): Promise<void> {
     this.#refusal ??= refusal ?? new UsageError(ENDED);
+    this.#turns.endAll();
     await this.#queue;
   }
 
@@ -105,38 +110,66 @@ export class SharedConnection {
   }
 
   #loan(isFromPool: boolean): Loan {
+    let turn: Turn | undefined;
+    // It stays once it is fulfilled, so that the borrower's statements keep their order.
+    let waiting: Promise<unknown> | undefined;
+    const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
+      const [own, result] = [turn, waiting ? waiting.then(work) : work()];
+      return own ? result.finally(() => this.#updateTurn(own, loan)) : result;
+    };
+    const release = (): void => {
+      const sender = senderOf(loan);
+      inTurn(() => this.#takeBack(sender)).catch(() => undefined);
+    };
     const loan: Loan = {
       run: (sql, send) => {
-        if (this.#refusal) {
-          this.onLateWork?.(this.#refusal);
-          return Promise.reject(this.#refusal);
+        const [sender, statements] = [senderOf(loan), split(sql, this.driver.dialect)];
+        if (this.#needsTurn(statements, sender) && !this.#turns.isUnended(turn)) {
+          const [next, previousEnd] = this.#turns.take(sender.scope);
+          [turn, waiting] = [next, previousEnd ?? waiting];
         }
-        const sender = senderOf(loan);
-        this.#unfinishedStatements += 1;
-        this.#acceptedStatements += 1;
-        const result = this.#inTurn(() =>
-          this.#text(sql, sender, send).finally(() => (this.#unfinishedStatements -= 1)),
-        );
+        const result = inTurn(() => this.#accept(statements, sender, send));
         return withTrail(result, sender.opened);
       },
-      release: isFromPool ? () => this.#takeBack(loan) : undefined,
+      release: isFromPool ? release : undefined,
     };
     return loan;
   }
 
-  /** As a real pool would, this rolls back a transaction that the borrower has left open. */
-  #takeBack(borrower: Loan): void {
-    if (this.#refusal) return;
-    const sender = senderOf(borrower);
-    const returned = this.#inTurn(async () => {
-      const open = this.#savepoints.find(undefined, borrower);
-      if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));
-      this.#savepoints.disown(borrower);
-    });
-    returned.catch(() => undefined);
+  /** A single operation of an ORM does not wait, because an open transaction may be awaiting it. */
+  #needsTurn([first]: Statement[], { scope }: Sender): boolean {
+    if (!first || this.#refusal || scope?.kind === "operation") return false;
+    return controlOf(first.code, this.driver.dialect)?.kind === "begin";
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  #updateTurn(turn: Turn, borrower: Loan): void {
+    if (!this.#failure && this.#savepoints.find(undefined, borrower)) turn.hasBegun = true;
+    else this.#turns.end(turn);
+  }
+
+  #accept<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
+    if (this.#refusal) {
+      this.onLateWork?.(this.#refusal);
+      return Promise.reject(this.#refusal);
+    }
+    this.#unfinishedStatements += 1;
+    this.#acceptedStatements += 1;
+    return this.#enqueue(() =>
+      this.#text(statements, sender, send).finally(() => (this.#unfinishedStatements -= 1)),
+    );
+  }
+
+  /** As a real pool would, this rolls back a transaction that the borrower has left open. */
+  async #takeBack(sender: Sender): Promise<void> {
+    if (this.#refusal) return;
+    await this.#enqueue(async () => {
+      const open = this.#savepoints.find(undefined, sender.borrower);
+      if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));
+      this.#savepoints.disown(sender.borrower);
+    });
+  }
+
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(() => (this.#failure ? Promise.reject(this.#failure) : work()));
     this.#queue = result.catch((cause: unknown) => this.#noteError(cause));
     return result;
@@ -149,13 +182,12 @@ export class SharedConnection {
     this.#failure = new Error(ROLLED_BACK, { cause });
   }
 
-  async #text<T>(sql: string, sender: Sender, send: Send<T>): Promise<T> {
+  async #text<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
     const { dialect } = this.driver;
-    const statements = split(sql, dialect);
     const controls = statements.map(({ code }) => controlOf(code, dialect));
     const control = controls.find((one) => one !== undefined);
     if (!control) {
-      const result = await this.#work(sender, this.#afterLocks(statements, send));
+      const result = await this.#work(sender, () => this.#sendOrdinary(statements, sender, send));
       const mayHaveEnded = dialect === "mysql" && statements.some((s) => hidesStatements(s.code));
       if (!mayHaveEnded || (await this.driver.isInTransaction())) return result;
       throw (this.#failure = new UsageError(ENDED_BY_STATEMENT));
@@ -169,15 +201,22 @@ export class SharedConnection {
     const results: T[] = [];
     for (const [at, one] of statements.entries()) {
       const sendOne: Send<T> = (sql) => send(sql ?? one.text);
-      const ordered = controls[at] ? sendOne : this.#afterLocks([one], sendOne);
+      const ordered = controls[at] ? sendOne : () => this.#sendOrdinary([one], sender, sendOne);
       results.push(await this.#statement(controls[at], sender, ordered));
     }
     return results as T;
   }
 
-  #afterLocks<T>(statements: Statement[], send: () => Promise<T>): () => Promise<T> {
-    const locks = this.#tableLocks;
-    return locks ? () => locks.sendAfterLocks(statements, send) : send;
+  async #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
+    if (this.driver.dialect === "postgres") {
+      const nested = this.#savepoints.find(undefined, sender.borrower);
+      await nested?.localSettings.save(this.driver, statements);
+    }
+    return this.#sendAfterLocks(statements, send);
+  }
+
+  #sendAfterLocks<T>(statements: Statement[], send: () => Promise<T>): Promise<T> {
+    return this.#tableLocks?.sendAfterLocks(statements, send) ?? send();
   }
 
   async #sendSavepoint<T>(sql: string, send: (sql: string) => Promise<T>): Promise<T> {
@@ -209,6 +248,8 @@ export class SharedConnection {
     // The application wants its work undone, so it must not commit, even if it ignores the error.
     if (!savepoint) throw control.kind === "rollback" ? (this.#failure = refusal()) : refusal();
     if (control.kind.startsWith("rollback")) return this.#rollBack(savepoint, sender, send);
+    const restore = savepoint.localSettings.restore();
+    if (restore) await this.#sendAfterLocks([], () => this.driver.query(restore));
     const isLast = this.#savepoints.othersAbove(savepoint).length === 0;
     this.#savepoints.noteStatement(sender, savepoint);
     const result = await this.#sendSavepoint(
@@ -273,15 +314,20 @@ export class SharedConnection {
   /** The transaction has begun, so its level can only be checked. A stronger one is enough. */
   async requireLevel(wanted: string | undefined): Promise<void> {
     if (wanted === undefined) return;
+    const shown = this.level ?? (await this.#shownLevel());
+    if (LEVELS.slice(LEVELS.indexOf(wanted)).some((level) => shown.includes(level))) return;
+    const cure = "make it the default of the pool's connections";
+    throw new Error(`the transaction has begun with a weaker level than ${wanted}: ${cure}`);
+  }
+
+  /** MySQL shows only the level of the connection, and not that of one transaction. */
+  async #shownLevel(): Promise<string> {
     const rows = await this.driver.query(
       this.driver.dialect === "postgres"
         ? "SHOW transaction_isolation"
         : "SHOW SESSION VARIABLES WHERE variable_name IN ('tx_isolation', 'transaction_isolation')",
     );
-    const shown = JSON.stringify(rows).toLowerCase().replaceAll("-", " ");
-    if (LEVELS.slice(LEVELS.indexOf(wanted)).some((level) => shown.includes(level))) return;
-    const cure = "make it the default of the pool's connections";
-    throw new Error(`the transaction has begun with a weaker level than ${wanted}: ${cure}`);
+    return JSON.stringify(rows).toLowerCase().replaceAll("-", " ");
   }
 
   /** A statement without effect, which gives the caller a result of its driver. */

@@ -34,13 +34,13 @@ export const drizzle: Orm = {
 
   poolOf: (source) => primaryOf(source).session.client,
 
-  handle(source, block) {
+  handle(source, enter) {
     const db = primaryOf(source);
     const client = new Proxy(db.session.client, {
       get: (pool, name) => {
         const value: unknown = Reflect.get(pool, name);
         if (typeof value !== "function" || name === "constructor") return value;
-        return (...args: unknown[]) => block.enter(() => (value as Method).apply(pool, args));
+        return (...args: unknown[]) => enter(() => (value as Method).apply(pool, args));
       },
     });
     const session = Object.assign(Object.create(db.session) as object, { client });

@@ -2,7 +2,7 @@
 
 import { createRequire } from "node:module";
 
-import type { Block } from "../block.js";
+import type { Block, Enter } from "../block.js";
 import type { DriverPool } from "../drivers/driver.js";
 
 /** The support for one ORM. `source` is its main object. */
@@ -11,7 +11,7 @@ export interface Orm {
   /** The pool that it takes its connections from, or a promise of that. */
   poolOf(source: object): unknown;
   /** An object that works in the block's transaction, wherever it is called from, or a promise. */
-  handle(source: object, block: Block): unknown;
+  handle(source: object, enter: Enter, block: Block): unknown;
   /** The isolation level that its options give to its own transactions, in lower case. */
   levelOf?(source: object): string | undefined;
   /** Prepares for its use of a pool that has joined without it. */

@@ -21,6 +21,11 @@ interface AdapterFactory {
   connect(): Promise<Adapter>;
 }
 
+interface Request {
+  /** The kind is `batch` for a list that is given to `$transaction`. */
+  transaction?: { kind: string };
+}
+
 /** Collects the requests of one tick into batches. */
 interface Loader {
   constructor: new (options: object) => Loader;
@@ -91,7 +96,10 @@ const separateBatches = oncePerObject((shared: Loader) => {
   const options = {
     ...shared.options,
     singleLoader: (request: unknown) => runCall("operation", () => singleLoader(request)),
-    batchLoader: (requests: unknown) => runCall("operation", () => batchLoader(requests)),
+    batchLoader: (requests: Request[]) => {
+      const kind = requests[0]?.transaction?.kind === "batch" ? "transaction" : "operation";
+      return runCall(kind, () => batchLoader(requests));
+    },
   };
   const loaders = new WeakMap<Scope, Loader>();
   replaceMethod(shared, "request", (request, args) => {
@@ -136,12 +144,12 @@ export const prisma: Orm = {
       ?.replace(/\B[A-Z]/, " $&")
       .toLowerCase(),
 
-  handle(source, block) {
+  handle(source, enter) {
     const client = withoutReplicas(source as Client);
     const $allOperations = ({ args, query }: { args: unknown; query: Method }) =>
-      block.enter(async () => await query(args));
+      enter(async () => await query(args));
     const joined = client.$extends({ name: "handfast", query: { $allOperations } });
-    const transaction: Method = (...args) => block.enter(() => joined.$transaction(...args));
+    const transaction: Method = (...args) => enter(() => joined.$transaction(...args));
     return new Proxy(joined, {
       get: (target, name): unknown =>
         name === "$transaction" ? transaction : Reflect.get(target, name),

@@ -132,7 +132,9 @@ export const typeorm: Orm = {
   refusal: ({ core }) =>
     isLoaded() && !adaptedPools.has(core) && isCaller() ? new TypeError(NOT_FOUND) : undefined,
 
-  async handle(given, block) {
+  levelOf: (source) => (source as DataSource).options.isolationLevel?.toLowerCase(),
+
+  async handle(given, _, block) {
     const source = given as DataSource;
     const runner = source.createQueryRunner();
     await runner.connect();
@@ -140,8 +142,6 @@ export const typeorm: Orm = {
     block.afterEnd.push((ending) => announce(runner, runner.data, ending));
     block.beforeCommit.push(() => runner.broadcaster.broadcast("BeforeTransactionCommit"));
     await runner.broadcaster.broadcast("BeforeTransactionStart");
-    const level = source.options.isolationLevel;
-    if (level) await runner.query(`SET TRANSACTION ISOLATION LEVEL ${level}`);
     await runner.broadcaster.broadcast("AfterTransactionStart");
     return runner.manager;
   },

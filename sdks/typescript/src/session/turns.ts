@@ -1,0 +1,50 @@
+/**
+ * Nested transactions share a connection, so neither their locks nor their local settings keep them
+ * apart. Therefore one waits for the other, unless it may be a part of the other.
+ */
+
+import type { Scope } from "./scope.js";
+
+/** The time of one nested transaction, from its request to its end. */
+export class Turn {
+  /** Only from then on can its code start another transaction. */
+  hasBegun = false;
+  /** The newest transaction that may be a part of this one. */
+  lastInner: Turn | undefined;
+  readonly ended: Promise<void>;
+  end!: () => void;
+
+  /** @param call The innermost call of an ORM that is known to hold all its code. */
+  constructor(readonly call: Scope | undefined) {
+    this.ended = new Promise((resolve) => (this.end = resolve));
+  }
+}
+
+/** The nested transactions of one connection that are open or wait. */
+export class Turns {
+  readonly #root = new Turn(undefined);
+  readonly #unended = new Set<Turn>();
+
+  /** The turn for a `BEGIN` from this scope, and the end that it must wait for. */
+  take(scope: Scope | undefined): [Turn, Promise<void> | undefined] {
+    const mayEnclose = ({ hasBegun, call }: Turn) => hasBegun && (!call || scope?.isWithin(call));
+    const outer = [...this.#unended].findLast(mayEnclose) ?? this.#root;
+    const isOwnCall = scope?.kind === "transaction" && !scope.hasSavepoint;
+    const [turn, previous] = [new Turn(isOwnCall ? scope : outer.call), outer.lastInner];
+    this.#unended.add((outer.lastInner = turn));
+    return [turn, this.isUnended(previous) ? previous.ended : undefined];
+  }
+
+  isUnended(turn: Turn | undefined): turn is Turn {
+    return turn !== undefined && this.#unended.has(turn);
+  }
+
+  end(turn: Turn): void {
+    this.#unended.delete(turn);
+    turn.end();
+  }
+
+  endAll(): void {
+    for (const turn of this.#unended) this.end(turn);
+  }
+}
