@@ -111,3 +111,45 @@ async fn a_worker_takes_and_answers_only_the_calls_of_its_team() {
     let seen = send("bank", "/v1/workers", Json::Null).await.body;
     assert_eq!((&seen["workers"][1], &seen["queues"][0]["running"]), (&Json::Null, &json!(0)));
 }
+
+#[tokio::test]
+async fn a_token_answers_no_lease_of_another_saga_before_its_call() {
+    let digest =
+        |name| String::from_iter(Sha256::digest(name).iter().map(|it| format!("{it:02x}")));
+    let world = World::new(&[
+        ("resources.workers.url", "worker:"),
+        ("resources.workers.lease_ms", "600000"),
+        ("auth.tokens.order.role", "write"),
+        ("auth.tokens.order.sha256", &digest("order")),
+        ("auth.tokens.order.sagas", "order"),
+        ("auth.tokens.order.resources", "workers"),
+        ("auth.tokens.refund.role", "write"),
+        ("auth.tokens.refund.sha256", &digest("refund")),
+        ("auth.tokens.refund.sagas", "refund"),
+        ("auth.tokens.refund.resources", "workers"),
+    ]);
+    let send = async |world: &World, token: &str, path: &str, body: Json| {
+        let request = if body.is_null() { Request::get(path) } else { Request::post(path) };
+        let request = request.header("authorization", format!("Bearer {token}"));
+        let body = if body.is_null() { Body::empty() } else { body.to_string().into() };
+        let request = request.header("content-type", "application/json").body(body).unwrap();
+        world.send(request).await.body
+    };
+    let run = json!({ "gid": "g", "wait": "none", "input": {},
+        "branches": [step("a", json!({})), step("b", json!({}))] });
+    send(&world, "order", "/v1/transactions", run).await;
+    let world = world.restart().await;
+    let pauses = Pauses::start();
+    while send(&world, "order", "/v1/workers", Json::Null).await["queues"][0]["waiting"] != 1 {
+        pauses.wait().await;
+    }
+    let shown = send(&world, "order", "/v1/transactions/g", Json::Null).await;
+    let lease = format!("g/{}/do/1/1/1", shown["branches"][1]["id"].as_str().unwrap());
+    let forged = json!({ "worker": "refund", "running": [lease] });
+    assert_eq!(send(&world, "refund", POLL, forged).await["stop"][0]["reason"], "lost");
+    let forged = json!({ "worker": "refund", "results": [{ "lease": lease, "outcome": "done" }] });
+    send(&world, "refund", POLL, forged).await;
+    // With a result, the attempt would no longer run.
+    let own = json!({ "worker": "order", "running": [lease] });
+    assert_eq!(send(&world, "order", POLL, own).await["stop"], json!([]));
+}

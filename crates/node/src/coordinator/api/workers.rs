@@ -6,12 +6,13 @@
 pub(super) mod shares;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
     time::Duration,
 };
 
-use handfast_core::id::check_name;
+use futures_util::future::try_join_all;
+use handfast_core::id::{BranchId, check_name};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,
@@ -21,9 +22,12 @@ use tokio::{
 use self::shares::ListWorkers;
 use super::{Api, Scoped};
 use crate::{
-    coordinator::resources::workers::{
-        CallLease, PollContext, Workers,
-        protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
+    coordinator::{
+        model::{Rejected, functions::function_of},
+        resources::workers::{
+            CallLease, PollContext, Workers,
+            protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
+        },
     },
     platform::{context::Permit, scope::Scope},
     problem::{Problem, codes},
@@ -123,6 +127,7 @@ impl Api {
         poll: &mut WorkerPoll,
     ) -> Result<Exchanged, Problem> {
         let workers = self.workers(resource)?;
+        let foreign = self.leases_of_other_sagas(workers, scope, poll).await?;
         let is_here = |lease: &str| self.role.holds(CallLease::gid_in(lease));
         let (results, elsewhere): (Vec<_>, Vec<_>) =
             std::mem::take(&mut poll.results).into_iter().partition(|it| is_here(&it.lease));
@@ -133,7 +138,12 @@ impl Api {
             Some(own) => *own == *gid && table.is_taken_over(run),
             None => self.isolation.may_keep_locks(gid),
         };
-        let context = PollContext { scope, receipt: &receipt, is_taken_over: &is_taken_over };
+        let context = PollContext {
+            scope,
+            receipt: &receipt,
+            foreign: &foreign,
+            is_taken_over: &is_taken_over,
+        };
         let (mut orders, has_news) = workers.hear((poll, results), &context)?;
         drop(receipt);
         if !reported.is_empty() {
@@ -150,6 +160,41 @@ impl Api {
             orders.calls = workers.take(poll, scope, self.role.time_of_day_ms());
         }
         Ok(Exchanged { orders, has_news })
+    }
+
+    /// If a token lists sagas, the leases in its request that are of none of them. A lease can be
+    /// guessed, and after a start even a made-up one attaches to its branch.
+    async fn leases_of_other_sagas(
+        &self,
+        workers: &Workers,
+        scope: &Scope,
+        poll: &WorkerPoll,
+    ) -> Result<HashSet<String>, Rejected> {
+        if scope.sagas().is_none() {
+            return Ok(HashSet::new());
+        }
+        let leases = poll.running.iter().chain(poll.results.iter().map(|it| &it.lease));
+        let judged = leases.map(|text| async move {
+            let saga = self.saga_of_lease(workers, text).await?;
+            Ok::<_, Rejected>((!scope.lists_saga(saga.as_deref())).then(|| text.clone()))
+        });
+        Ok(try_join_all(Vec::from_iter(judged)).await?.into_iter().flatten().collect())
+    }
+
+    /// The saga whose function a lease names.
+    async fn saga_of_lease(
+        &self,
+        workers: &Workers,
+        text: &str,
+    ) -> Result<Option<Arc<str>>, Rejected> {
+        let Some((lease, _)) = CallLease::parse(text) else { return Ok(None) };
+        if let Some(saga) = workers.saga_of(&lease) {
+            return Ok(Some(saga));
+        }
+        let known = Box::pin(self.runs.known(&lease.gid)).await?;
+        let id = lease.branch.split('.').next().and_then(BranchId::parse);
+        let function = known.as_ref().zip(id).and_then(|(known, id)| function_of(known, id.index));
+        Ok(function.map(|function| function.saga.into()))
     }
 
     /// Ends the calls of a branch that wait for a worker, and returns when the machine knows that.

@@ -45,6 +45,14 @@ pub(crate) fn is_in_workers(known: &Known, at: Index) -> bool {
     planned.is_some_and(|it| matches!(&it.work, Work::Calls(calls) if calls.act.method == RUN))
 }
 
+/// The function that a branch of workers calls.
+pub(crate) fn function_of(known: &Known, at: Index) -> Option<Function<'_>> {
+    match &known.plan.as_ref()?.branches.get(usize::from(at))?.work {
+        Work::Calls(calls) if calls.act.method == RUN => Function::at(&calls.act.path),
+        _ => None,
+    }
+}
+
 /// The answer of a branch, as lists and logs show it. The answer of a service keeps its further
 /// lines, because its first may be only a `{`.
 pub(crate) fn without_stack<'a>(known: &Known, at: Index, answer: &'a str) -> &'a str {

@@ -9,7 +9,7 @@ mod table;
 mod texts;
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -130,6 +130,8 @@ pub(crate) struct Workers {
 pub(crate) struct PollContext<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) receipt: &'a Receipt,
+    /// The leases that the token must not renew or answer, although it has their gids' prefix.
+    pub(crate) foreign: &'a HashSet<String>,
     /// Whether this run of this gid has come from an earlier node, and its functions still matter.
     pub(crate) is_taken_over: &'a (dyn Fn(&str, RunId) -> bool + Sync),
 }
@@ -191,6 +193,13 @@ impl Workers {
         self.state.lock().table.has_kept(gid, branch)
     }
 
+    /// The saga of a lease's branch, if that has a call now.
+    pub(crate) fn saga_of(&self, lease: &CallLease) -> Option<Arc<str>> {
+        let state = self.state.lock();
+        let found = state.table.calls_of(&lease.gid).find(|it| it.0.branch == lease.branch);
+        found.map(|(call, _)| Arc::clone(&call.saga))
+    }
+
     /// How many calls lack only a worker.
     pub(crate) fn queued(&self) -> usize {
         self.state.lock().table.queued()
@@ -222,8 +231,9 @@ impl Workers {
     ) -> Result<(WorkerOrders, bool), Problem> {
         let (worker, lease_ms) = (Arc::from(&*poll.worker), self.lease.as_millis() as u64);
         let claimed = |text: &str| {
-            let (lease, run) =
-                CallLease::parse(text).filter(|it| context.scope.has_name(&it.0.gid))?;
+            let (lease, run) = CallLease::parse(text).filter(|it| {
+                context.scope.has_name(&it.0.gid) && !context.foreign.contains(text)
+            })?;
             let is_taken_over = (context.is_taken_over)(&lease.gid, run);
             let was_silent = poll.silent_ms >= lease_ms;
             Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent }))
@@ -235,9 +245,6 @@ impl Workers {
         self.change(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
             for ((lease, holder), returned) in results {
-                if state.is_of_other_saga(&lease, context.scope) {
-                    continue;
-                }
                 let is_done = |it: &Returned| matches!(it.reply, Reply::Done(_));
                 let result = returned.map(|it| (is_done(&it), it)).map(|(done, it)| (it, done));
                 state.table.report(&lease, holder, result);
@@ -245,7 +252,6 @@ impl Workers {
             let (mut orders, mut has_news) =
                 (WorkerOrders { lease_ms, ..Default::default() }, false);
             for (text, claimed) in running {
-                let claimed = claimed.filter(|it| !state.is_of_other_saga(&it.0, context.scope));
                 let renewal = claimed.map(|(lease, holder)| state.table.renew(&lease, holder));
                 let (reason, is_news) = match renewal.unwrap_or(Renewal::Lost) {
                     Renewal::Running => continue,
@@ -391,14 +397,6 @@ impl Worker {
 }
 
 impl CallsAndWorkers {
-    /// Whether a token lists sagas, but not that of a lease's call. A lease can be guessed.
-    fn is_of_other_saga(&self, lease: &CallLease, scope: &Scope) -> bool {
-        scope.sagas().is_some()
-            && self.table.calls_of(&lease.gid).any(|(call, _)| {
-                call.branch == lease.branch && !scope.lists_saga(Some(&*call.saga))
-            })
-    }
-
     fn note_worker(
         &mut self,
         name: &Arc<str>,
