@@ -48,7 +48,7 @@ impl Strays {
             } else if !reach.is_ahead(id.run) {
                 found.own.push((id, age_ms));
             } else {
-                match preparer_among_shares(recovery, resource, &id).await {
+                match preparer(resource, id.clone()).await {
                     Ok(Preparer::Node) => found.own.push((id, age_ms)),
                     Ok(Preparer::Other { who, .. }) => {
                         warn(name, &id, &who);
@@ -90,29 +90,8 @@ pub(crate) fn warning(message: String) -> Finding {
     Finding { level: Level::Warning, code: "stray_branches", message, cure: CURE.into() }
 }
 
-/// A participant takes the row of a start that it does not know for the trace of a second node. It
-/// may be that of a share which has just joined, so this asks until the participant knows all.
-async fn preparer_among_shares(
-    recovery: &Recovery,
-    resource: &Resource,
-    id: &BranchId,
-) -> Result<Preparer, Unreachable> {
-    let ownership = recovery.role.ownership();
-    let mut known_epoch = None;
-    loop {
-        let told = preparer(resource, id.clone()).await?;
-        let sharing = ownership.members().and(resource.participant.sharing());
-        let Some(sharing) = sharing.filter(|_| told == Preparer::Node) else { return Ok(told) };
-        let map = ownership.confirmed_map().await.map_err(|why| Unreachable(why.line()))?;
-        if known_epoch.replace(map.last_epoch) == Some(map.last_epoch) {
-            return Ok(told);
-        }
-        sharing.know_epochs(map.last_epoch);
-    }
-}
-
 async fn preparer(resource: &Resource, id: BranchId) -> Result<Preparer, Unreachable> {
-    let told = timeout(WITHIN, resource.participant.preparer(id)).await;
+    let told = timeout(WITHIN, resource.preparer(id)).await;
     told.unwrap_or_else(|_| Err(Unreachable(format!("no answer within {WITHIN:?}"))))
 }
 

@@ -2,7 +2,10 @@
 
 use std::time::Instant;
 
-use handfast_participants::{Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Unreachable};
+use handfast_core::id::BranchId;
+use handfast_participants::{
+    Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Preparer, Unreachable,
+};
 
 use super::{Resource, within};
 use crate::platform::cluster::ownership::ClusterRole;
@@ -67,6 +70,24 @@ impl Resource {
             self.role.ownership().lacks_log(&self.name, later);
         }
         Ok(found)
+    }
+
+    /// Who has prepared a branch. A participant takes the row of a start that it does not know for
+    /// the trace of a second node. It may be that of a share which has joined a moment ago, so this
+    /// asks until the participant knows all of them.
+    pub(crate) async fn preparer(&self, branch: BranchId) -> Result<Preparer, Unreachable> {
+        let ownership = self.role.ownership();
+        let mut known_epoch = None;
+        loop {
+            let told = self.participant.preparer(branch.clone()).await?;
+            let sharing = ownership.members().and(self.participant.sharing());
+            let Some(sharing) = sharing.filter(|_| told == Preparer::Node) else { return Ok(told) };
+            let map = ownership.confirmed_map().await.map_err(|why| Unreachable(why.line()))?;
+            if known_epoch.replace(map.last_epoch) == Some(map.last_epoch) {
+                return Ok(told);
+            }
+            sharing.know_epochs(map.last_epoch);
+        }
     }
 
     /// Replaces the epochs of earlier owners, which also ends their work here.
