@@ -191,15 +191,18 @@ fn is_inconclusive(status: u16) -> bool {
 /// What the rules say about a response; `None` if none of them matches. `input` is JSON.
 pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) -> Option<Match<'a>> {
     let (status, mut failed, mut is_in_doubt) = (response.status(), None, false);
-    let counts = |rule: &Rule<'_>| evidence::is_enough(*rule, response, input);
+    let counts = |rule: &Rule<'_>, is_in_doubt: bool| match rule.meaning {
+        Meaning::Done if is_in_doubt => evidence::names_end_of_job(*rule, response, input),
+        _ => evidence::is_enough(*rule, response, input),
+    };
     let is_judged = !response.is_poll() && !is_inconclusive(status);
     for rule in rules.iter().filter(|rule| matches!(rule.form(), Form::Condition)) {
         match holds(rule.text, response, input) {
-            Ok(true) if is_in_doubt && rule.meaning == Meaning::Done => {}
-            Ok(true) if counts(rule) => return Some(Match::Rule(*rule)),
+            Ok(true) if counts(rule, is_in_doubt) => return Some(Match::Rule(*rule)),
             // It may as well be right, so no other rule must make a success of this response.
-            Ok(true) if is_judged && rule.meaning == Meaning::Refused => {
-                (failed, is_in_doubt) = (Some(Match::Failed(*rule, TOO_BROAD.into())), true);
+            Ok(true) if rule.meaning == Meaning::Refused => {
+                is_in_doubt = true;
+                failed = is_judged.then(|| Match::Failed(*rule, TOO_BROAD.into())).or(failed);
             }
             Ok(_) => {}
             Err(why) => failed = failed.or(Some(Match::Failed(*rule, why))),
@@ -210,7 +213,7 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
     let exact = rules.iter().find(|rule| matches!(rule.form(), Form::Status(it) if it == status));
     let class =
         rules.iter().find(|rule| matches!(rule.form(), Form::Class(it) if it == status / 100));
-    match exact.or(class.filter(|_| !is_special)).filter(|rule| counts(rule)) {
+    match exact.or(class.filter(|_| !is_special)).filter(|rule| counts(rule, is_in_doubt)) {
         // The condition that failed might have said that it is not done.
         Some(rule) if rule.meaning != Meaning::Done || failed.is_none() => Some(Match::Rule(*rule)),
         _ if failed.is_some() || status / 100 != 2 || status == 202 => failed,

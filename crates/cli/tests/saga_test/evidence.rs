@@ -13,9 +13,15 @@ const OF_A_DO: &str = r#"
 {done: ["size(body.errors) == 0"]} ; 404 ; {"errors": []} ; stuck
 {done: ["has(body.id)"]} ; 404 ; {"id": "not_found"} ; stuck
 {done: ["has(body.id)"]} ; 409 ; {"id": 7} ; committed
+{done: ["has(body.id) && !has(body.errors)"]} ; 409 ; {"id": 7} ; committed
 {done: ["body.all.exists(e, e.code == 'paid')"]} ; 400 ; {"all": [{"code": "paid"}]} ; committed
 {done: ["status == 404 || !has(body.errors)"]} ; 404 ; {} ; committed
 {done: ["status == 404 || !has(body.errors)"]} ; 503 ; {} ; step_timeout
+{done: ["body.all.filter(e, e == 'paid').size() > 0"]} ; 400 ; {"all": ["paid"]} ; committed
+{done: ["body.all.filter(e, e == 'bad').size() == 0"]} ; 400 ; {"all": ["x"]} ; stuck
+{done: ["['paid', 'sent'].exists(it, body.s.contains(it))"]} ; 400 ; {"s": "sent"} ; committed
+{done: ["['id', 'key'].exists(it, it in body)"]} ; 404 ; {"id": "not_found"} ; stuck
+{done: [5xx], refused: ["status >= 400 && has(body.error)"]} ; 500 ; {"error": 1} ; step_timeout
 {done: [4xx]} ; 401 ; {} ; stuck
 {refused: ["status >= 400 && has(body.error)"]} ; 400 ; {"error": 1} ; service_refused
 {refused: ["status >= 400 && has(body.error)"]} ; 504 ; {"error": 1} ; step_timeout
@@ -35,6 +41,9 @@ const OF_A_POLL: &str = r#"
 {done: [200], refused: [4xx]} ; 401 ; {} ; stuck
 {done: [200], refused: [404]} ; 404 ; {} ; service_refused
 {done: [200], refused: ["status != 200"]} ; 503 ; {} ; step_timeout
+{done: [body.over], refused: ["has(body.error)"]} ; 400 ; {"over": true, "error": 1} ; stuck
+{done: [body.over], refused: ["body.s != 'ok'"]} ; 202 ; {"over": true, "s": "bad"} ; step_timeout
+{done: [404], refused: ["has(body.error)"]} ; 404 ; {"error": "gone"} ; committed
 {done: ["!has(body.error)"]} ; 202 ; {} ; step_timeout
 {done: ["!has(body.error)"]} ; 404 ; {} ; stuck
 "#;

@@ -29,7 +29,9 @@ pub(crate) enum StatusTest {
 pub(crate) enum ContentTest {
     #[default]
     None,
-    /// As in `!has(body.errors)` and `body.state != 'failed'`, which hold for foreign responses.
+    /// As in `!has(body.errors)`, which holds for foreign responses.
+    Absence,
+    /// As in `body.state != 'failed'`, which holds for them too, and may need `has` as a guard.
     Exclusion,
     /// As in `has(body.id)` and `body.ok == false`, which hold for many errors.
     Field,
@@ -83,16 +85,9 @@ impl Run<'_> {
                 let chosen = self.grounds(if is_yes { yes } else { no }, truth)?;
                 all = self.grounds(test, is_yes)?.and(chosen);
             }
-            Node::Each(over, each) if reads(over, is_content) => {
-                all.content = ContentTest::Exclusion;
-                let (Each::Until(_, test) | Each::ExistsOne(test)) = &**each else {
-                    return Ok(all);
-                };
-                let Value::List(items) = self.value(over)? else { return Ok(all) };
-                for item in items.iter() {
-                    if self.with(item, |run| run.truth(test)) == Ok(truth) {
-                        all = all.or(self.with(item, |run| run.grounds(test, truth))?);
-                    }
+            Node::Each(over, each) if reads(over, is_content) || is_written_list(over) => {
+                if let Each::Until(_, test) | Each::ExistsOne(test) = &**each {
+                    all = self.grounds_of_items(over, test, truth)?;
                 }
             }
             _ if reads(node, is_content) => all.content = self.content_test(node, truth)?,
@@ -102,17 +97,36 @@ impl Run<'_> {
         Ok(all)
     }
 
+    /// The grounds of a loop's test, for the items for which its result is `truth`.
+    fn grounds_of_items(&mut self, over: &Node, test: &Node, truth: bool) -> Result<Grounds, Stop> {
+        let mut all = Grounds { content: ContentTest::Exclusion, ..Grounds::default() };
+        let Value::List(items) = self.value(over)? else { return Ok(all) };
+        for item in items.iter() {
+            if self.with(item, |run| run.truth(test)) == Ok(truth) {
+                all = all.or(self.with(item, |run| run.grounds(test, truth))?);
+            }
+        }
+        Ok(all)
+    }
+
     fn content_test(&mut self, node: &Node, truth: bool) -> Result<ContentTest, Stop> {
         let Node::Call(function, args) = node else {
             return Ok(match node {
                 Node::Has(..) if truth => ContentTest::Field,
                 Node::Matches(..) if truth => ContentTest::Value,
-                Node::Has(..) | Node::Matches(..) => ContentTest::Exclusion,
+                Node::Has(..) => ContentTest::Absence,
+                Node::Matches(..) => ContentTest::Exclusion,
                 flag => match_of(flag, &Value::Bool(truth)),
             });
         };
         let [a, b] = &args[..] else { return Ok(ContentTest::None) };
-        let (field, other) = if reads(a, is_content) { (a, b) } else { (b, a) };
+        let is_second = !reads(a, is_content) || matches!(a, Node::Item(_)) && reads(b, is_content);
+        let (field, other) = if is_second { (b, a) } else { (a, b) };
+        if let Some((over, test)) = counted_items(field)
+            && self.grounds_of_items(over, test, true)?.content == ContentTest::Value
+        {
+            return Ok(ContentTest::Value);
+        }
         let (found, given) = (self.value(field)?, self.value(other)?);
         Ok(match function {
             Function::Equal(is) | Function::EqualTexts(is) => match (*is == truth, &given) {
@@ -128,6 +142,19 @@ impl Run<'_> {
             _ => match_of(field, &given),
         })
     }
+}
+
+/// The list and the test of `list.filter(…).size()`, which is another way to write `exists`.
+fn counted_items(node: &Node) -> Option<(&Node, &Node)> {
+    let Node::Call(Function::Size, args) = node else { return None };
+    let [Node::Each(over, each)] = &args[..] else { return None };
+    let Each::Map(Some(test), _) = &**each else { return None };
+    Some((over, test))
+}
+
+/// As in `['gone', 'refunded'].exists(it, body.message.contains(it))`.
+fn is_written_list(node: &Node) -> bool {
+    matches!(node, Node::List(_) | Node::Value(Value::List(_)))
 }
 
 /// What it shows that a field has this value.
@@ -169,7 +196,7 @@ fn is_status(node: &Node) -> bool {
     matches!(node, Node::Root(root) if root == "status")
 }
 
-/// [`Run::grounds`] enters only the loops over the response, so their items are a part of it.
+/// [`Run::grounds`] enters only loops whose items are in the response, or are looked for in it.
 fn is_content(node: &Node) -> bool {
     matches!(node, Node::Root(root) if root == "body" || root == "headers")
         || matches!(node, Node::Item(_))

@@ -44,6 +44,12 @@ impl Evidence {
     }
 }
 
+/// Whether a `done` rule counts although a `refused` one holds too, which is too broad to count.
+/// A poll that waits for a deletion may have `done: [404]` and `refused: ["has(body.error)"]`.
+pub(super) fn names_end_of_job(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
+    response.is_poll() && response.status() != 202 && Evidence::of(rule, response, input).is_named
+}
+
 /// Whether a rule that matches a response may give it its meaning.
 pub(super) fn is_enough(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
     let (status, is_poll) = (response.status(), response.is_poll());
