@@ -39,13 +39,14 @@ impl PredictedEffect {
         Some(match effect {
             Effect::Call { run, branch, resource, verb, context, .. } => {
                 let filling = Filling::of(gid, known, context).at(known, branch, None);
-                to(CallKind::from(verb).name(), branch, resource).call(&filling, run, branch, verb)
+                let leaving = to(CallKind::from(verb).name(), branch, resource);
+                leaving.call(api, &filling, run, branch, verb)
             }
             Effect::CallItem { run, branch, item, resource, verb, context, .. } => {
                 let leaving = to(CallKind::from(verb).name(), branch, resource);
                 let detail = format!("item {} and those that follow", item.index);
                 let filling = Filling::of(gid, known, context).at(known, branch, Some(item));
-                leaving.call(&filling, run, branch, verb).detail(detail)
+                leaving.call(api, &filling, run, branch, verb).detail(detail)
             }
             Effect::Prepare { run, branch, resource, work, context, .. } => {
                 let away = down(&resource).map(|fault| refusal("resource_down", &fault));
@@ -81,8 +82,17 @@ impl PredictedEffect {
         })
     }
 
-    fn call(self, filling: &Filling, run: RunId, branch: Index, verb: plan::Verb) -> Self {
-        match filling.call(verb, branch, false) {
+    fn call(
+        self,
+        api: &Api,
+        filling: &Filling,
+        run: RunId,
+        branch: Index,
+        verb: plan::Verb,
+    ) -> Self {
+        let resource = self.step.resource.as_deref();
+        let content_type = resource.and_then(|name| api.resources.get(name)?.content_type());
+        match filling.call_with_type(verb, branch, false, content_type.as_deref()) {
             Ok(plan::Call { sql: Some(sql), .. }) => self.detail(counted(&sql)),
             Ok(call) => self.calls(format!("{} {}", call.method, call.path)),
             Err(missing) => self.not_called(missing, |missing| {
