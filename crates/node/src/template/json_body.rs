@@ -26,6 +26,7 @@ impl Values<'_> {
     pub(super) fn body(&self, body: &str) -> Result<String, TemplateError> {
         let mut filled = String::with_capacity(2 * body.len());
         let (mut rest, mut last_key) = (0, 0);
+        let is_query = |filled: &str| filled.ends_with(r#""query":"#);
         for place in strings_in(body) {
             filled += &body[rest..place.start];
             rest = place.end;
@@ -34,7 +35,7 @@ impl Values<'_> {
                     last_key = filled.len();
                     filled += string;
                 }
-                string if has_template(string) => match self.string(string)? {
+                string if has_template(string) => match self.string(string, is_query(&filled))? {
                     Some(value) => filled += value.get(),
                     None => rest += leave_out(&mut filled, last_key, &body[rest..]),
                 },
@@ -115,15 +116,21 @@ impl Values<'_> {
     }
 
     /// Fills in a string of the body, given with its quotes. `None` if it is nothing but an
-    /// optional value, which is missing.
-    fn string(&self, string: &str) -> Result<Option<Cow<'_, RawValue>>, TemplateError> {
+    /// optional value, which is missing. `is_query`: its key is `query`.
+    fn string(
+        &self,
+        string: &str,
+        is_query: bool,
+    ) -> Result<Option<Cow<'_, RawValue>>, TemplateError> {
         let string: String =
             serde_json::from_str(string).map_err(|why| format!("the body is not JSON: {why}"))?;
         let segments = segments(&string)?;
         if let [Segment::Value(placeholder)] = segments[..] {
             return self.value(placeholder);
         }
-        let (mut text, mut embedded) = (String::new(), EmbeddedJson::default());
+        let mut text = String::new();
+        let mut embedded =
+            if is_query { EmbeddedJson::of_query(&string) } else { EmbeddedJson::default() };
         for segment in segments {
             match segment {
                 Segment::Text(plain) => {

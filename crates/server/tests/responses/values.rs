@@ -143,6 +143,20 @@ async fn bodies_have_the_syntax_of_their_type_also_if_the_resource_sets_it() {
 }
 
 #[tokio::test]
+async fn a_dry_run_knows_the_type_of_a_resource() {
+    let service = answering("POST /book", 200, json!({ "id": 7 })).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.headers", "Content-Type: text/xml"),
+    ]);
+    let book = step("book", json!({ "undo": { "call": "POST /cancel", "body": "{{book}}" } }));
+    world.post("/v1/transactions", json!({ "gid": "a", "open": true })).await;
+    world.post("/v1/transactions/a/branches", book).await;
+    let dry = world.post("/v1/transactions/a:abort?dry_run=true", "").await;
+    assert!(dry.body.to_string().contains("write the body as a text"), "{}", dry.body);
+}
+
+#[tokio::test]
 async fn a_text_adds_no_field_to_json_that_is_written_inside_of_a_value() {
     let service = answering("", 200, Json::Null).await;
     let world = world(&service);
@@ -150,7 +164,8 @@ async fn a_text_adds_no_field_to_json_that_is_written_inside_of_a_value() {
     let (input, inner) = (json!({ "note": note }), r#"{"note":"{{input.note}}"}"#);
     let encoded = "p=%7B%22note%22%3A%22{{input.note}}%22%7D";
     let plain = json!({ "call": format!("POST /d?{encoded}"), "headers": { "x-tenant": inner },
-        "body": { "p": inner, "text": r#"["urgent"] {{input.note}}"# } });
+        "body": { "p": inner, "text": r#"["urgent"] {{input.note}}"#,
+            "query": r#"mutation { pay(note: "{{input.note}}") { {{'id at'}} } }"# } });
     let branches = [
         step("a", json!({ "do": typed(FORM, &json!({ "p": inner })) })),
         step("b", json!({ "do": typed(FORM, &json!(format!("p={inner}"))) })),
@@ -169,6 +184,8 @@ async fn a_text_adds_no_field_to_json_that_is_written_inside_of_a_value() {
         assert_eq!(serde_json::from_str::<Json>(json).ok().as_ref(), Some(&input), "{json}");
     }
     assert_eq!(last.body["text"], format!(r#"["urgent"] {note}"#));
+    let query = format!("mutation {{ pay(note: {}) {{ id at }} }}", input["note"]);
+    assert_eq!(last.body["query"], query);
 
     let unquoted = json!({ "call": "POST /e", "body": { "p": r#"{"n": {{input.note}} }"# } });
     let answer = send(&world, &input, &[step("e", json!({ "undo": unquoted }))]).await;

@@ -27,9 +27,24 @@ pub struct EmbeddedJson {
     depth: usize,
     /// The content of the current string, which may be JSON again.
     string: Option<Box<Self>>,
+    /// The value is GraphQL, whose strings have the escapes of JSON.
+    is_graphql: bool,
 }
 
 impl EmbeddedJson {
+    /// For the `query` of a JSON body, which is GraphQL if it begins so. Block strings have no
+    /// escapes, so a query with one stays a text.
+    pub fn of_query(template: &str) -> Self {
+        let start = template.split("{{").next().unwrap_or_default();
+        let fields = start.split_once('{').filter(|(before, _)| !before.contains('"'));
+        let has_field =
+            fields.is_some_and(|(_, it)| it.trim_start().starts_with(char::is_alphabetic));
+        if !has_field || template.contains(r#"""""#) {
+            return Self::default();
+        }
+        Self { position: Position::Outside, depth: 1, string: None, is_graphql: true }
+    }
+
     /// Notes the author's text.
     pub fn read(&mut self, literal: &str) {
         literal.bytes().for_each(|byte| self.read_byte(byte));
@@ -64,7 +79,12 @@ impl EmbeddedJson {
 
     /// Whether a value would now stand within JSON.
     pub fn is_open(&self) -> bool {
-        !matches!(self.position, Position::Start | Position::InText)
+        match self.position {
+            Position::Start | Position::InText => false,
+            // There a value may be meant as a part of the query, such as a list of fields.
+            Position::Outside => !self.is_graphql,
+            Position::InString | Position::AfterBackslash => true,
+        }
     }
 
     /// The value as it is written at this place.
