@@ -123,8 +123,10 @@ def test_commit_hooks_run_once_and_only_for_work(engine, database):
 
     @sqlalchemy.event.listens_for(sessions, "before_commit")
     def take_fee(db):
-        heard.append(len(db.dirty))
-        db.execute(text(DEBIT))
+        # A listener that wants only the real commit must not take it for a savepoint's.
+        if not db.in_nested_transaction():
+            heard.append(len(db.dirty))
+            db.execute(text(DEBIT))
 
     sqlalchemy.event.listen(sessions, "after_commit", lambda _: heard.append(credit(database)))
 

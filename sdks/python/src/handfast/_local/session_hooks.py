@@ -69,7 +69,15 @@ def only_for_work(session: Session) -> contextlib.AbstractContextManager[None]:
     )
 
     def before_commit(session: Session) -> None:
-        if session.in_nested_transaction():
+        savepoint = session.get_nested_transaction()
+        if savepoint and savepoint.parent is session.get_transaction():
+            # A listener may skip savepoints, and this is its only call for the real commit.
+            session._nested_transaction = None
+            try:
+                before(session)
+            finally:
+                session._nested_transaction = savepoint
+        elif savepoint:
             before(session)
 
     def after_commit(session: Session) -> None:
