@@ -42,6 +42,7 @@ final class BoundEntityManager implements ThreadResource {
 
   private final EntityManagerHolder holder;
   private final SessionImplementor session;
+  private final SuspendedSession suspension;
   private final boolean isOwn;
   private final Object dialectState;
 
@@ -49,7 +50,10 @@ final class BoundEntityManager implements ThreadResource {
   private FlushMode heldMode;
 
   BoundEntityManager(
-      EntityManagerFactory factory, ManagedDataSource source, ManagedTransaction transaction) {
+      HandfastTransactionManager manager,
+      EntityManagerFactory factory,
+      ManagedDataSource source,
+      ManagedTransaction transaction) {
     var info = (EntityManagerFactoryInfo) factory;
     this.factory = factory;
     this.dialect = info.getJpaDialect();
@@ -64,6 +68,8 @@ final class BoundEntityManager implements ThreadResource {
       throw new CannotCreateTransactionException(
           "The persistence unit `" + info.getPersistenceUnitName() + "` needs the type JTA");
     }
+    suspension = new SuspendedSession(manager, transaction);
+    session.addEventListeners(suspension);
     prepareConnection(source);
     session.addEventListeners(new Counter(statements, flushes, isUsedSinceFlush));
     boolean isReadOnly = transaction.branches().isReadOnly();
@@ -113,11 +119,13 @@ final class BoundEntityManager implements ThreadResource {
   @Override
   public void bind() {
     TransactionSynchronizationManager.bindResource(factory, holder);
+    suspension.setSuspended(false);
   }
 
   @Override
   public void unbind() {
     TransactionSynchronizationManager.unbindResource(factory);
+    suspension.setSuspended(true);
   }
 
   @Override

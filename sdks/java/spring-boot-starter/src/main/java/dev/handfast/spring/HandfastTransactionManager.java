@@ -96,6 +96,12 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     return scope != null && scope.origin == Origin.CALLER;
   }
 
+  /** Whether the thread's transaction is there for a session, or for Hibernate's table of ids. */
+  boolean isChosenByHibernate() {
+    Scope scope = scopes.get();
+    return scope != null && scope.origin == Origin.HIBERNATE;
+  }
+
   /** Puts a scope, or none, on the thread without touching Spring's resources. */
   Scope swap(Scope scope) {
     Scope previous = scopes.get();

@@ -44,7 +44,10 @@ final class JpaPostProcessor implements BeanPostProcessor {
                 + "a called service does not learn the outcome, so the cache would be stale");
       }
       var source = ManagedDataSource.wrappedBy(unit.getDataSource());
-      manager.get().manage(transaction -> new BoundEntityManager(factory, source, transaction));
+      manager
+          .get()
+          .manage(
+              transaction -> new BoundEntityManager(manager.get(), factory, source, transaction));
     } else if (bean instanceof LocalContainerEntityManagerFactoryBean unit) {
       EntityManagerFactory factory = unit.getObject();
       manager.get().manage(transaction -> new IgnoredEntityManager(factory, transaction));

@@ -7,6 +7,7 @@ import java.sql.SQLException;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
+import org.springframework.core.InfrastructureProxy;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
@@ -35,6 +36,9 @@ final class ManagedDataSource extends DelegatingDataSource
   /** Returns the managed DataSource that this one is, or passes its calls on to; or null. */
   static ManagedDataSource behind(DataSource source) {
     if (source instanceof ManagedDataSource managed) {
+      return managed;
+    } else if (source instanceof InfrastructureProxy proxy
+        && proxy.getWrappedObject() instanceof ManagedDataSource managed) {
       return managed;
     }
     return source instanceof DelegatingDataSource outer
@@ -98,7 +102,7 @@ final class ManagedDataSource extends DelegatingDataSource
   @Override
   public Connection getConnection() throws SQLException {
     ManagedTransaction transaction = manager.active();
-    return transaction == null || transaction.isSuspendedFor(this)
+    return transaction == null || transaction.isSuspendedFor(this) && !manager.isChosenByHibernate()
         ? borrow(pool()::getConnection)
         : transaction.connection(this);
   }

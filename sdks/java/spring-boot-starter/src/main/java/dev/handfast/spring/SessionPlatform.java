@@ -112,9 +112,18 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
     (hasOwn() ? own : unit.getTransaction()).registerSynchronization(synchronization);
   }
 
+  /**
+   * A session with an open result, such as Spring Batch's cursor, has a connection from outside of
+   * the thread's transaction. If it joined, its writes would commit one by one, and its result end.
+   */
   @Override
   public boolean canRegisterSynchronization() {
-    return getStatus() == Status.STATUS_ACTIVE;
+    return getStatus() == Status.STATUS_ACTIVE && (hasOwn() || !hasOpenResult());
+  }
+
+  private boolean hasOpenResult() {
+    var connection = session.getJdbcCoordinator().getLogicalConnection();
+    return connection.getResourceRegistry().hasRegisteredResources();
   }
 
   @Override

@@ -14,6 +14,7 @@ import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
@@ -78,10 +79,11 @@ class ComparisonTest {
   }
 
   /** Under Handfast, it runs as a local transaction, and then with a second participant. */
-  private static void compare(Method scenario) throws IllegalAccessException {
-    Observed expected = observe(scenario, spring, trial -> new Scenarios(trial, () -> {}));
+  private static void compare(Method scenario, BiFunction<Trial, Runnable, Object> scenarios)
+      throws IllegalAccessException {
+    Observed expected = observe(scenario, spring, trial -> scenarios.apply(trial, () -> {}));
     for (Runnable extend : List.<Runnable>of(() -> {}, handfast::addSecondParticipant)) {
-      Observed actual = observe(scenario, handfast, trial -> new Scenarios(trial, extend));
+      Observed actual = observe(scenario, handfast, trial -> scenarios.apply(trial, extend));
       String refusal = REFUSALS.get(scenario.getName());
       if (refusal != null) {
         assertNull(expected.failure);
@@ -117,7 +119,13 @@ class ComparisonTest {
   @TestFactory
   Stream<DynamicTest> eachScenarioEndsAsUnderSpring() {
     return scenariosOf(Scenarios.class)
-        .map(scenario -> dynamicTest(scenario.getName(), () -> compare(scenario)));
+        .map(scenario -> dynamicTest(scenario.getName(), () -> compare(scenario, Scenarios::new)));
+  }
+
+  @TestFactory
+  Stream<DynamicTest> eachSessionScenarioEndsAsUnderSpring() {
+    return scenariosOf(SessionScenarios.class)
+        .map(one -> dynamicTest(one.getName(), () -> compare(one, SessionScenarios::new)));
   }
 
   @TestFactory
