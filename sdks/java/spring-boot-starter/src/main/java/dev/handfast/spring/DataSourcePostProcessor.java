@@ -45,7 +45,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
       var manager = beans.getBean(HandfastTransactionManager.class);
       var managed = new ManagedDataSource(manager, name, properties, pool);
       manager.manage(managed);
-      return managed;
+      return PoolProxy.of(managed);
     } else if (bean instanceof LazyConnectionDataSourceProxy lazy
         && ManagedDataSource.isBehind(lazy)
         && new DirectFieldAccessor(lazy).getPropertyValue("readOnlyDataSource") != null) {

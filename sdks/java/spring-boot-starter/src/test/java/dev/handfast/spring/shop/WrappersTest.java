@@ -107,6 +107,20 @@ class WrappersTest extends ShopTestBase {
   }
 
   @Test
+  void aPoolThatIsInjectedByItsClassTakesPart() throws Exception {
+    try (var pool = new HikariDataSource()) {
+      pool.setJdbcUrl(shop.ledger.jdbcUrl());
+      pool.setMaximumPoolSize(1);
+      try (var context =
+          start(beans -> beans.registerBean("source", DataSource.class, () -> pool))) {
+        var injected = context.getBean(HikariDataSource.class);
+        checkDebits(context, () -> new JdbcTemplate(injected).update(debit));
+        assertEquals(1, injected.getMaximumPoolSize());
+      }
+    }
+  }
+
+  @Test
   void theTargetsOfARouterMayBeBeans() throws Exception {
     checkInFrontOfABean(WrappersTest::routed);
   }
