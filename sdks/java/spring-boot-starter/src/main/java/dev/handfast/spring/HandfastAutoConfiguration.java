@@ -12,6 +12,7 @@ import dev.handfast.service.Service;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.function.Supplier;
@@ -45,6 +46,9 @@ import org.springframework.core.annotation.Order;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotatedTypeMetadata;
 import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 import org.springframework.util.function.SingletonSupplier;
 import org.springframework.web.servlet.handler.MappedInterceptor;
 
@@ -111,8 +115,27 @@ public final class HandfastAutoConfiguration {
   /** Apart from the manager, because a listener may need a DataSource, which needs the manager. */
   @Bean
   static SmartInitializingSingleton handfastExecutionListeners(
-      HandfastTransactionManager manager, ObjectProvider<TransactionExecutionListener> listeners) {
-    return () -> manager.listenWith(listeners.orderedStream().toList());
+      HandfastTransactionManager manager,
+      ObjectProvider<TransactionExecutionListener> listeners,
+      BeanFactory beans) {
+    return () -> {
+      manager.setTransactionExecutionListeners(new ArrayList<>(listeners.orderedStream().toList()));
+      customize(manager, beans);
+      manager.listenWith(manager.getTransactionExecutionListeners().stream().distinct().toList());
+    };
+  }
+
+  /** Applies the TransactionManagerCustomizer beans, whose package differs between Boot 3 and 4. */
+  private static void customize(HandfastTransactionManager manager, BeanFactory beans) {
+    String name = "platformTransactionManagerCustomizers";
+    if (beans.containsBean(name)) {
+      Object customizers = beans.getBean(name);
+      var customize =
+          ClassUtils.getMethod(customizers.getClass(), "customize", TransactionManager.class);
+      ReflectionUtils.invokeMethod(customize, customizers, manager);
+      // A rollback cannot follow an unknown outcome, and would hide its exception.
+      manager.setRollbackOnCommitFailure(false);
+    }
   }
 
   @Bean
