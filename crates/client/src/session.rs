@@ -90,6 +90,13 @@ pub(crate) fn is_conflict(error: &(dyn StdError + 'static)) -> bool {
 fn sql_state(error: &(dyn StdError + 'static)) -> Option<String> {
     #[cfg(any(feature = "barrier-sqlx-mysql", feature = "barrier-sqlx-postgres"))]
     if let Some(error) = error.downcast_ref::<Box<dyn sqlx::error::DatabaseError>>() {
+        // MariaDB's serialization failure has no state of its own.
+        #[cfg(feature = "barrier-sqlx-mysql")]
+        if let Some(error) = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>()
+            && error.number() == 1020
+        {
+            return Some("40001".into());
+        }
         return Some(error.code()?.into());
     }
     #[cfg(feature = "barrier-tokio-postgres")]

@@ -95,7 +95,9 @@ impl Adding<'_> {
 
     async fn done(self) -> Result<Value, NotDone> {
         let Self { open, mut branch } = self;
-        if branch.kind != Some(BranchKind::Step) && progress::hold(open, &branch) {
+        // A delivery for an abort cannot wait, because the node takes no branch after the abort.
+        let can_wait = branch.kind != Some(BranchKind::Step) && !branch.is_on_abort();
+        if can_wait && progress::hold(open, &branch) {
             return Ok(Value::Null);
         }
         let addition = Unconfirmed::Addition(json(&branch));

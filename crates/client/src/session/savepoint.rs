@@ -17,7 +17,8 @@ impl Open {
     /// transaction of a two-phase message. If the block returns an error, its writes are rolled
     /// back, the branches that it has added are dropped, and the transaction can continue.
     ///
-    /// Steps and waits run at once, so they stay. So does what another task adds meanwhile.
+    /// Steps and waits run at once, so they stay. So do deliveries for an abort, and what another
+    /// task adds meanwhile.
     ///
     /// # Errors
     /// The block's error. Or the savepoint has failed, or the node has refused one of its branches:

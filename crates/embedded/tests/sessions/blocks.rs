@@ -2,7 +2,7 @@
 //! every language.
 
 use futures_util::{FutureExt as _, TryStreamExt as _};
-use handfast_client::wire::{Branch, EventFilter};
+use handfast_client::wire::{Branch, Call, EventFilter};
 use sqlx::{
     Connection as _, Executor as _, PgConnection, postgres::PgPoolOptions, query, query_scalar,
 };
@@ -145,6 +145,23 @@ async fn events_follow_both_kinds_of_savepoints() {
     let types = bank.hf.events(EventFilter::default()).map_ok(|event| event.event_type);
     assert_eq!(types.try_collect::<Vec<_>>().await.unwrap(), ["Kept", "Kept"]);
     bank.close_with((101, 101)).await;
+}
+
+#[tokio::test]
+async fn a_delivery_for_an_abort_does_not_wait_for_its_savepoint() {
+    let Some(bank) = Bank::open("sorry").await else { return };
+    let ran = bank.transaction("t").run_with(async |tx| -> Result<(), Failure> {
+        let mut ledger = tx.join("a", "ledger", &bank.ledger).await?;
+        let fails = tx.savepoint(&mut *ledger, async |_| -> Result<(), Failure> {
+            tx.deliver("sorry", "ledger", Call::sql("SELECT 1", vec![])).when_aborted().await?;
+            Err("no".into())
+        });
+        fails.await
+    });
+    let ran = ran.await.unwrap();
+    assert_eq!(ran.returned.unwrap().unwrap_err().to_string(), "no");
+    assert!(ran.outcome.transaction().unwrap().branches.iter().any(|one| one.name == "sorry"));
+    bank.close_with((100, 100)).await;
 }
 
 #[tokio::test]

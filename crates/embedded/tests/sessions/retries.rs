@@ -61,6 +61,22 @@ async fn the_victim_of_a_deadlock_runs_again() {
 }
 
 #[tokio::test]
+async fn a_serialization_failure_of_mariadb_is_retried() {
+    let Some(bank) = Bank::open("changed").await else { return };
+    let block = async |tx: &Open| -> Result<(), Failure> {
+        let mut db = tx.join("a", "shop", &bank.shop).await?;
+        query(ADD).execute(&mut *db).await?;
+        if tx.gid() == "t" {
+            raw_sql("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1020").execute(&mut *db).await?;
+        }
+        Ok(db.prepare().await?)
+    };
+    let ran = bank.transaction("t").run_with_retries(block).await.unwrap();
+    assert!(ran.outcome.is_committed(), "{ran:?}");
+    bank.close_with((100, 101)).await;
+}
+
+#[tokio::test]
 async fn a_serialization_failure_of_tokio_postgres_is_retried() {
     let Some(bank) = Bank::open("serial").await else { return };
     let runs = AtomicU32::new(0);

@@ -48,11 +48,11 @@ database!(sqlx::Postgres, "BEGIN", |error: &dyn DatabaseError| {
     matches!(error.code().as_deref(), Some("40001" | "40P01" | "55P03"))
 });
 
-// Waits that were longer than `innodb_lock_wait_timeout`, and deadlocks.
+// Serialization failures, waits that were longer than `innodb_lock_wait_timeout`, and deadlocks.
 #[cfg(feature = "barrier-sqlx-mysql")]
 database!(sqlx::MySql, "BEGIN", |error: &dyn DatabaseError| {
     let error = error.try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>();
-    matches!(error.map(|error| error.number()), Some(1205 | 1213))
+    matches!(error.map(|error| error.number()), Some(1020 | 1205 | 1213))
 });
 
 // A claim never waits here: whoever can begin has the only right to write.

@@ -258,6 +258,10 @@ public final class Branch extends Fields {
     return isStep() || fields.get("kind").equals("wait");
   }
 
+  boolean isForAbort() {
+    return "aborted".equals(fields.get("when"));
+  }
+
   boolean hasSql() {
     return fields.containsKey("sql");
   }

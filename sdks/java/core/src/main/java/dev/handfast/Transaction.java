@@ -191,7 +191,8 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   /**
    * Adds any branch. A step or a wait runs now. Any other runs after the block, and is dropped if a
-   * savepoint of this thread around it is rolled back. That of another thread aborts instead.
+   * savepoint of this thread around it is rolled back. That of another thread aborts instead. A
+   * delivery for an abort is never dropped.
    */
   public final void add(Branch branch) {
     track(() -> send(branch));
@@ -285,7 +286,9 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     heldLock.lock();
     try {
       AtomicBoolean isDropped = new AtomicBoolean();
-      if (!branch.runsAtOnce() && onRollback(dropping(branch, isDropped))) {
+      // A delivery for an abort cannot wait, because the node takes no branch after the abort.
+      boolean canWait = !branch.runsAtOnce() && !branch.isForAbort();
+      if (canWait && onRollback(dropping(branch, isDropped))) {
         held.add(new HeldBranch(branch, body, isDropped));
         return "null";
       } else if (guards.stream().noneMatch(Guard::hasSavepoint)) {

@@ -227,6 +227,33 @@ class SessionsTest {
         SERVICE.bodiesWith(gid).stream().map(body -> JsonObject.parse(body).text("type")).toList());
   }
 
+  @Test
+  void aDeliveryForAnAbortDoesNotWaitForItsSavepoint() {
+    Block block =
+        tx -> {
+          join(tx, POSTGRES).setSavepoint();
+          tx.add(
+              Branch.delivery("sorry", "mailer")
+                  .message(Message.of("No").data(gid))
+                  .when("aborted"));
+          throw new SQLException("no");
+        };
+    assertThrows(AbortedException.class, () -> HF.transaction(Request.of(gid), block));
+    NODE.settle(gid);
+    assertEquals(1, SERVICE.bodiesWith(gid).size());
+  }
+
+  @Test
+  void aSerializationFailureOfMariaDbIsRetried() {
+    Block block =
+        tx -> {
+          if (tx.gid().equals(gid)) {
+            execute(join(tx, MARIADB), "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1020");
+          }
+        };
+    assertEquals(gid + ":try2", HF.retry(Request.of(gid), 2, block).gid());
+  }
+
   @ParameterizedTest
   @MethodSource(EACH_DRIVER)
   void thePoolGetsItsConnectionBackAsItWas(TestDatabase database) throws Exception {

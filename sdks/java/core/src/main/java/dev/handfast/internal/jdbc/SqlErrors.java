@@ -7,6 +7,7 @@ import java.util.function.Predicate;
 /** Reads the codes of a database's errors, however a framework has wrapped them. */
 public final class SqlErrors {
   private static final int CAUSES_MAX = 64;
+  private static final int MARIADB_SERIALIZATION_FAILURE = 1020;
   private static final int MYSQL_LOCK_TIMEOUT = 1205;
   private static final int MYSQL_DEADLOCK = 1213;
   private static final int MYSQL_XA_DEADLOCK = 1614;
@@ -20,6 +21,7 @@ public final class SqlErrors {
         e ->
             e.getErrorCode() == MYSQL_DEADLOCK
                 || e.getErrorCode() == MYSQL_XA_DEADLOCK
+                || e.getErrorCode() == MARIADB_SERIALIZATION_FAILURE
                 || "40P01".equals(e.getSQLState())
                 // Connector/J reports a lock timeout with this state, too.
                 || ("40001".equals(e.getSQLState()) && e.getErrorCode() != MYSQL_LOCK_TIMEOUT));
