@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { AbortedError, Handfast, UnknownError, outsideTransaction } from "handfast";
 
@@ -234,7 +235,46 @@ onEachDatabase((stage) => {
     assert.deepEqual(await stage.ids(), [1]);
   });
 
+  test("a nested transaction can await one that a worker begins", async (t) => {
+    for (const [at, open] of [openPrisma, openDrizzle].entries()) {
+      const { orm, put, nested } = await using(t, open(stage));
+      await stage.run(async (tx) => {
+        const db = await tx.join("db", orm);
+        await nested(db, () => outsideTransaction(() => nested(db, (own) => put(own, at))));
+      });
+    }
+    assert.deepEqual(await stage.ids(), [0, 1]);
+  });
+
+  test("Prisma: the wait for a turn does not count against `maxWait`", async (t) => {
+    const { orm, put } = await using(t, openPrisma(stage));
+    await stage.run(async (tx) => {
+      const db = await tx.join("db", orm);
+      const options = { maxWait: 1 };
+      await Promise.all([
+        db.$transaction((own) => put(own, 1).then(() => setTimeout(5))),
+        db.$transaction((own) => put(own, 2), options),
+        db.$transaction([put(db, 3), put(db, 4)], options),
+      ]);
+    });
+    assert.deepEqual(await stage.ids(), [1, 2, 3, 4]);
+  });
+
   if (stage.dialect === "postgres") {
+    test("nested transactions that await each other are told the cure", async (t) => {
+      const { orm } = await using(t, openTypeorm(stage));
+      const stalled = stage.run(async (tx) => {
+        const [{ pid }] = await (await tx.join("db", orm)).query("SELECT pg_backend_pid() AS pid");
+        const [first, second] = [orm.createQueryRunner(), orm.createQueryRunner()];
+        await Promise.all([first.connect(), second.connect()]);
+        const begun = [first.query("BEGIN"), second.query("BEGIN")];
+        await begun[0];
+        // As the deadline does.
+        await Promise.all([...begun, stage.db.rows(`SELECT pg_terminate_backend(${pid})`)]);
+      });
+      await assert.rejects(stalled, because(/waited for another to end/));
+    });
+
     test("Prisma: local settings belong to their nested transaction", async (t) => {
       const { orm } = await using(t, openPrisma(stage));
       const read = () => orm.$queryRaw`
@@ -244,6 +284,7 @@ onEachDatabase((stage) => {
         orm.$transaction([
           orm.$executeRaw`SELECT set_config('app.tenant', ${tenant}, TRUE)`,
           orm.$executeRaw`SET LOCAL lock_timeout = '9min'`,
+          orm.$executeRaw`SET LOCAL transaction_read_only = on`,
           read(),
         ]);
       const { value } = await stage.run(async (tx) => {

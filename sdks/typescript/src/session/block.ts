@@ -88,7 +88,9 @@ export class Block extends Scope {
       scope.#pools.set(core, own);
       return scope.run(work);
     };
-    return (work) => (this.callerScope ? onConnection(work) : this.run(() => onConnection(work)));
+    const detached = this.run(() => new Scope("detached"));
+    return (work) =>
+      this.callerScope ? onConnection(work) : detached.run(() => onConnection(work));
   }
 
   /** Runs the hooks before the commit, also those that a hook adds. */

@@ -31,7 +31,8 @@ export class LocalSettings {
   /** Call it before the statements are sent. */
   async save(driver: DriverConnection, statements: Statement[]): Promise<void> {
     for (const name of statements.flatMap(namesIn)) {
-      if (this.#restores.has(name)) continue;
+      // A release restores this one by itself, and PostgreSQL refuses to turn it off before.
+      if (this.#restores.has(name) || name === "transaction_read_only") continue;
       const sql = `SELECT quote_literal(current_setting('${name}', true)) AS value`;
       const [{ value }] = (await driver.query(sql)) as [{ value: string | null }];
       const exists = value !== null || name.includes(".");

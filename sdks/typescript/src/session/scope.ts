@@ -12,8 +12,16 @@ export class Scope {
   /** Told when code in it asks a pool that has not joined for a connection. */
   onOtherPool: ((core: object) => void) | undefined;
 
-  /** @param kind An `operation`, such as a save, may begin a transaction but no named savepoint. */
-  constructor(readonly kind: "block" | "transaction" | "operation") {}
+  /**
+   * @param kind An `operation`, such as a save, may begin a transaction but no named savepoint.
+   * `detached` is for code that has lost its scope, as in a queue, and uses the result of `join`.
+   */
+  constructor(readonly kind: "block" | "transaction" | "operation" | "detached") {}
+
+  /** Whether it is unknown which code of the block has caused this code to run. */
+  get isDetached(): boolean {
+    return this.kind === "detached" || (this.parent?.isDetached ?? false);
+  }
 
   isWithin(outer: Scope): boolean {
     return this === outer || (this.parent?.isWithin(outer) ?? false);

@@ -29,6 +29,9 @@ const OVERLAP =
   "a nested transaction or savepoint was rolled back while other work used the same database or " +
   "added a branch, which would be lost with it: run them one after another, and join the ORM, " +
   "not its pool";
+const STALLED =
+  "the connection was lost while a nested transaction waited for another to end: if the open one " +
+  "awaits it, begin it from the open one's code, or run them one after another";
 const UNFINISHED = "a nested transaction is still open: await it inside the block";
 const ENDED_BY_STATEMENT =
   "a stored procedure or a prepared text has ended the transaction: remove its COMMIT, " +
@@ -96,6 +99,7 @@ export class SharedConnection {
 
   /** Refuses all further statements, and waits for those that were accepted. Never throws. */
   async seal(refusal?: Error): Promise<void> {
+    if (refusal && this.#turns.hasWaiter) this.#refusal ??= new Error(STALLED, { cause: refusal });
     this.#refusal ??= refusal ?? new UsageError(ENDED);
     this.#turns.endAll();
     await this.#queue;
@@ -316,7 +320,7 @@ export class SharedConnection {
     if (wanted === undefined) return;
     const shown = this.level ?? (await this.#shownLevel());
     if (LEVELS.slice(LEVELS.indexOf(wanted)).some((level) => shown.includes(level))) return;
-    const cure = "make it the default of the pool's connections";
+    const cure = `make it the default of ${this.level ? "the ORM" : "the pool's connections"}`;
     throw new Error(`the transaction has begun with a weaker level than ${wanted}: ${cure}`);
   }
 

@@ -25,9 +25,17 @@ export class Turns {
   readonly #root = new Turn(undefined);
   readonly #unended = new Set<Turn>();
 
+  /** Whether a transaction is open, and another has not begun yet. */
+  get hasWaiter(): boolean {
+    return new Set([...this.#unended].map(({ hasBegun }) => hasBegun)).size > 1;
+  }
+
   /** The turn for a `BEGIN` from this scope, and the end that it must wait for. */
   take(scope: Scope | undefined): [Turn, Promise<void> | undefined] {
-    const mayEnclose = ({ hasBegun, call }: Turn) => hasBegun && (!call || scope?.isWithin(call));
+    // An open transaction may be awaiting a queue's job, but the jobs take turns with each other.
+    const mayCause = (call: Scope) =>
+      !scope || scope.isWithin(call) || (scope.isDetached && !call.isDetached);
+    const mayEnclose = ({ hasBegun, call }: Turn) => hasBegun && (!call || mayCause(call));
     const outer = [...this.#unended].findLast(mayEnclose) ?? this.#root;
     const isOwnCall = scope?.kind === "transaction" && !scope.hasSavepoint;
     const [turn, previous] = [new Turn(isOwnCall ? scope : outer.call), outer.lastInner];

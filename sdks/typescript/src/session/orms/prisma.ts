@@ -1,6 +1,7 @@
 /** Prisma, with a driver adapter and without its native engine. */
 
 import { Block } from "../block.js";
+import { driverPoolOf } from "../borrowed.js";
 import { type Method, replaceMethod } from "../drivers/driver.js";
 import { Scope, currentScope, outsideTransaction, runCall, withoutScope } from "../scope.js";
 import { type Orm, oncePerObject } from "./orm.js";
@@ -63,6 +64,9 @@ class Probe extends Scope {
 }
 
 const pools = new WeakMap<AdapterFactory, Pool>();
+const liftedEngines = new WeakSet<object>();
+
+const knownPool = (factory: AdapterFactory) => factory.externalPool ?? pools.get(factory);
 
 const reportToProbes = oncePerObject((adapterClass: object) =>
   replaceMethod(adapterClass, "startTransaction", (start, args, self) => {
@@ -76,7 +80,7 @@ const reportToProbes = oncePerObject((adapterClass: object) =>
 
 /** An adapter that is given an address makes its own pool, which the client keeps private. */
 async function findPool(client: Client, factory: AdapterFactory): Promise<Pool | undefined> {
-  const known = factory.externalPool ?? pools.get(factory);
+  const known = knownPool(factory);
   if (known && !known.ending && !known.closed) return known;
   await client.$connect?.();
   const sample = await factory.connect();
@@ -117,6 +121,22 @@ const scopeTransactions = oncePerObject((clientClass: object) =>
   ),
 );
 
+/** The longest time that a timer takes. */
+const NO_LIMIT_MS = 2 ** 31 - 1;
+
+/** `maxWait` is for a free connection. In a block, the wait is for a turn, up to the deadline. */
+function liftMaxWait({ _engine: engine, _engineConfig: config }: Client): void {
+  const factory = config?.adapter;
+  if (!engine || !factory || liftedEngines.has(engine)) return;
+  liftedEngines.add(engine);
+  replaceMethod(engine, "transaction", (transaction, args) => {
+    const [action, headers, options] = args;
+    const pool = action === "start" && currentScope() && knownPool(factory);
+    if (!pool || !Block.joined(driverPoolOf(pool).core)) return transaction(...args);
+    return transaction(action, headers, { ...(options as object), maxWait: NO_LIMIT_MS });
+  });
+}
+
 /** `join` returns a client with the same extensions. */
 export const prisma: Orm = {
   recognizes: (source) => typeof (source as Partial<Client>).$transaction === "function",
@@ -145,6 +165,7 @@ export const prisma: Orm = {
       .toLowerCase(),
 
   handle(source, enter) {
+    liftMaxWait(source as Client);
     const client = withoutReplicas(source as Client);
     const $allOperations = ({ args, query }: { args: unknown; query: Method }) =>
       enter(async () => await query(args));
