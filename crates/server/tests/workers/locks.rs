@@ -1,4 +1,4 @@
-//! The locks of an aborted run wait for a step that has no undo.
+//! The locks of a run that has ended wait for a step that still runs.
 
 use serde_json::{Value as Json, json};
 
@@ -84,4 +84,31 @@ async fn after_a_restart_the_locks_end_with_the_lease_and_the_time_limit() {
     let world = world.restart().await;
     wait_until_free(&world, "function").await;
     wait_until_free(&world, "request").await;
+}
+
+#[tokio::test]
+async fn a_restart_keeps_the_locks_for_a_function_that_another_attempt_has_overtaken() {
+    let service = Service::start(|_| (0, Json::Null)).await;
+    // If a stall ends the lease, the locks are rightly free, and a longer lease is tried.
+    for lease_ms in [1_000, 4_000, 16_000, 60_000] {
+        let world = world(&service, lease_ms);
+        let step = json!({ "name": "a", "resource": "workers", "kind": "step",
+            "do": "RUN /order/1/a", "retry": { "call_ms": 1, "first_ms": 1 } });
+        let begin = json!({ "gid": "g", "locks": ["g"], "wait": "none", "branches": [step] });
+        assert_eq!(world.post("/v1/transactions", begin).await.status, 202);
+        let slow = take(&world, "do a").await;
+        let renewal = json!({ "running": [slow["lease"]], "take": 1, "wait_ms": 50 });
+        while world.get("/v1/transactions/g").await.body["state"] != "committed" {
+            if let Some(call) = poll(&world, renewal.clone()).await["calls"].get(0) {
+                done(&world, call, Json::Null).await;
+            }
+        }
+        let world = world.restart().await;
+        poll(&world, renewal).await;
+        if world.post("/v1/locks/g:acquire", json!({ "wait_ms": 100 })).await.status == 409 {
+            done(&world, &slow, Json::Null).await;
+            return wait_until_free(&world, "g").await;
+        }
+    }
+    panic!("the lock was free while the function ran");
 }

@@ -21,7 +21,10 @@ use handfast_wire as wire;
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::running_steps::RunningSteps;
-use self::table::{OwnersLocks, PendingLocks};
+use self::{
+    running_steps::Origin,
+    table::{OwnersLocks, PendingLocks},
+};
 use super::Isolation;
 use crate::coordinator::{
     model::{Begin, Rejected},
@@ -109,7 +112,8 @@ impl Isolation {
             Err(error) => return report_kept(gid, &error),
         };
         let is_open = live.voting.is_some() || Transaction::is_open(&saved);
-        if is_open || saved.known.is_some_and(|known| self.keeps_locks(gid, &known)) {
+        let keeps = |known: Known| self.keeps_locks(gid, &known, self.origin(gid, &known));
+        if is_open || saved.known.is_some_and(keeps) {
             return;
         }
         // Its end may not be on disk yet. After a crash it would go on without its locks.
@@ -139,7 +143,7 @@ impl Isolation {
                 return true;
             }
             let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
-            known.is_some_and(|known| self.keeps_locks(gid, &known))
+            known.is_some_and(|known| self.keeps_locks(gid, &known, Origin::EndedElsewhere))
         });
     }
 
@@ -152,14 +156,19 @@ impl Isolation {
         is_unswept || self.steps.are_awaited(gid)
     }
 
-    /// Whether a step of an ended transaction may still run. If so, its locks are released later.
-    fn keeps_locks(self: &Arc<Self>, gid: &str, known: &Known) -> bool {
+    /// The origin of a transaction that has ended here.
+    fn origin(&self, gid: &str, known: &Known) -> Origin {
         let has_begun_here = match &self.locks {
             NamedLocks::Here(_) => known.run.epoch == self.runs.table().epoch,
             NamedLocks::AtOwner(locks) => locks.table.were_taken_here(gid),
         };
+        if has_begun_here { Origin::Here } else { Origin::BegunElsewhere }
+    }
+
+    /// Whether a step of an ended transaction may still run. If so, its locks are released later.
+    fn keeps_locks(self: &Arc<Self>, gid: &str, known: &Known, origin: Origin) -> bool {
         let isolation = Arc::clone(self);
-        self.steps.keep_locks(gid, (!has_begun_here).then_some(known), |gid| async move {
+        self.steps.keep_locks(gid, (known, origin), |gid| async move {
             let runs = Arc::clone(&isolation.runs);
             // A stop cuts calls off, so it leaves the locks to the next start.
             while !isolation.role.is_stopping() {

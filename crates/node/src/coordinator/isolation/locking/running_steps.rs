@@ -4,8 +4,8 @@
 //! and beside a function that has outrun its timeout.
 //!
 //! Nothing is stored for this. A later node or share finds the locks still held, and the log shows
-//! the steps that are in doubt. It waits until their workers have had the time to renew their
-//! leases, and until their other calls have timed out.
+//! the steps that may run. It waits until their workers have had the time to renew their leases,
+//! and until their other calls have timed out.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -42,7 +42,17 @@ pub(crate) struct StepCall<'a> {
     gid: &'a str,
 }
 
-/// A step without an undo that an earlier node or share may have called.
+/// Where a transaction has run.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    /// Only in this process, which so knows all of its calls.
+    Here,
+    BegunElsewhere,
+    /// An earlier node or share has ended it, and has not released its locks.
+    EndedElsewhere,
+}
+
+/// A step that an earlier node or share may have called.
 enum InheritedStep {
     Function(Arc<Workers>),
     /// With its time limit.
@@ -74,16 +84,15 @@ impl RunningSteps {
     }
 
     /// Whether an ended transaction must keep its locks. If so, `afterwards` runs when its steps
-    /// have ended, unless an earlier call waits already. `inherited` is the transaction, if it has
-    /// begun elsewhere.
+    /// have ended, unless an earlier call waits already.
     pub(super) fn keep_locks<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
         gid: &str,
-        inherited: Option<&Known>,
+        (known, origin): (&Known, Origin),
         afterwards: impl FnOnce(Arc<str>) -> F + Send + 'static,
     ) -> bool {
-        let inherited = inherited.map(|known| self.in_doubt(known)).unwrap_or_default();
-        if !self.may_run(gid, &inherited) {
+        let inherited = self.inherited(known, origin);
+        if !self.are_awaited(gid) && !self.may_run(gid, &inherited) {
             return false;
         }
         let (steps, gid) = (Arc::clone(self), Arc::<str>::from(gid));
@@ -100,6 +109,22 @@ impl RunningSteps {
         true
     }
 
+    fn inherited(&self, known: &Known, origin: Origin) -> Vec<InheritedStep> {
+        match origin {
+            Origin::Here => Vec::new(),
+            Origin::BegunElsewhere => self.in_doubt(known),
+            Origin::EndedElsewhere => {
+                // The log does not show a function that has outrun its timeout, if a later attempt
+                // has ended its step.
+                let resources =
+                    known.branches.iter().filter_map(|it| self.resources.get(&it.resource));
+                let workers = resources.filter_map(|resource| resource.workers.clone());
+                workers.map(InheritedStep::Function).chain(self.in_doubt(known)).collect()
+            }
+        }
+    }
+
+    /// The steps without an undo that an abort has left in doubt.
     fn in_doubt(&self, known: &Known) -> Vec<InheritedStep> {
         let (Some(plan), Some(Decision::Abort(_))) = (&known.plan, &known.decision) else {
             return Vec::new();

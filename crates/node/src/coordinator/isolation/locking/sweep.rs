@@ -15,7 +15,7 @@ use std::{
 use handfast_core::{id::RunId, share::Blocks, transaction::Transaction};
 use tokio::time::{Instant, sleep};
 
-use super::LocksAtOwner;
+use super::{LocksAtOwner, running_steps::Origin};
 use crate::{
     coordinator::model::Rejected,
     locks::{ByGid, ListLocks, ReleaseLocks},
@@ -103,6 +103,17 @@ impl LocksAtOwner {
         Ok(unneeded)
     }
 
+    /// The origin of an ended transaction whose locks a sweep has found.
+    fn origin(&self, gid: &str) -> Origin {
+        if self.table.were_taken_here(gid) {
+            return Origin::Here;
+        }
+        // Later sweeps find its steps awaited already.
+        let table = self.table.lock();
+        let has_come_ended = !table.known.holds(gid) && !table.unswept.contains(gid);
+        if has_come_ended { Origin::EndedElsewhere } else { Origin::BegunElsewhere }
+    }
+
     /// The locks of those transactions that are not open. On the partition's thread, so that no run
     /// ends between the look at it and the adoption of its locks.
     fn of_ended(
@@ -129,13 +140,12 @@ impl LocksAtOwner {
             if !unclear.is_empty() && !self.table.lock().known.holds(&gid) {
                 super::report_lost(&gid, &unclear.join(", "));
             }
-            if let Some(known) = saved.known.filter(|_| !held.is_empty()) {
-                let inherited = (!self.table.were_taken_here(&gid)).then_some(&known);
+            if let Some(known) = saved.known.filter(|_| !held.is_empty())
+                && self.steps.keep_locks(&gid, (&known, self.origin(&gid)), |_| async {})
+            {
                 // A later sweep releases them.
-                if self.steps.keep_locks(&gid, inherited, |_| async {}) {
-                    self.table.adopt(&gid, known.run, held);
-                    continue;
-                }
+                self.table.adopt(&gid, known.run, held);
+                continue;
             }
             for held in &held {
                 self.table.lock().remove(&gid, held.asker);
