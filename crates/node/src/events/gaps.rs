@@ -73,14 +73,7 @@ impl Events {
     /// the store lacks, and it would get those again that are appended again.
     pub(super) async fn check_not_lost(&self, begin: Begin) -> Result<(), Problem> {
         let Begin::After(after) = begin else { return Ok(()) };
-        let Some(end) = self.gaps().end_after(after) else { return Ok(()) };
-        // A reader passes damaged events by continuing just before the next position.
-        let is_kept = self.with_store(move |store| {
-            Ok::<_, Problem>(store.has_position(after)? || store.has_position(after + 1)?)
-        });
-        if is_kept.await?? {
-            return Ok(());
-        }
+        let Some(end) = self.lost_up_to(after).await? else { return Ok(()) };
         let detail = format!(
             "position {after} was lost when the event store was restored or lost its end, so a \
              reader that has come so far has read events that the store no longer has"
@@ -89,6 +82,17 @@ impl Events {
             "Rebuild what it has computed, from `after=0`; for a projection, raise its version. To \
              keep the effects of the lost events instead, continue with `after={end}`."
         )))
+    }
+
+    /// The last position of the gap, if the event at this position is lost.
+    pub(super) async fn lost_up_to(&self, position: Position) -> Result<Option<Position>, Problem> {
+        let Some(end) = self.gaps().end_after(position) else { return Ok(None) };
+        // A reader passes damaged events by continuing just before the next position.
+        let is_kept = self.with_store(move |store| {
+            Ok::<_, Problem>(store.has_position(position)? || store.has_position(position + 1)?)
+        });
+        // Boxed, because few requests come here.
+        Ok((!Box::pin(is_kept).await??).then_some(end))
     }
 }
 

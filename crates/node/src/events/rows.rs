@@ -86,6 +86,9 @@ impl Events {
         within: Duration,
     ) -> Result<Rows, Refusal> {
         let until = Instant::now() + within;
+        if !selection.backwards {
+            self.check_not_lost(selection.begin).await.map_err(refused)?;
+        }
         let writer = self.writer(selection.upcast.clone()).map_err(refused)?;
         let begin = move |store: &dyn NodeStore| {
             let mut scan = Scan::new(store, selection, last)?;

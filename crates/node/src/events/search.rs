@@ -58,6 +58,7 @@ impl Events {
             let why = format!("is {after}, and the last position is {last}");
             return Err(Refusal::Invalid(Invalid { field, why }));
         }
+        self.refuse_lost_checks(command.checks()).await?;
         let quick = |store: &dyn NodeStore| {
             store.search(&command, Budget::QUICK).map(|searched| (command, searched))
         };
@@ -85,6 +86,23 @@ impl Events {
             store.search(&command, budget).map(|searched| (command, searched))
         })
         .await?
+    }
+
+    /// Refuses a decision that rests on lost events. Its check finds only events that were added.
+    async fn refuse_lost_checks(&self, checks: &[Check]) -> Result<(), Refusal> {
+        for (index, check) in checks.iter().enumerate() {
+            let Check::Nothing { after, .. } = check else { continue };
+            let lost = self.lost_up_to(*after).await;
+            if lost.map_err(|_| Refusal::Busy("it cannot be read now"))?.is_some() {
+                let field = format!("checks[{index}].after");
+                let why = format!(
+                    "is {after}, which was lost when the event store was restored or lost its \
+                     end: read the events from the beginning, and decide again"
+                );
+                return Err(Refusal::Invalid(Invalid { field, why }));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -94,6 +94,17 @@ async fn a_copy_of_the_segments_can_be_put_back() {
         assert!(cure.contains(&format!("`after={}`", next - 1)), "{cure}");
     }
     assert_eq!(world.positions(&format!("after={}", next - 1)).await, (vec![next], next));
+
+    // So are a branch that reads from there, and an append that was decided there.
+    let read = json!({ "name": "r", "resource": "events", "read": { "after": lost } });
+    let refused = world.post("/v1/transactions", json!({ "branches": [read] })).await;
+    assert_eq!(refused.code(), "no_such_position", "{}", refused.body);
+    for (after, status) in [(lost, 422), (lost - 1, 200)] {
+        let checks = [after, next].map(|it| json!({ "query": [{ "types": ["U"] }], "after": it }));
+        let append = json!({ "events": [{ "stream": "s", "type": "T" }], "checks": checks });
+        let answer = world.post("/v1/events:append", append).await;
+        assert_eq!(answer.status, status, "{}", answer.body);
+    }
 }
 
 #[tokio::test]
