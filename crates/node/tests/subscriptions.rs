@@ -25,7 +25,8 @@ use handfast_core::{
 };
 use handfast_node::{Config, Node, config::ConfigError, context::Unlimited};
 use handfast_participants::{
-    Asked, Branch, Finding, InDoubt, Participant, Pending, Prepared, ServiceCall, refusal,
+    Asked, Branch, Finding, InDoubt, LaterReply, Participant, Pending, Prepared, ServiceCall,
+    refusal,
 };
 use handfast_storage::Memory;
 use handfast_wire as wire;
@@ -38,6 +39,8 @@ use crate::{found_within, from};
 #[derive(Default)]
 struct Desk {
     is_down: AtomicBool,
+    /// Whether no call reaches it.
+    is_busy: AtomicBool,
     /// Whether it refuses the body `misfit`, as an SDK refuses a value of another type.
     is_outdated: AtomicBool,
     done: Mutex<BTreeMap<String, String>>,
@@ -64,6 +67,7 @@ impl Participant for Desk {
 
     fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
         let reply = match call.call.body.trim_matches('"') {
+            _ if self.is_busy.load(SeqCst) => Reply::Unsent("it is busy".into()),
             _ if call.verb != Verb::Do => Reply::Done(Proof::default()),
             _ if self.is_down.load(SeqCst) => Reply::Unknown("it is down".into()),
             "slow" => Reply::InProgress(100),
@@ -79,6 +83,12 @@ impl Participant for Desk {
             }
         };
         Box::pin(async { reply })
+    }
+
+    /// It accepts each undo, whose reply is then the test's.
+    fn call_or_accept(&self, call: ServiceCall, _: LaterReply) -> Pending<'_, Option<Reply>> {
+        let reply = (call.verb != Verb::Undo).then(|| self.call(call));
+        Box::pin(async { Some(reply?.await) })
     }
 
     fn in_doubt(&self) -> Asked<'_, InDoubt> {

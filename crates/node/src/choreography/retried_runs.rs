@@ -4,7 +4,7 @@
 //! followed by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in
 //! order, so at most one of them commits.
 
-use handfast_wire::{self as wire, Outcome, State};
+use handfast_wire::{self as wire, BranchState, Outcome, State, When};
 
 use crate::{
     coordinator::{Transactions, next_try, quote_without_stack},
@@ -110,10 +110,25 @@ impl<'a> RetriedRuns<'a> {
     }
 }
 
+/// Until its point of no return is done, a refusal of that step can still abort a run. If the step
+/// is stuck, it is the operator's matter, and holds up no further messages.
+fn has_passed_no_return(run: &wire::Transaction) -> bool {
+    let is_over = |state| matches!(state, BranchState::Done | BranchState::Stuck);
+    run.past_no_return && run.branches.iter().any(|it| it.no_return && is_over(it.state))
+}
+
+/// Whether its undos are over. A delayed delivery after them may wait for days.
+fn is_undone(run: &wire::Transaction) -> bool {
+    let is_delayed = |it: &wire::BranchView| it.when == Some(When::Aborted) && it.waiting.is_some();
+    run.state == State::Aborted || run.branches.iter().any(is_delayed)
+}
+
 pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
-        Outcome::Unknown if next_try::has_waited(run) || run.past_no_return => return Fate::Kept,
+        Outcome::Unknown if next_try::has_waited(run) || has_passed_no_return(run) => {
+            return Fate::Kept;
+        }
         Outcome::Unknown => return Fate::Open,
         Outcome::Aborted => {}
     }
@@ -124,7 +139,7 @@ pub(crate) fn fate(run: &wire::Transaction) -> Fate {
         _ if next_try::has_taken_signal(run) => {
             Fate::Blocked(format!("{gid} took a signal, and aborted: {why}"))
         }
-        State::Aborted if next_try::has_step_without_undo(run) => {
+        _ if is_undone(run) && next_try::has_step_without_undo(run) => {
             Fate::Blocked(format!("{gid} has a step without `undo`, and aborted: {why}"))
         }
         State::Aborted => Fate::Again(format!("{gid} aborted: {why}")),

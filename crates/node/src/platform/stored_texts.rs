@@ -122,6 +122,7 @@ pub(crate) mod timeline_kind {
     pub(crate) const WAITS: &str = "waits";
     pub(crate) const ACCEPTED_FOR_LATER: &str = "accepted for later";
     pub(crate) const SIGNAL: &str = "signal";
+    pub(crate) const DECIDED_TO_ABORT: &str = "decided to abort";
 }
 
 /// The answer of an attempt whose service still works on it.

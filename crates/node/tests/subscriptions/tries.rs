@@ -25,6 +25,22 @@ impl World {
         streams.sort();
         streams
     }
+
+    async fn apply_only(&self, branches: &[Value]) {
+        let saga = json!({ "name": "order", "version": 1, "branches": branches });
+        self.node.sagas().apply("order", from(&saga)).await.unwrap();
+    }
+
+    /// Begins `o-1` without a subscription, so its deliveries are those of an earlier release.
+    async fn begin_by_name(&self, input: &Value) {
+        let run = from(json!({ "gid": "o-1", "input": input, "wait": "none" }));
+        self.node.sagas().run("order", run, &Trace::default(), &Unlimited).await.unwrap();
+    }
+
+    /// How many keys are parked, once the subscription has nothing to do.
+    async fn parked(&self) -> u64 {
+        self.group("orders", |it| it.lag + it.resuming == 0 && it.leases.is_empty()).await.parked
+    }
 }
 
 #[tokio::test]
@@ -71,7 +87,7 @@ async fn a_message_is_parked_if_its_run_lacks_a_value() {
 async fn only_a_run_that_no_other_can_follow_sends_its_message_after_an_abort() {
     let mut world = World::new(ORDERS).await;
     let mut conditional = sorry("sorry_if");
-    conditional["if"] = json!("reason.code == 'step_timeout' || input.o == 0");
+    conditional["if"] = json!("reason.code == 'step_timeout' || input.o == 0 // a test order");
     world.apply(1, &[sorry("sorry"), conditional]).await;
     world.desk.is_down.store(true, SeqCst);
     world.append("a", "Placed", json!({ "o": 1, "n": "one" })).await;
@@ -93,10 +109,63 @@ async fn a_run_with_a_step_without_undo_sends_its_message_after_an_abort() {
     let world = World::new(ORDERS).await;
     let payout = json!({ "name": "payout", "resource": "desk", "kind": "step",
         "do": "POST /pay", "retry": { "attempts": 1 } });
-    let saga = json!({ "name": "order", "version": 1, "branches": [payout, sorry("sorry")] });
-    world.node.sagas().apply("order", from(&saga)).await.unwrap();
+    let mut delayed = sorry("sorry_later");
+    delayed["delay_ms"] = json!(86_400_000);
+    world.apply_only(&[payout, sorry("sorry"), delayed]).await;
     world.desk.is_down.store(true, SeqCst);
     world.append("a", "Placed", json!({ "o": 1 })).await;
+    assert_eq!(world.parked().await, 1);
     assert_each(&world.settled("orders", 1).await, &["without `undo`"]);
     assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
+}
+
+#[tokio::test]
+async fn a_duplicate_does_not_follow_a_run_that_has_announced_its_abort() {
+    let world = World::new(ORDERS).await;
+    let ship = json!({ "name": "ship", "resource": "desk", "kind": "step",
+        "do": "POST /ship/{{book.id}}", "undo": "POST /undo" });
+    world.apply(1, &[ship, sorry("sorry")]).await;
+    let order = json!({ "o": 1, "n": "one" });
+    world.begin_by_name(&order).await;
+    assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
+    world.append("a", "Placed", order).await;
+    assert_eq!(world.parked().await, 0);
+    assert_eq!(world.done(), ["one"]);
+}
+
+#[tokio::test]
+async fn a_run_whose_undo_is_answered_later_is_tried_again() {
+    let world = World::new(ORDERS).await;
+    let book = json!({ "name": "book", "resource": "desk", "kind": "step", "do": "POST /book",
+        "undo": "POST /undo", "reply_within_ms": 600_000,
+        "retry": { "attempts": 1, "within_ms": 600_000 } });
+    world.apply_only(&[book]).await;
+    world.desk.is_down.store(true, SeqCst);
+    world.append("a", "Placed", json!({ "o": 1 })).await;
+    let transactions = world.node.transactions();
+    until(async || transactions.show("o-1").await.ok().filter(|it| !it.waiting.is_empty())).await;
+    let reply = from(json!({ "branch": "book", "op": "undo" }));
+    transactions.reply("o-1", reply, "test").await.unwrap();
+    assert_eq!(world.parked().await, 1);
+    world.desk.is_down.store(false, SeqCst);
+    world.retry("orders").await;
+    assert_eq!(world.outcome("o-1:try2").await, Outcome::Committed);
+}
+
+#[tokio::test]
+async fn a_message_is_not_done_while_its_point_of_no_return_can_be_refused() {
+    let world = World::new(ORDERS).await;
+    let payout = json!({ "name": "payout", "resource": "desk", "kind": "step", "no_return": true,
+        "do": { "call": "POST /handfast/sagas/order/1/payout", "body": "{{input.n}}" } });
+    world.apply_only(&[payout]).await;
+    world.desk.is_busy.store(true, SeqCst);
+    world.desk.is_outdated.store(true, SeqCst);
+    let order = json!({ "o": 1, "n": "misfit" });
+    world.begin_by_name(&order).await;
+    let transactions = world.node.transactions();
+    until(async || transactions.show("o-1").await.ok().filter(|it| it.past_no_return)).await;
+    world.append("a", "Placed", order).await;
+    world.group("orders", |it| it.lag == 0 || !it.leases.is_empty()).await;
+    world.desk.is_busy.store(false, SeqCst);
+    assert_eq!(world.parked().await, 1);
 }

@@ -5,11 +5,14 @@
 
 use handfast_core::rules::Rules;
 use handfast_saga::{Expression, functions::is_function};
-use handfast_wire::{self as wire, AbortReason, BranchKind, BranchState, BranchView};
+use handfast_wire::{self as wire, AbortReason, BranchKind, BranchState, BranchView, When};
 
 use super::{marked_calls::is_function_path, requests::Begin};
 use crate::{
-    platform::stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, SIGNAL, WAITS},
+    platform::{
+        retry_gids::{TRIES_MAX, split},
+        stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, DECIDED_TO_ABORT, SIGNAL, WAITS},
+    },
     problem::codes,
 };
 
@@ -25,6 +28,8 @@ pub(crate) fn leave_to_last_try(begin: &mut Begin) {
     let rules = begin.terms.iter_mut().flat_map(|terms| &mut terms.rules);
     for (_, rules) in rules.filter(|(_, rules)| rules.on_abort) {
         let marked = match &rules.only_if {
+            // A comment ends with its line.
+            Some(own) if own.contains("//") => format!("{IS_LAST_TRY} && ({own}\n)"),
             Some(own) => format!("{IS_LAST_TRY} && ({own})"),
             None => IS_LAST_TRY.into(),
         };
@@ -37,7 +42,7 @@ pub(crate) fn leave_to_last_try(begin: &mut Begin) {
 
 /// Whether [`leave_to_last_try`] has marked this delivery.
 pub(crate) fn is_left_to_last_try(rules: &Rules) -> bool {
-    rules.on_abort && rules.only_if.as_ref().is_some_and(|it| it.starts_with(IS_LAST_TRY))
+    rules.on_abort && rules.only_if.as_deref().is_some_and(has_mark)
 }
 
 /// The `if` of a branch without that mark, which cannot be evaluated before the abort.
@@ -55,12 +60,33 @@ pub(crate) fn may_run_again(run: &wire::Transaction) -> bool {
 /// values.
 pub(crate) fn failure(run: &wire::Transaction) -> Option<&AbortReason> {
     let reason = run.reason.as_ref().filter(|_| !has_waited(run))?;
-    (reason.retryable || is_wrong_request(run, reason)).then_some(reason)
+    let is_invalid = codes::find(&reason.code).is_some_and(|code| code.status == 422);
+    let is_failure =
+        reason.retryable || is_invalid || lacks_values(run, reason) && !announces_any_abort(run);
+    is_failure.then_some(reason)
 }
 
 /// Its message is acknowledged then. A duplicate must not get further than the original.
+/// A wait after the abort, as for the reply to an undo, acknowledges nothing.
 pub(crate) fn has_waited(run: &wire::Transaction) -> bool {
-    run.timeline.iter().any(|entry| entry.what == WAITS || entry.what == ACCEPTED_FOR_LATER)
+    let counts_all = announces_any_abort(run);
+    let lines = run.timeline.iter().map(|entry| entry.what.as_str());
+    lines
+        .take_while(|what| counts_all || *what != DECIDED_TO_ABORT)
+        .any(|what| what == WAITS || what == ACCEPTED_FOR_LATER)
+}
+
+/// Whether it has a delivery with `when: aborted` that is not left to the last try, as in a run of
+/// an earlier release. An abort that was final there stays so: the message is acknowledged, and a
+/// duplicate must not commit after that delivery.
+fn announces_any_abort(run: &wire::Transaction) -> bool {
+    let is_marked = |it: &BranchView| it.only_if.as_deref().is_some_and(has_mark);
+    split(&run.gid).1 < TRIES_MAX
+        && run.branches.iter().any(|it| it.when == Some(When::Aborted) && !is_marked(it))
+}
+
+fn has_mark(only_if: &str) -> bool {
+    only_if.starts_with(IS_LAST_TRY)
 }
 
 pub(crate) fn has_taken_signal(run: &wire::Transaction) -> bool {
@@ -78,7 +104,7 @@ pub(crate) fn has_step_without_undo(run: &wire::Transaction) -> bool {
 }
 
 /// Whether the input, the definition or a service's code must change before a run can succeed.
-fn is_wrong_request(run: &wire::Transaction, reason: &AbortReason) -> bool {
+fn lacks_values(run: &wire::Transaction, reason: &AbortReason) -> bool {
     let code = reason.code.as_str();
     let branch = run.branches.iter().find(|it| Some(&it.name) == reason.branch.as_ref());
     if code == codes::SERVICE_REFUSED.name {
@@ -93,7 +119,6 @@ fn is_wrong_request(run: &wire::Transaction, reason: &AbortReason) -> bool {
         let others =
             [&codes::MISSING_OUTPUT, &codes::LIST_FAILED, &codes::SERVICE_BROKEN, &codes::DEADLINE];
         others.iter().any(|other| other.name == code)
-            || codes::find(code).is_some_and(|code| code.status == 422)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
         attempts::{Attempt, CallKind},
         functions::quote_without_stack,
     },
-    platform::stored_texts::IN_PROGRESS,
+    platform::stored_texts::{IN_PROGRESS, timeline_kind::DECIDED_TO_ABORT},
 };
 
 /// Most characters of an output that a timeline shows.
@@ -246,7 +246,7 @@ fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -
         Decision::Abort(reason) => {
             let detail =
                 format!("{}; {all}", quote_without_stack(&view.branches, &message(reason)));
-            Line::of("decided to abort", None, detail.trim_end_matches("; "))
+            Line::of(DECIDED_TO_ABORT, None, detail.trim_end_matches("; "))
         }
     }
 }
