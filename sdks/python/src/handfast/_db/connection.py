@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequen
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
+from .session_events import only_for_work
 from .sql import BARRIER
 
 T = TypeVar("T")
@@ -334,8 +335,6 @@ async def transaction_async(source: Any, *, for_barrier: bool = False) -> AsyncI
             until_after_commit = stack.enter_context(ExitStack())
             db = await _enter(stack, getattr(source, "session_factory", source).begin())
             if for_barrier and hasattr(db, "get_bind"):
-                from .._local.session_hooks import only_for_work
-
                 until_after_commit.enter_context(only_for_work(getattr(db, "sync_session", db)))
             stack.enter_context(_lent(db, source))
             yield db

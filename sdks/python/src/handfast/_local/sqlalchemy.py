@@ -20,6 +20,7 @@ from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
 from .._db.connection import _in_transaction, bind_of
+from .._db.session_events import replaced
 from . import session_hooks
 from .interface import (
     AskOutcome,
@@ -30,7 +31,7 @@ from .interface import (
     in_use,
     table_locks_of,
 )
-from .session_hooks import ignore, replaced, run_logged
+from .session_hooks import ignore, run_logged
 from .sqlalchemy_guards import Guards
 from .watch import ENDED, Watch
 
