@@ -11,6 +11,8 @@ enum Position {
     /// Before the first quote, which tells `["a"]` from `[VIP]`.
     #[default]
     Start,
+    /// After the first `{`, where only a quote can follow in JSON.
+    BeforeFirstKey,
     /// The value is no JSON.
     InText,
     Outside,
@@ -51,14 +53,15 @@ impl EmbeddedJson {
     }
 
     pub(super) fn read_byte(&mut self, byte: u8) {
-        use Position::{AfterBackslash, InString, InText, Outside, Start};
+        use Position::{AfterBackslash, BeforeFirstKey, InString, InText, Outside, Start};
         match (self.position, byte) {
-            (Start | Outside, b'{' | b'[') => self.depth += 1,
-            (Start | Outside, b'"') if self.depth > 0 => {
+            (Start, b'{') => (self.position, self.depth) = (BeforeFirstKey, self.depth + 1),
+            (Start, b'[') | (Outside, b'{' | b'[') => self.depth += 1,
+            (Start | BeforeFirstKey | Outside, b'"') if self.depth > 0 => {
                 (self.position, self.string) = (InString, Some(Box::default()));
             }
-            (Start, b',' | b'0'..=b'9') if self.depth > 0 => {}
-            (Start, _) if !byte.is_ascii_whitespace() => self.position = InText,
+            (Start, b',' | b'-' | b'.' | b'0'..=b'9') if self.depth > 0 => {}
+            (Start | BeforeFirstKey, _) if !byte.is_ascii_whitespace() => self.position = InText,
             (Outside, b'}' | b']') if self.depth == 1 => *self = Self::default(),
             (Outside, b'}' | b']') => self.depth -= 1,
             (InString, b'"') => (self.position, self.string) = (Outside, None),
@@ -68,7 +71,7 @@ impl EmbeddedJson {
                 self.position = InString;
                 self.string.get_or_insert_default().read_escaped(byte);
             }
-            (Start | InText | Outside, _) => {}
+            (Start | BeforeFirstKey | InText | Outside, _) => {}
         }
     }
 
@@ -80,7 +83,7 @@ impl EmbeddedJson {
     /// Whether a value would now stand within JSON.
     pub fn is_open(&self) -> bool {
         match self.position {
-            Position::Start | Position::InText => false,
+            Position::Start | Position::BeforeFirstKey | Position::InText => false,
             // There a value may be meant as a part of the query, such as a list of fields.
             Position::Outside => !self.is_graphql,
             Position::InString | Position::AfterBackslash => true,
