@@ -212,10 +212,12 @@ fn a_full_disk_is_named_and_the_log_goes_on_after_a_restart_with_room() {
     let scratch = Scratch::new();
     let small = SqliteOptions { pages_max: Some(40), ..SqliteOptions::default() };
     let mut log = scratch.open_with(small).unwrap();
+    // The database may be 8 MiB behind the appends, so only more than that is sure to be refused.
+    let body = format!("\"{}\"", "x".repeat(4_000));
     let mut written = 0;
     let error = loop {
         assert!(written < 10_000, "it never runs full");
-        match log.append(&batch("a", &["{}"], true), 1) {
+        match log.append(&batch("a", &[&body], true), 1) {
             Ok(_) => written += 1,
             Err(error) => break error,
         }
