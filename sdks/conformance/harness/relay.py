@@ -111,5 +111,7 @@ class Relay:
                 if name not in NOT_PASSED:
                     http.send_header(name, value)
             http.send_header("Content-Length", str(len(answer.content)))
+            # Java's client would reuse the connection, although the response is HTTP/1.0.
+            http.send_header("Connection", "close")
             http.end_headers()
             http.wfile.write(answer.content)
