@@ -129,6 +129,11 @@ class Postgres(Database):
     def let_node_end_connections(self) -> None:
         self.run(f"GRANT pg_signal_backend TO {self.name}_node")
 
+    def let_node_lease(self) -> None:
+        """A resource with a `session_role` gets no lease."""
+        self.run(f"GRANT {self.name}_app TO {self.name}_node")
+        self.node_url = self.address("node")
+
     def prepared(self) -> list[str]:
         return [gid for (gid,) in self.run("SELECT gid FROM pg_prepared_xacts")]
 

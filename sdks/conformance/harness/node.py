@@ -1,6 +1,7 @@
 """The real node, which scenarios kill and start again."""
 
 import secrets
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,9 @@ from . import PATIENCE, SCOPED_TOKEN, SECRET, TOKEN, WRITE_TOKEN, eventually
 
 
 class Node:
-    def __init__(self, directory: Path, resources: dict[str, str]) -> None:
+    def __init__(
+        self, directory: Path, resources: dict[str, str], may_decide: Collection[str] = ()
+    ) -> None:
         self.binary, self.directory = testing.binary(), directory
         files = {"token": TOKEN, "scoped": SCOPED_TOKEN, "write": WRITE_TOKEN, "secret": SECRET}
         for name, content in files.items():
@@ -31,6 +34,8 @@ class Node:
             lines.append(f'[resources.{name}]\nurl = "{url}"')
             if url.startswith("service+"):
                 lines.append('signing_secret_file = "secret"')
+            if name in may_decide:
+                lines.append("may_decide = true")
         config = directory / "handfast.toml"
         config.write_text("\n".join(lines))
         node = testing.Node(config=config, directory=directory, env={}, timeout=PATIENCE)
