@@ -258,7 +258,9 @@ def test_declared_sessions_need_no_request(world, caller, transfer, name):
     joins = [transfer.join(world.ledger, -10), transfer.join(world.shop, 10)]
     assert told(transfer.run(caller, joins=joins, actions=[], declare=True)) == "committed"
     paths = [one.path for one in world.network.node_requests(name)]
-    assert paths == ["/v1/transactions", f"/v1/transactions/{name}:commit"]
+    # After its own commit on MariaDB, the program waits for the node's on PostgreSQL.
+    commits = 2 if world.shop.is_mariadb else 1
+    assert paths == ["/v1/transactions", *[f"/v1/transactions/{name}:commit"] * commits]
     assert (world.ledger.balance(name), world.shop.balance(name)) == (90, 110)
 
 
