@@ -84,7 +84,7 @@ func (c *callee) serve(next http.Handler, held *heldResponse, r *http.Request) (
 		// Otherwise a duplicate of a call would abort the work of its first run.
 		isDuplicate := c.refusal != nil && c.refusal.Code == "repeated_call"
 		if len(branches())+len(tx.calls) > 0 && !isDuplicate && !isDeclined {
-			c.client.askForAbort(ctx, c.gid, c.header, blockFailed, hasConflict)
+			c.askForAbort(ctx, hasConflict)
 		}
 		return cause
 	})
@@ -109,9 +109,14 @@ func (c *callee) noteLateWork(ctx context.Context) {
 	}
 }
 
+func (c *callee) askForAbort(ctx context.Context, retryable bool) outcome {
+	body := wire.AbortTransaction{Reason: blockFailed, Retryable: retryable}
+	return c.client.askForAbort(ctx, c.gid, c.header, body)
+}
+
 func (c *callee) abortForLateWork(ctx context.Context) {
 	c.lateAbort.Do(func() {
-		isAborted := c.client.askForAbort(ctx, c.gid, c.header, blockFailed, false).isAborted()
+		isAborted := c.askForAbort(ctx, false).isAborted()
 		slog.Error("handfast: work was refused, and is missing unless the transaction has aborted",
 			"gid", c.gid, "aborted", isAborted, "error", errLateWork)
 	})

@@ -39,6 +39,7 @@ type Client struct {
 	ownTransport *http.Transport
 	// How the gids begin that the client makes. It is nil until the node has refused one.
 	gidPrefix atomic.Pointer[string]
+	leases    *sessionLeases
 }
 
 // New checks the settings. The client connects when it is first used.
@@ -62,11 +63,14 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, mistake("%w", err)
 	}
+	c.leases = newSessionLeases(c.transport)
 	return c, nil
 }
 
-// Close closes the idle connections that the client has opened itself.
+// Close tells the node of the last transactions that databases have decided, and closes the idle
+// connections that the client has opened itself.
 func (c *Client) Close() {
+	c.leases.report()
 	if c.ownTransport != nil {
 		c.ownTransport.CloseIdleConnections()
 	}

@@ -68,6 +68,13 @@ func labelOf(request *http.Request) string {
 
 // beginCall returns a new call, unless the request continues one.
 func (tx *Tx) beginCall(request *http.Request) (*joinCall, error) {
+	if tx.opener != nil && tx.opener.leased != nil {
+		// Only the node gives a ticket.
+		open := func() error { return tx.opener.openLeased(request.Context()) }
+		if err := tx.track(open); err != nil {
+			return nil, err
+		}
+	}
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	if tx.isOver {

@@ -119,7 +119,8 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 		wire.Transaction{}, wire.Problem{}, wire.SessionBranch{}, wire.CommitTransaction{},
 		wire.AbortTransaction{}, wire.SendSignal{}, wire.SendReply{}, wire.AcquireLock{},
 		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{}, wire.Resource{},
-		wire.ClockTime{}, wire.WorkerPoll{}, wire.WorkerOrders{},
+		wire.ClockTime{}, wire.WorkerPoll{}, wire.WorkerOrders{}, wire.TakeSessionLease{},
+		wire.SessionLease{}, wire.OpenLeased{}, wire.ReportDecided{},
 	} {
 		types[reflect.TypeOf(value).Name()] = value
 	}

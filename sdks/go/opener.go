@@ -35,8 +35,12 @@ type opener struct {
 	owner   string
 	ticket  string
 	named   map[string]wire.Session
-	// Whether the caller may want to read this run's writes in a database.
+	// It is nil unless the gid is leased.
+	leased *leasedBlock
+	// Whether the caller may want to read what SQL branches have written.
 	hasWrites atomic.Bool
+	// Whether there is a branch that the node must commit, other than a session.
+	hasVotes atomic.Bool
 	// Whether another run had opened the gid before.
 	isTaken bool
 	// Whether the node has said that the transaction is aborted.
@@ -59,7 +63,9 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		}
 		body["sessions"] = sessions
 	}
-	o.hasWrites.Store(slices.ContainsFunc(o.request.Branches, hasSQL))
+	for _, branch := range o.request.Branches {
+		o.noteBranch(branch)
+	}
 	var response transport.Response
 	o.gid, response = o.client.postNamed(ctx, "/v1/transactions", body, nil, o.request.stepsTime())
 	if response.Err != nil && response.MayHaveArrived {
@@ -81,7 +87,14 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 	return false, result, err
 }
 
-func hasSQL(branch Branch) bool { return branch.SQL != nil }
+func (o *opener) noteBranch(branch Branch) {
+	if branch.SQL != nil {
+		o.hasWrites.Store(true)
+	}
+	if branch.Kind == "" || branch.Kind == Prepare {
+		o.hasVotes.Store(true)
+	}
+}
 
 func (o *opener) result(seen outcome) (Result, error) {
 	o.isAborted = seen.isAborted()
@@ -89,9 +102,10 @@ func (o *opener) result(seen outcome) (Result, error) {
 }
 
 func (o *opener) add(ctx context.Context, branch Branch, body object) (json.RawMessage, error) {
-	if hasSQL(branch) {
-		o.hasWrites.Store(true)
+	if err := o.openLeased(ctx); err != nil {
+		return nil, err
 	}
+	o.noteBranch(branch)
 	response := o.client.post(ctx, pathOf(o.gid)+"/branches", body, branch.nodeTime())
 	seen, err := outcomeOf(o.gid, response)
 	if err != nil {
@@ -138,10 +152,19 @@ func notOpen(seen outcome) error {
 	return &UnknownError{seen.gid, "somebody else committed it before all its branches were added"}
 }
 
+func (o *opener) checkSessionName(name, resource string) error {
+	if name != resource && slices.Contains(o.request.Sessions, name) {
+		return mistake("Sessions has `%s`: give this branch another name", name)
+	}
+	return nil
+}
+
 func (o *opener) addSession(ctx context.Context, name, resource string) (wire.Session, error) {
-	o.hasWrites.Store(true)
-	if slices.Contains(o.request.Sessions, name) && name != resource {
-		return wire.Session{}, mistake("Sessions has `%s`: give this branch another name", name)
+	if err := o.checkSessionName(name, resource); err != nil {
+		return wire.Session{}, err
+	}
+	if err := o.openLeased(ctx); err != nil {
+		return wire.Session{}, err
 	}
 	if session, ok := o.named[name]; ok {
 		return session, nil
@@ -165,36 +188,6 @@ func (o *opener) joinHeader(call int) (string, error) {
 	return fmt.Sprintf("%s/call%d", o.ticket, call), nil
 }
 
-func (o *opener) commit(ctx context.Context, joined []string) (Result, error) {
-	body := wire.CommitTransaction{Owner: o.owner, Joined: joined, Ack: o.request.Ack}
-	if o.hasWrites.Load() || len(joined) > 0 {
-		body.Ack = cmp.Or(body.Ack, "applied")
-	}
-	response := o.client.post(ctx, pathOf(o.gid)+":commit", body, o.request.votesTime()+applyWait)
-	seen, err := outcomeOf(o.gid, response)
-	switch {
-	case err != nil:
-		// Without an abort, rows would stay locked until the deadline.
-		return Result{GID: o.gid}, o.abort(ctx, err, false, joined)
-	case seen.isRunning() && seen.view.State == "committing":
-		// It is decided, and only a database is slow to apply it.
-		return Result{GID: o.gid, view: seen.view}, nil
-	case seen.isRunning():
-		seen = o.client.await(ctx, o.gid, 0)
-	case response.Code() == "wrong_state" && !seen.isKnown():
-		seen, _ = o.client.poll(ctx, o.gid, time.Now(), outcome.isKnown)
-	}
-	if seen.isKnown() || ctx.Err() == nil {
-		return o.result(seen)
-	}
-	// The request may not have arrived. The node takes an abort only if it has not decided.
-	result, err := o.result(o.client.askForAbort(ctx, o.gid, nil, blockFailed, false))
-	if aborted, ok := err.(*AbortedError); ok {
-		aborted.cause = transport.Cause(ctx)
-	}
-	return result, err
-}
-
 // abort is for a run whose commit request, if any, has certainly had no effect. Nobody else can
 // commit it, so the abort is certain even if the node does not respond.
 func (o *opener) abort(ctx context.Context, cause error, hasConflict bool, joined []string) error {
@@ -202,7 +195,7 @@ func (o *opener) abort(ctx context.Context, cause error, hasConflict bool, joine
 	if _, ok := errors.AsType[noReport](cause); ok {
 		reason = callNotJoined
 	}
-	seen := o.client.askForAbort(ctx, o.gid, nil, reason, hasConflict)
+	seen := o.askForAbort(ctx, reason, hasConflict)
 	if seen.isCommitted() {
 		return &UnknownError{o.gid, "somebody else committed it before its block was done"}
 	}
@@ -239,11 +232,17 @@ func unreportedBranch(view *wire.Transaction, joined []string) string {
 	return ""
 }
 
+func (o *opener) askForAbort(ctx context.Context, reason string, retryable bool) outcome {
+	body := wire.AbortTransaction{Reason: reason, Retryable: retryable, Leased: o.leased.work()}
+	seen := o.client.askForAbort(ctx, o.gid, nil, body)
+	o.noteSilence(ctx, seen)
+	return seen
+}
+
 // askForAbort returns the other outcome if the transaction is decided.
 func (c *Client) askForAbort(
-	ctx context.Context, gid string, header http.Header, reason string, retryable bool,
+	ctx context.Context, gid string, header http.Header, body wire.AbortTransaction,
 ) outcome {
-	body := wire.AbortTransaction{Reason: reason, Retryable: retryable}
 	response := c.postDetached(ctx, pathOf(gid)+":abort", body, header)
 	seen, _ := outcomeOf(gid, response)
 	// The token of a called service may not read the transaction.

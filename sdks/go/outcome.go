@@ -60,6 +60,9 @@ func (o outcome) isKnown() bool     { return o.isCommitted() || o.isAborted() }
 // isRunning reports whether the node has the transaction, and has not decided it.
 func (o outcome) isRunning() bool { return o.view != nil && !o.isKnown() }
 
+// isCommitting reports whether it is decided, and only a database is slow to apply it.
+func (o outcome) isCommitting() bool { return o.isRunning() && o.view.State == "committing" }
+
 func (o outcome) result() (Result, error) {
 	why := o.why
 	switch {

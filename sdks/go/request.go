@@ -212,7 +212,11 @@ func (b *Branch) nodeTime() time.Duration {
 	return total
 }
 
+func (r *Request) deadline() time.Duration { return cmp.Or(r.Deadline, defaultDeadline) }
+
 func (r *Request) votesTime() time.Duration { return cmp.Or(r.Timeout, defaultVotes) }
+
+func (r *Request) commitTime() time.Duration { return r.votesTime() + applyWait }
 
 func (r *Request) locksTime() time.Duration {
 	if len(r.Locks) == 0 {

@@ -19,8 +19,9 @@ type session struct {
 	err   error
 	// It is a func(context.Context) T.
 	handle any
-	// It is nil unless the branch has begun on it, and has not been prepared or rolled back.
+	// It is nil once the connection is given up. A prepared branch keeps it only to commit on it.
 	raw        conn.Raw
+	isPrepared bool
 	statements wire.Session
 }
 
@@ -68,9 +69,19 @@ func (tx *Tx) session(name string) *session {
 	return nil
 }
 
-func (d *Database[T]) beginSession(
-	ctx context.Context, tx *Tx, s *session,
-) (_ func(context.Context) T, err error) {
+// begin returns the connection on which the session has begun.
+func (d *Database[T]) begin(ctx context.Context, tx *Tx, s *session) (conn.Conn[T], error) {
+	if tx.opener != nil && tx.opener.mayBeginLeased(s) {
+		taken, err := d.pool(ctx)
+		if err != nil {
+			return nil, err
+		}
+		s.raw = taken
+		if hasBegun, err := tx.opener.beginLeased(ctx, s); hasBegun || err != nil {
+			return taken, err
+		}
+	}
+	var err error
 	if s.statements, err = tx.member.addSession(ctx, s.name, s.resource); err != nil {
 		return nil, err
 	}
@@ -82,6 +93,16 @@ func (d *Database[T]) beginSession(
 	if err := s.send(ctx, s.statements.Begin); err != nil {
 		return nil, mistake("the session at `%s`, a %s database, did not begin: %w",
 			s.resource, s.statements.Database, err)
+	}
+	return taken, nil
+}
+
+func (d *Database[T]) beginSession(
+	ctx context.Context, tx *Tx, s *session,
+) (func(context.Context) T, error) {
+	taken, err := d.begin(ctx, tx, s)
+	if err != nil {
+		return nil, err
 	}
 	guard := conn.NewGuard(taken, s.dialect())
 	guard.OnLateStatement = tx.onLateWork
@@ -105,49 +126,80 @@ func (s *session) dialect() conn.Dialect { return conn.Dialect(s.statements.Data
 func (s *session) send(ctx context.Context, statements []string) error {
 	err := conn.Send(ctx, s.raw, s.dialect(), statements...)
 	if err != nil && s.statements.Close {
-		s.raw.Destroy()
-		s.raw = nil
+		s.destroy()
 	} else if err != nil {
 		s.rollBack(ctx)
 	}
 	return err
 }
 
-func (s *session) prepare(ctx context.Context) error {
+func (s *session) release() {
+	s.raw.Release()
+	s.raw = nil
+}
+
+func (s *session) destroy() {
+	s.raw.Destroy()
+	s.raw = nil
+}
+
+func (s *session) prepare(ctx context.Context, mayCommit bool) error {
 	if err := s.send(ctx, s.statements.Prepare); err != nil {
 		return mistake("the session at `%s` did not prepare: %w", s.resource, err)
 	}
+	if s.isPrepared = true; !mayCommit || len(s.statements.Commit) == 0 {
+		s.leaveToNode(ctx)
+	}
+	return nil
+}
+
+// commit is for a prepared branch whose transaction has committed. If it fails, the node does it.
+func (s *session) commit(ctx context.Context) error {
+	err := conn.Send(ctx, s.raw, s.dialect(), s.statements.Commit...)
+	if err == nil {
+		s.release()
+	} else {
+		s.destroy()
+	}
+	return err
+}
+
+// leaveToNode gives up the connection of a prepared branch.
+func (s *session) leaveToNode(ctx context.Context) {
 	switch {
+	case s.raw == nil:
 	case !s.statements.Close:
-		s.raw.Release()
+		s.release()
 	case len(s.statements.Reset) > 0:
 		conn.ReleaseAfter(ctx, s.raw, s.dialect(), s.statements.Reset...)
+		s.raw = nil
 	default:
 		// MariaDB lets nobody else finish the branch while this connection lives.
-		s.raw.Destroy()
+		s.destroy()
 	}
-	s.raw = nil
-	return nil
 }
 
 // rollBack leaves a prepared branch to the node.
 func (s *session) rollBack(ctx context.Context) {
-	if s.raw != nil {
+	if s.isPrepared {
+		s.leaveToNode(ctx)
+	} else if s.raw != nil {
 		conn.ReleaseAfter(ctx, s.raw, s.dialect(), s.statements.Rollback...)
 		s.raw = nil
 	}
 }
 
-func prepareAll(ctx context.Context, sessions []*session) error {
+// forAll works on the sessions at once.
+func forAll(sessions []*session, work func(*session) error) error {
 	if len(sessions) == 0 {
 		return nil
 	}
 	errs := make([]error, len(sessions))
 	var others sync.WaitGroup
 	for at := 1; at < len(sessions); at++ {
-		others.Go(func() { errs[at] = sessions[at].prepare(ctx) })
+		others.Go(func() { errs[at] = work(sessions[at]) })
 	}
-	errs[0] = sessions[0].prepare(ctx)
+	errs[0] = work(sessions[0])
 	others.Wait()
 	return errors.Join(errs...)
 }

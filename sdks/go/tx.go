@@ -32,6 +32,8 @@ type member interface {
 type Tx struct {
 	gid    string
 	member member
+	// It is nil in a called service and in an outbox, which never commit a session themselves.
+	opener *opener
 	// The sessions that the transaction was opened with.
 	named   []string
 	pending sync.WaitGroup
@@ -183,8 +185,8 @@ func (tx *Tx) seal() error {
 	return cmp.Or(tx.failure, guardsFailure, tx.unaccountedCall())
 }
 
-// prepare runs the block, and prepares its sessions. After any failure it rolls back what is not
-// prepared, and returns the result of abort.
+// prepare runs the block, and prepares its sessions, except one that decides. After any failure it
+// rolls back what is not prepared, and returns the result of abort.
 func (tx *Tx) prepare(
 	ctx context.Context,
 	block func(context.Context, *Tx) error,
@@ -209,5 +211,12 @@ func (tx *Tx) prepare(
 			return mistake("Sessions has `%s`, but the block has not joined it", name)
 		}
 	}
-	return prepareAll(ctx, tx.sessions)
+	if tx.opener == nil {
+		return forAll(tx.sessions, func(s *session) error { return s.prepare(ctx, false) })
+	}
+	sessions := tx.sessions
+	if leased := tx.opener.leased; leased.decider() != nil {
+		sessions = leased.sessions[1:]
+	}
+	return forAll(sessions, func(s *session) error { return s.prepare(ctx, true) })
 }

@@ -172,22 +172,25 @@ func TestASavepointDropsOnlyTheDeliveriesOfItsOwnGoroutine(t *testing.T) {
 	})
 }
 
-func TestOnlyMariaDBCostsAConnection(t *testing.T) {
-	var version string
-	must(0, mysql.pool.QueryRow("SELECT version()").Scan(&version))
+func TestASessionLeavesItsConnectionInThePoolAsItWas(t *testing.T) {
 	pool := must(sql.Open(mysql.driver, mysql.source))
 	defer pool.Close()
 	state := func() (id, timeout int) {
 		must(0, pool.QueryRow("SELECT connection_id(), @@wait_timeout").Scan(&id, &timeout))
 		return id, timeout
 	}
-	id, timeout := state()
 	own := &server{resource: "stock", pool: pool, Database: handfast.SQL(pool)}
 	nothing := func(context.Context, *sql.Tx, *handfast.Tx) error { return nil }
-	must(own.inSession(t.Context(), "", nothing))
-	laterID, laterTimeout := state()
-	check(t, (laterID != id) == strings.Contains(version, "MariaDB"), id, laterID, version)
-	check(t, laterTimeout == timeout, timeout, laterTimeout)
+	// If this process stalls, the node ends the connection, and commits for it.
+	for range 5 {
+		id, timeout := state()
+		must(own.inSession(t.Context(), rand.Text(), nothing))
+		laterID, laterTimeout := state()
+		if check(t, laterTimeout == timeout, timeout, laterTimeout); laterID == id {
+			return
+		}
+	}
+	t.Error("each session has cost a connection")
 }
 
 func TestACancelledRequestIsNeverTakenForAFailure(t *testing.T) {

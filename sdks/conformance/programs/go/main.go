@@ -48,6 +48,7 @@ type command struct {
 var (
 	lines       = bufio.NewReader(os.Stdin)
 	connections = &http.Transport{}
+	clients     = map[handfast.Config]*handfast.Client{}
 	errOwn      = errors.New("the application's own error")
 )
 
@@ -94,6 +95,7 @@ func (c *command) run() (any, error) {
 	return operation(c, ctx, c.client(connections))
 }
 
+// client keeps the clients that use the common connections, and so their leases.
 func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	config := handfast.Config{URL: os.Getenv("HANDFAST_URL"), Transport: transport}
 	if config.TokenFile = c.TokenFile; c.TokenFile == "" {
@@ -102,8 +104,13 @@ func (c *command) client(transport http.RoundTripper) *handfast.Client {
 	if c.Timeout != nil {
 		config.Timeout = cmp.Or(ms(*c.Timeout), -1)
 	}
+	if transport == connections && clients[config] != nil {
+		return clients[config]
+	}
 	client, err := handfast.New(config)
-	must(err)
+	if must(err); transport == connections {
+		clients[config] = client
+	}
 	return client
 }
 

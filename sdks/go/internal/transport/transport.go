@@ -90,6 +90,8 @@ type Response struct {
 	Why string
 	// MayHaveArrived says that an attempt may have reached a node without a response coming back.
 	MayHaveArrived bool
+	// IsFinal says that a further attempt would get the same response.
+	IsFinal bool
 	// Err is set if the context ended the attempts, or the request could not be written.
 	Err        error
 	retryAfter string
@@ -141,7 +143,7 @@ func (t *Transport) Do(ctx context.Context, request Request) Response {
 		mayHaveArrived = mayHaveArrived || result == lost
 		faults = append(faults, t.addresses[at].base+": "+response.Why)
 		response.Why, response.MayHaveArrived = strings.Join(faults, "; "), mayHaveArrived
-		if result == final || result == busy {
+		if response.IsFinal = result == final; response.IsFinal || result == busy {
 			t.current.Store(at)
 		} else {
 			at = t.leave(at)

@@ -95,6 +95,7 @@ type Session struct {
 	Database string   `json:"database"`
 	Begin    []string `json:"begin"`
 	Prepare  []string `json:"prepare"`
+	Commit   []string `json:"commit"`
 	Rollback []string `json:"rollback"`
 	Reset    []string `json:"reset"`
 	Close    bool     `json:"close"`
@@ -119,14 +120,17 @@ type Problem struct {
 }
 
 type CommitTransaction struct {
-	Owner  string   `json:"owner,omitzero"`
-	Joined []string `json:"joined,omitempty"`
-	Ack    string   `json:"ack,omitzero"`
+	Owner      string      `json:"owner,omitzero"`
+	Joined     []string    `json:"joined,omitempty"`
+	Ack        string      `json:"ack,omitzero"`
+	OwnCommits []string    `json:"own_commits,omitempty"`
+	Leased     *LeasedWork `json:"leased,omitzero"`
 }
 
 type AbortTransaction struct {
-	Reason    string `json:"reason"`
-	Retryable bool   `json:"retryable"`
+	Reason    string      `json:"reason"`
+	Retryable bool        `json:"retryable"`
+	Leased    *LeasedWork `json:"leased,omitzero"`
 }
 
 type SendSignal struct {

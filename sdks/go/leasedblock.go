@@ -1,0 +1,245 @@
+package handfast
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"handfast/internal/conn"
+	"handfast/internal/transport"
+	"handfast/internal/wire"
+)
+
+const leasedSessionsMax = 10
+
+// The node judges any other name at the join, before there is work that it could not take.
+var plainBranchName = regexp.MustCompile(`^[\w.-]{1,64}$`)
+
+// leasedBlock is a transaction under a leased gid. The node learns of it when it is opened or ends.
+type leasedBlock struct {
+	lease  *sessionLease
+	number int
+	// In ms after the lease's arrival.
+	deadline int64
+	// Whether the node has opened it, or may have.
+	isOpened atomic.Bool
+
+	// It has a value during a begin or the opening, and protects the fields of this group. So the
+	// node gets exactly the sessions that have begun, in the order of their indexes.
+	turn      chan struct{}
+	sessions  []*session
+	openError error
+}
+
+func newLeasedBlock(lease *sessionLease, number int, now time.Time) *leasedBlock {
+	deadline, turn := now.Sub(lease.arrived).Milliseconds()+lease.Deadline, make(chan struct{}, 1)
+	return &leasedBlock{lease: lease, number: number, deadline: deadline, turn: turn}
+}
+
+func (b *leasedBlock) gid() string { return b.lease.GIDPrefix + strconv.Itoa(b.number) }
+
+func (b *leasedBlock) awaitTurn(ctx context.Context) error {
+	select {
+	case b.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return transport.Cause(ctx)
+	}
+}
+
+func (b *leasedBlock) endTurn() { <-b.turn }
+
+// work returns what a request must tell the node, or nil if the block is an ordinary one by now.
+func (b *leasedBlock) work() *wire.LeasedWork {
+	if b == nil || b.isOpened.Load() {
+		return nil
+	}
+	work := &wire.LeasedWork{Secret: b.lease.Secret, Deadline: b.deadline}
+	for _, s := range b.sessions {
+		branch := wire.SessionBranch{Name: s.name, Resource: s.resource, Kind: "session"}
+		work.Sessions = append(work.Sessions, branch)
+	}
+	return work
+}
+
+// values returns those of the session with this index, which begins or has begun.
+func (b *leasedBlock) values(index int, first, second string) *leasedValues {
+	deadline := strconv.FormatInt(b.deadline, 10)
+	return &leasedValues{strconv.Itoa(b.number), deadline, first, strconv.Itoa(index), second}
+}
+
+func (b *leasedBlock) template(index int) *sessionTemplate {
+	return b.lease.templates[b.sessions[index].resource]
+}
+
+// decider returns the session whose commit is the decision, or nil. The block must be over.
+func (b *leasedBlock) decider() *session {
+	if b == nil || b.isOpened.Load() || len(b.sessions) == 0 || len(b.sessions) > 2 ||
+		len(b.template(0).decide) == 0 {
+		return nil
+	}
+	return b.sessions[0]
+}
+
+// mayBeginLeased reports whether it is worth taking a connection for beginLeased.
+func (o *opener) mayBeginLeased(s *session) bool {
+	b := o.leased
+	return b != nil && !b.isOpened.Load() && b.lease.templates[s.resource] != nil &&
+		plainBranchName.MatchString(s.name) && o.checkSessionName(s.name, s.resource) == nil
+}
+
+// beginLeased begins the session on its connection, or else gives that up. The connection is taken
+// before the turn, so that nobody waits for another database's pool.
+func (o *opener) beginLeased(ctx context.Context, s *session) (hasBegun bool, _ error) {
+	b := o.leased
+	if err := b.awaitTurn(ctx); err != nil {
+		s.release()
+		return false, err
+	}
+	defer b.endTurn()
+	if b.isOpened.Load() || b.openError != nil || len(b.sessions) == leasedSessionsMax {
+		s.release()
+		return false, nil
+	}
+	template := b.lease.templates[s.resource]
+	first := template
+	if len(b.sessions) > 0 {
+		first = b.template(0)
+	}
+	s.statements = template.fill(b.values(len(b.sessions), first.letter, ""))
+	if s.send(ctx, s.statements.Begin) == nil {
+		b.sessions = append(b.sessions, s)
+		return true, nil
+	}
+	if ctx.Err() == nil {
+		o.client.leases.pause()
+	}
+	// In this turn, so that no other session gets the same index.
+	return false, o.openInTurn(ctx)
+}
+
+// openLeased gives the node a record of the transaction, unless it has one.
+func (o *opener) openLeased(ctx context.Context) error {
+	if o.leased == nil {
+		return nil
+	}
+	if err := o.leased.awaitTurn(ctx); err != nil {
+		return err
+	}
+	defer o.leased.endTurn()
+	return o.openInTurn(ctx)
+}
+
+func (o *opener) openInTurn(ctx context.Context) error {
+	b := o.leased
+	if b.isOpened.Load() || b.openError != nil {
+		return b.openError
+	}
+	o.owner = rand.Text()
+	body := wire.OpenLeased{Owner: o.owner, Leased: *b.work()}
+	seen, err := outcomeOf(o.gid, o.client.post(ctx, pathOf(o.gid)+":open", body, 0))
+	o.noteSilence(ctx, seen)
+	// If that is in doubt, the block aborts, and the node finds its sessions by itself.
+	b.isOpened.Store(err == nil)
+	if err == nil && seen.isRunning() {
+		o.ticket = seen.view.Join
+	} else if b.openError = err; err == nil {
+		b.openError = notOpen(seen)
+	}
+	return b.openError
+}
+
+// noteSilence lets the next blocks find out at their start whether the node takes them.
+func (o *opener) noteSilence(ctx context.Context, seen outcome) {
+	if o.leased != nil && seen.view == nil && ctx.Err() == nil {
+		o.client.leases.pause()
+	}
+}
+
+// decide commits the first session, and then the second, which has prepared.
+func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
+	b, secondLetter := o.leased, ""
+	first, others := b.sessions[0], b.sessions[1:]
+	if len(others) > 0 {
+		secondLetter = b.template(1).letter
+	}
+	statements := b.template(0).decide.fill(b.values(0, b.template(0).letter, secondLetter))
+	patient, cancel := outlast(blockCtx)
+	defer cancel()
+	err := conn.Send(patient, first.raw, first.dialect(), statements...)
+	isRefused := conn.IsRefusedCommit(err)
+	switch {
+	case err == nil:
+		first.release()
+		err = forAll(others, func(s *session) error { return s.commit(patient) })
+	case isRefused:
+		first.rollBack(ctx)
+	default:
+		first.destroy()
+	}
+	if err == nil {
+		o.client.leases.reportSoon(b.lease, first.resource, b.number)
+		view := &wire.Transaction{GID: o.gid, Outcome: "committed", State: "committed"}
+		for _, s := range b.sessions {
+			view.Branches = append(view.Branches, wire.BranchView{Name: s.name})
+		}
+		return Result{GID: o.gid, view: view}, nil
+	}
+	for _, s := range others {
+		s.leaveToNode(ctx)
+	}
+	o.client.leases.pause()
+	if isRefused {
+		err = mistake("the session at `%s` did not commit: %w", first.resource, err)
+		return Result{GID: o.gid}, o.abort(ctx, err, conn.IsConflict(err), nil)
+	}
+	return o.askForDecision(ctx, err)
+}
+
+// outlast returns a context that ends a little after ctx, so that a cancellation seldom leaves the
+// outcome of a commit in doubt.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(afterCancel, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
+// askForDecision has the node ask the first database. That may have committed, so only a response
+// with the transaction tells the outcome.
+func (o *opener) askForDecision(ctx context.Context, cause error) (Result, error) {
+	body := wire.CommitTransaction{Ack: "applied", Leased: o.leased.work()}
+	body.Leased.IsDecideSent = true
+	path, end := pathOf(o.gid)+":commit", time.Now().Add(o.client.transport.Timeout)
+	var seen outcome
+	for backoff := (transport.Backoff{Next: 50 * time.Millisecond, End: end}); ; {
+		if ctx.Err() == nil {
+			seen, _ = outcomeOf(o.gid, o.client.post(ctx, path, body, o.request.commitTime()))
+		}
+		if seen.view == nil && ctx.Err() != nil {
+			seen, _ = outcomeOf(o.gid, o.client.postDetached(ctx, path, body, nil))
+		}
+		if !seen.isRunning() || seen.isCommitting() || !backoff.Wait(ctx) {
+			break
+		}
+	}
+	switch {
+	case seen.isCommitted() || seen.isCommitting():
+		return Result{GID: o.gid, view: seen.view}, nil
+	case seen.isAborted():
+		aborted := abortOf(seen.view)
+		aborted.cause, aborted.Retryable = cause, aborted.Retryable || conn.IsConflict(cause)
+		return Result{GID: o.gid}, aborted
+	case seen.view != nil:
+		seen.why = "its first database has not told it"
+	}
+	why := fmt.Sprintf("a database did not confirm the commit (%v), and the node does not tell: %s",
+		cause, seen.why)
+	return Result{GID: o.gid}, &UnknownError{o.gid, why}
+}

@@ -1,0 +1,80 @@
+package handfast
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"handfast/internal/wire"
+)
+
+// In the order of leasedValues.
+var placeholders = []string{"{{number}}", "{{deadline}}", "{{first}}", "{{index}}", "{{second}}"}
+
+var placeholder = regexp.MustCompile(`\{\{(number|deadline|first|index|second)}}`)
+
+type leasedValues [5]string
+
+// splitStatement has a value between each two of its texts.
+type splitStatement struct {
+	texts  []string
+	values []int
+	bytes  int
+}
+
+type splitStatements []splitStatement
+
+// sessionTemplate has the statements of a lease for one resource.
+type sessionTemplate struct {
+	letter, database string
+	closes           bool
+
+	begin, prepare, commit, rollback, reset, decide splitStatements
+}
+
+// splitTemplate returns nil for a resource that the node has left out.
+func splitTemplate(given wire.SessionTemplate) *sessionTemplate {
+	session := given.Session
+	if len(session.Begin) == 0 || len(session.Commit) == 0 {
+		return nil
+	}
+	return &sessionTemplate{
+		letter: given.Letter, database: session.Database, closes: session.Close,
+		begin: split(session.Begin), prepare: split(session.Prepare), commit: split(session.Commit),
+		rollback: split(session.Rollback), reset: split(session.Reset), decide: split(given.Decide),
+	}
+}
+
+func split(statements []string) (all splitStatements) {
+	for _, text := range statements {
+		one := splitStatement{texts: placeholder.Split(text, -1), bytes: len(text)}
+		for _, name := range placeholder.FindAllString(text, -1) {
+			one.values = append(one.values, slices.Index(placeholders, name))
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+func (t *sessionTemplate) fill(values *leasedValues) wire.Session {
+	return wire.Session{
+		Database: t.database, Close: t.closes,
+		Begin: t.begin.fill(values), Prepare: t.prepare.fill(values), Commit: t.commit.fill(values),
+		Rollback: t.rollback.fill(values), Reset: t.reset.fill(values),
+	}
+}
+
+func (all splitStatements) fill(values *leasedValues) []string {
+	filled := make([]string, len(all))
+	for at, one := range all {
+		var text strings.Builder
+		text.Grow(one.bytes)
+		for place, value := range one.values {
+			text.WriteString(one.texts[place])
+			text.WriteString(values[value])
+		}
+		text.WriteString(one.texts[len(one.values)])
+		filled[at] = text.String()
+	}
+	return filled
+}

@@ -1,0 +1,248 @@
+package tests
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"gorm.io/gorm"
+
+	"handfast"
+	"handfast/handfastgorm"
+	"handfast/handfasttest"
+)
+
+type block = func(context.Context, *handfast.Tx) error
+
+// leasing is a client that notes its requests.
+type leasing struct {
+	*handfast.Client
+	node *handfasttest.Node
+
+	mu sync.Mutex
+	// The paths of those about transactions, and the bodies of reports.
+	paths, reports []string
+}
+
+func newLeasing(t *testing.T, at *handfasttest.Node) *leasing {
+	l := &leasing{node: at}
+	network := roundTripper(func(r *http.Request) (*http.Response, error) {
+		l.mu.Lock()
+		if strings.HasSuffix(r.URL.Path, ":report") {
+			l.reports = append(l.reports, string(must(io.ReadAll(must(r.GetBody())))))
+		} else if r.URL.Path != "/v1/session-leases" {
+			l.paths = append(l.paths, r.URL.Path)
+		}
+		l.mu.Unlock()
+		return http.DefaultTransport.RoundTrip(r)
+	})
+	l.Client = must(handfast.New(handfast.Config{URL: at.URL, Transport: network}))
+	t.Cleanup(l.Close)
+	return l
+}
+
+// decidingNode has the same databases as the common node, with may_decide.
+func decidingNode(t *testing.T) *handfasttest.Node {
+	return handfasttest.Start(t, handfasttest.Config{
+		Resources: map[string]string{"ledger": postgres.url, "stock": mysql.url},
+		Settings: map[string]string{
+			"cluster":                     "go" + strings.ToLower(rand.Text()[:6]),
+			"resources.ledger.may_decide": "true", "resources.stock.may_decide": "true",
+		},
+	})
+}
+
+// run repeats the block until it has begun under a lease, which a starved node may not give.
+func (l *leasing) run(
+	t *testing.T, ctx context.Context, resources []string, work block,
+) (handfast.Result, error) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+		l.paths = nil
+		isLeased := false
+		request := handfast.Request{Sessions: resources}
+		try := func(ctx context.Context, tx *handfast.Tx) error {
+			if isLeased = len(l.paths) == 0; isLeased {
+				return work(ctx, tx)
+			}
+			_, err := postgres.Join(ctx, tx, "ledger")
+			return errors.Join(err, errOwn)
+		}
+		if result, err := l.Transaction(ctx, request, try); isLeased {
+			return result, err
+		}
+	}
+	t.Fatal("no block has had a lease")
+	return handfast.Result{}, nil
+}
+
+func (l *leasing) expect(t *testing.T, s *server, gid, state string, balances ...int) {
+	t.Helper()
+	found, err := l.node.Settle(t.Context(), gid)
+	check(t, found == state, found, err)
+	check(t, slices.Equal(s.balances(gid), balances), s.balances(gid))
+	check(t, s.pool.Stats().InUse == 0, "a connection is out of the pool")
+}
+
+func insertInto(ctx context.Context, tx *handfast.Tx, s *server, name string, balance int) error {
+	db, err := s.JoinAs(ctx, tx, name, s.resource)
+	if err == nil {
+		_, err = db.ExecContext(ctx, insert(tx.GID(), balance))
+	}
+	return err
+}
+
+func TestLeasedBlocks(t *testing.T) {
+	deciding := decidingNode(t)
+	for name, at := range map[string]*handfasttest.Node{"node": node, "database": deciding} {
+		t.Run("the "+name+" decides", func(t *testing.T) {
+			onBoth(t, func(t *testing.T, s *server, _ string) {
+				testLeasedGorm(t, newLeasing(t, at), s)
+				testConnectionAfterLease(t, newLeasing(t, at), s)
+			})
+			testLeasedJoinsAtOnce(t, newLeasing(t, at))
+		})
+	}
+	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })
+	t.Run("a cancellation", func(t *testing.T) { testCancelledDecision(t, deciding) })
+	t.Run("a table lock", func(t *testing.T) { testLeasedTableLock(t, deciding) })
+}
+
+func testLeasedGorm(t *testing.T, l *leasing, s *server) {
+	orm := must(handfastgorm.New(s.gorm(&gorm.Config{})))
+	result := must(l.run(t, t.Context(), []string{s.resource},
+		func(ctx context.Context, tx *handfast.Tx) error {
+			db := must(orm.Join(ctx, tx, s.resource))
+			_ = db.Transaction(func(db *gorm.DB) error {
+				return errors.Join(db.Create(&Account{tx.GID() + "a", 1}).Error, errOwn)
+			})
+			return db.Create(&Account{tx.GID() + "b", 2}).Error
+		}))
+	var output any
+	check(t, result.Output(s.resource, &output) == nil && output == nil, output)
+	if l.node != node {
+		check(t, len(l.paths) == 0, l.paths)
+		l.Close()
+		number := fmt.Sprintf(`"%s":[%s]`, s.resource, result.GID[len(result.GID)-4:])
+		check(t, strings.Contains(strings.Join(l.reports, ""), number), l.reports)
+	}
+	l.expect(t, s, result.GID, "committed", 102)
+}
+
+func testConnectionAfterLease(t *testing.T, l *leasing, s *server) {
+	pool := must(sql.Open(s.driver, s.source))
+	defer pool.Close()
+	query := "SELECT current_setting('application_name') || current_setting('statement_timeout')"
+	if s == mysql {
+		query = "SELECT concat_ws(' ', @@wait_timeout, @@innodb_lock_wait_timeout, @@sql_mode)"
+	}
+	state := func() (found string) {
+		must(0, pool.QueryRow(query).Scan(&found))
+		return found
+	}
+	before, own := state(), handfast.SQL(pool)
+	for _, end := range []error{errOwn, nil} {
+		_, err := l.run(t, t.Context(), []string{s.resource},
+			func(ctx context.Context, tx *handfast.Tx) error {
+				must(must(own.Join(ctx, tx, s.resource)).Exec(insert(tx.GID(), 1)))
+				return end
+			})
+		check(t, errors.Is(err, end) && state() == before, err, before, state())
+	}
+}
+
+// More sessions than a leased block can have, so one of them opens it while others begin.
+func testLeasedJoinsAtOnce(t *testing.T, l *leasing) {
+	result, err := l.run(t, t.Context(), []string{"ledger", "stock"},
+		func(ctx context.Context, tx *handfast.Tx) error {
+			var joins sync.WaitGroup
+			for _, s := range []*server{postgres, mysql} {
+				joins.Go(func() { _ = insertInto(ctx, tx, s, s.resource, 0) })
+				for n := 1; n <= 5; n++ {
+					joins.Go(func() { _ = insertInto(ctx, tx, s, fmt.Sprint(s.resource, n), n) })
+				}
+			}
+			joins.Wait()
+			return nil
+		})
+	check(t, err == nil, err)
+	l.expect(t, postgres, result.GID, "committed", 0, 1, 2, 3, 4, 5)
+	l.expect(t, mysql, result.GID, "committed", 0, 1, 2, 3, 4, 5)
+}
+
+func testRefusedDecision(t *testing.T, at *handfasttest.Node) {
+	table, l := "once_"+rand.Text(), newLeasing(t, at)
+	must(postgres.pool.Exec("CREATE TABLE " + table + " (n int UNIQUE INITIALLY DEFERRED)"))
+	ledger, pool, _ := newPgx(t)
+	result, err := l.run(t, t.Context(), []string{"ledger", "stock"},
+		func(ctx context.Context, tx *handfast.Tx) error {
+			must(must(ledger.Join(ctx, tx, "ledger")).Exec(ctx,
+				"INSERT INTO "+table+" VALUES (1), (1)"))
+			return insertInto(ctx, tx, mysql, "stock", 1)
+		})
+	check(t, is[*handfast.AbortedError](err) && is[*pgconn.PgError](err), err)
+	check(t, pool.Stat().IdleConns() == 1, "the refusal has cost the connection")
+	l.expect(t, mysql, result.GID, "aborted")
+}
+
+// The decision waits for a rival's row when its caller cancels.
+func testCancelledDecision(t *testing.T, at *handfasttest.Node) {
+	table, l := "once_"+rand.Text(), newLeasing(t, at)
+	must(postgres.pool.Exec("CREATE TABLE " + table + " (n int UNIQUE INITIALLY DEFERRED)"))
+	rival := must(postgres.pool.Begin())
+	must(rival.Exec("INSERT INTO " + table + " VALUES (1)"))
+	ctx, cancel := context.WithCancel(t.Context())
+	var canceller sync.WaitGroup
+	result, err := l.run(t, ctx, []string{"ledger", "stock"},
+		func(inBlock context.Context, tx *handfast.Tx) error {
+			db := must(postgres.Join(inBlock, tx, "ledger"))
+			must(db.Exec("INSERT INTO " + table + " VALUES (1)"))
+			canceller.Go(func() {
+				const query = "SELECT count(*) FROM pg_stat_activity " +
+					"WHERE datname = current_database() AND wait_event = 'transactionid'"
+				for waiting := 0; waiting == 0 && ctx.Err() == nil; time.Sleep(time.Millisecond) {
+					must(0, postgres.pool.QueryRow(query).Scan(&waiting))
+				}
+				cancel()
+				must(0, rival.Rollback())
+			})
+			return insertInto(inBlock, tx, mysql, "stock", 1)
+		})
+	cancel()
+	canceller.Wait()
+	// Only a machine that stalls beyond the cancellation's grace gives another result than nil.
+	if is[*handfast.AbortedError](err) {
+		l.expect(t, mysql, result.GID, "aborted")
+	} else if is[*handfast.UnknownError](err) {
+		must(at.Settle(t.Context(), result.GID))
+	} else {
+		l.expect(t, mysql, result.GID, "committed", 1)
+	}
+	check(t, err == nil || strings.Contains(err.Error(), "cancel"), err)
+}
+
+func testLeasedTableLock(t *testing.T, at *handfasttest.Node) {
+	pool := must(sql.Open("pgx", postgres.url+"?default_transaction_isolation=serializable"))
+	defer pool.Close()
+	l := newLeasing(t, at)
+	result, err := l.run(t, t.Context(), []string{"ledger"},
+		func(ctx context.Context, tx *handfast.Tx) error {
+			db := must(handfast.SQL(pool).Join(ctx, tx, "ledger"))
+			must(postgres.pool.Exec(insert(tx.GID(), 1)))
+			must(db.Exec("LOCK TABLE account"))
+			_, err := db.Exec("UPDATE account SET balance = 2 WHERE id = $1", tx.GID()+"-1")
+			return err
+		})
+	check(t, err == nil, err)
+	l.expect(t, postgres, result.GID, "committed", 2)
+}
