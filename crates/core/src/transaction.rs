@@ -48,6 +48,7 @@
 //! * A transaction of one branch that can prove its outcome commits in one phase. `Delegated` is
 //!   forced first, so that after a crash the branch is asked for its outcome, and never run again.
 //! * A branch that its application prepares may be prepared as soon as it is added: see `session`.
+//! * A run under a leased name may be decided before the node hears of it: see `leased`.
 //! * Other services may add branches with a ticket: see `joins`.
 //! * After a collision with others (a deadlock, a lock wait) the run is rolled back, and the
 //!   transaction runs again under another run id, as long as nothing is recorded: see `again`.
@@ -70,6 +71,7 @@ mod evicted;
 mod item_calls;
 mod items;
 mod joins;
+mod leased;
 mod live;
 mod lost;
 mod lost_commit;
@@ -104,6 +106,7 @@ pub use evicted::Evicted;
 pub use item_calls::{Item, ItemCalls};
 pub use items::{ItemEnd, ItemIndex, ItemState, Items};
 pub use joins::CommitRequest;
+pub use leased::LeasedDecision;
 pub use live::{Activity, Lead, Live, Progress, Voter, Voting};
 pub use messages::{
     AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
@@ -143,6 +146,7 @@ impl Machine for Transaction {
         let mut step = Step { known: saved.known.as_ref(), live, out };
         match input {
             Input::Begin(begin) => step.begin(begin),
+            Input::Leased(brought) => step.leased_decision(*brought),
             Input::Voted { run, branch, vote, tried } => {
                 step.prepared(run, branch, vote, tried);
             }
@@ -243,7 +247,8 @@ impl Step<'_> {
     fn begin(&mut self, begin: Begin) {
         let before = self.known.map(|known| &known.fingerprint);
         let before = before.or(self.live.voting.as_ref().map(|voting| &voting.fingerprint));
-        if before.is_some() {
+        // The repeats of a leased run have its own id.
+        if before.is_some() && !begin.run.is_leased() {
             self.out.effect(Effect::Close { run: begin.run });
         }
         match before {

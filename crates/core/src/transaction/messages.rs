@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, ItemIndex, Response};
+use super::{Command, ItemIndex, LeasedDecision, Response};
 use crate::{
     id::{RequestId, RunId},
     plan::{Planned, Terms},
@@ -166,6 +166,8 @@ pub enum Input {
         /// How long the call took, in ms.
         took_ms: u64,
     },
+    /// The decision about a run under a leased name.
+    Leased(Box<LeasedDecision>),
 }
 
 /// A transaction to run.

@@ -17,9 +17,9 @@ use crate::plan::{Kind, Planned};
 
 impl Known {
     /// Whether a branch is a [session](crate::work::Work::session). The effects `Commit` and
-    /// `Abort` do not tell.
+    /// `Abort` do not tell. A leased run without a plan has only sessions.
     pub fn is_session(&self, branch: Index) -> bool {
-        self.plan.as_ref().is_some_and(|plan| plan.is_session(branch))
+        self.plan.as_ref().map_or_else(|| self.run.is_leased(), |plan| plan.is_session(branch))
     }
 }
 

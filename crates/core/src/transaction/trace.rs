@@ -97,6 +97,10 @@ impl Display for Input {
                 }
                 Ok(())
             }
+            Self::Leased(it) => {
+                let outcome = end(it.decision == Decision::Commit);
+                write!(f, "leased r{} {} {outcome}", it.request.0, it.case.run)
+            }
             Self::Voted { run, branch, vote, .. } => write!(f, "voted {run} #{branch} {vote}"),
             Self::Acked { run, branch, ack, .. } => write!(f, "acked {run} #{branch} {ack}"),
             Self::Answered { run, branch, reply, took_ms } => {
