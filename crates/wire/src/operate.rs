@@ -129,6 +129,13 @@ pub struct CommitTransaction {
     /// has applied it, so that the caller can read its writes. It does not wait for deliveries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ack: Option<crate::AckWhen>,
+    /// The sessions that the caller commits itself, with their `commit` statements. The request is
+    /// then answered as soon as it may, whatever `ack` says. The node commits what is left.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own_commits: Vec<String>,
+    /// For a leased gid that was not opened. All of its sessions must be prepared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leased: Option<Box<crate::LeasedWork>>,
 }
 
 /// The body of an `:abort`.
@@ -144,6 +151,9 @@ pub struct AbortTransaction {
     /// connection. Everybody who reads the outcome sees this in `reason.retryable`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retryable: bool,
+    /// For a leased gid that was not opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leased: Option<Box<crate::LeasedWork>>,
 }
 
 /// Declares how a branch ended.

@@ -1,5 +1,7 @@
 //! Branches that the application works on and prepares in its own database connection.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "openapi")]
@@ -57,4 +59,108 @@ pub struct Session {
     /// succeed too, the connection may return to its pool.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reset: Vec<String>,
+    /// If there are any, the application can keep the connection after `prepare`, name the branch
+    /// in `own_commits` of its `:commit`, and send these when that has succeeded. If they succeed
+    /// too, the connection may return to its pool.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commit: Vec<String>,
+}
+
+/// Asks for a lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TakeSessionLease {
+    /// The databases at which its transactions may have sessions: 1 to 26.
+    pub resources: Vec<String>,
+    /// The deadline of each of its transactions: 4,000 to 3,600,000. Default 60,000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
+}
+
+/// Names under which an application begins transactions with sessions, without a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct SessionLease {
+    /// The gid of a transaction is this, followed by its number.
+    pub gid_prefix: String,
+    /// The lowest number. Each number may be used once.
+    pub first_number: u16,
+    /// The highest number.
+    pub last_number: u16,
+    /// For how long, from now on, transactions may begin.
+    pub usable_ms: u64,
+    /// The deadline of each transaction, from its begin.
+    pub deadline_ms: u64,
+    /// Shows later requests to be those of the lease's holder.
+    pub secret: String,
+    /// By resource. A resource that is missing takes sessions only in open transactions.
+    pub sessions: BTreeMap<String, SessionTemplate>,
+}
+
+/// The statements of the sessions at one resource of a lease.
+///
+/// Replace `{{number}}` with the transaction's number, `{{first}}` with the `letter` of its first
+/// session, `{{index}}` with the count of its earlier sessions, and `{{deadline}}` with its
+/// deadline, in ms after the lease arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct SessionTemplate {
+    /// Stands for the resource in the statements.
+    pub letter: String,
+    /// The id and the statements.
+    pub session: Session,
+    /// If there are any, the resource has `may_decide`. A transaction's first session sends them
+    /// instead of `prepare` and `commit`, when the second, if any, has prepared. They commit the
+    /// transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decide: Vec<String>,
+}
+
+/// What an application has done under a leased gid, and the node does not know yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LeasedWork {
+    /// The lease's `secret`.
+    pub secret: String,
+    /// The value of `{{deadline}}`.
+    pub deadline: u64,
+    /// The sessions that have begun, in their order: at most 10.
+    #[serde(default)]
+    pub sessions: Vec<SessionBranch>,
+    /// Whether `decide` may have reached the first session's database. The node then asks that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_decide_sent: bool,
+}
+
+/// The body of an `:open`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OpenLeased {
+    /// As for a joinable transaction: random, and of at least 16 characters.
+    pub owner: String,
+    /// What has been done so far.
+    pub leased: LeasedWork,
+}
+
+/// The transactions that a database has decided, and whose callers were told so. If the database
+/// loses one before the node has read its mark, only this shows the loss.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ReportDecided {
+    /// The lease's `gid_prefix`.
+    pub gid_prefix: String,
+    /// The lease's `secret`.
+    pub secret: String,
+    /// Their numbers, by the resource that has decided them.
+    pub decided: BTreeMap<String, Vec<u16>>,
 }
