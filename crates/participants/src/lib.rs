@@ -12,6 +12,7 @@ mod fence;
 mod finding;
 pub mod http;
 mod keyed;
+pub mod leasing;
 mod marks;
 mod mysql;
 mod output;
@@ -163,6 +164,11 @@ pub trait Participant: Send + Sync {
     /// nothing that the application sends later can be.
     fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
         self.abort(branch, proof)
+    }
+
+    /// How it serves applications that commit their own sessions; `None` if it does not.
+    fn leasing(&self) -> Option<&dyn leasing::Leasing> {
+        None
     }
 
     /// Commits a prepared branch. `Ack::Finished` only with proof that it is committed.

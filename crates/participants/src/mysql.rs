@@ -197,11 +197,15 @@ impl Participant for Mysql {
     }
 
     fn session_vote(&self, branch: Branch, within: Duration) -> Pending<'_, Prepared> {
-        Box::pin(async move { self.vote_of_session(&branch.id, within).await })
+        Box::pin(async move { self.vote_of_session(&branch.id, within, false).await })
     }
 
     fn abort_session(&self, branch: BranchId, proof: Proof) -> Pending<'_, Ack> {
         Box::pin(async move { self.bar(&branch, &proof).await })
+    }
+
+    fn leasing(&self) -> Option<&dyn crate::leasing::Leasing> {
+        Some(self)
     }
 
     fn preparer(&self, branch: BranchId) -> Asked<'_, Preparer> {

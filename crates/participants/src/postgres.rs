@@ -190,6 +190,10 @@ impl Participant for Postgres {
         Box::pin(self.finish(async move |session: &Session| session.bar(&branch, &proof).await))
     }
 
+    fn leasing(&self) -> Option<&dyn crate::leasing::Leasing> {
+        Some(self)
+    }
+
     fn preparer(&self, branch: BranchId) -> Asked<'_, Preparer> {
         Box::pin(self.ask(async move |session: &Session| session.preparer(&branch).await))
     }

@@ -5,12 +5,9 @@
 //! no such transaction can begin. A gate's name is no branch id, so nobody takes it for a commit,
 //! and it begins like one, so it is removed with the marks.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
-use handfast_core::{
-    id::BranchId,
-    vote::{Ack, Cause, Refusal},
-};
+use handfast_core::vote::{Ack, Cause, Refusal};
 
 use crate::{
     Finding, Level, Prepared,
@@ -46,6 +43,8 @@ pub struct SessionSql {
     pub close: bool,
     /// If there are any, they can be sent after `prepare` instead of closing.
     pub reset: Vec<String>,
+    /// If there are any, the application can keep the connection, and commit with these.
+    pub commit: Vec<String>,
 }
 
 pub(crate) fn not_taken() -> Refusal {
@@ -74,7 +73,7 @@ pub enum Preparer {
 pub(crate) const GATE_END: &str = "_gate";
 
 /// The name of a branch's gate in the marker table.
-pub(crate) fn gate(branch: &BranchId) -> String {
+pub(crate) fn gate(branch: impl Display) -> String {
     format!("{branch}{GATE_END}")
 }
 

@@ -6,12 +6,13 @@
 //! transaction until the server restarts. So the application also inserts a row with the number of
 //! its connection, and nothing is sent while the server lists that.
 
+mod leasing;
 mod script;
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use handfast_core::{
-    id::BranchId,
+    id::{BranchId, check_name},
     vote::{Ack, Cause::Passing, Proof, Refusal, Vote},
 };
 use mysql_async::Row;
@@ -20,7 +21,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::script::Script;
 use super::{
-    Mysql, errors,
+    Mysql,
+    connect::{Identity, Server},
+    errors,
     finish::{End, HANDING_OVER, settle},
     marker::{Marker, batch, batch_at},
     proof::Origin,
@@ -41,6 +44,9 @@ use crate::{
 const CLOSING: Duration = Duration::from_secs(2);
 /// Wait between two looks at whether it has left.
 const CLOSING_PAUSE: Duration = Duration::from_millis(2);
+
+/// The server's clock, in ms since 1970.
+const CLOCK_MS: &str = "CAST(@@timestamp * 1000 AS UNSIGNED)";
 
 /// The session belongs to another user, whom ours may not kill.
 const KILL_DENIED: u16 = 1095;
@@ -71,6 +77,15 @@ impl Working {
     }
 }
 
+/// What the statements need to know about the server.
+struct ServerFacts {
+    server: Server,
+    identity: Arc<Identity>,
+    /// What [`script::place`] answers the node.
+    place: String,
+    clock_ms: u64,
+}
+
 /// What a transaction that has not ended has written to the marker table for a branch.
 struct Begun {
     /// By the server's clock, in seconds since 1970.
@@ -88,50 +103,58 @@ impl Mysql {
         within: Duration,
     ) -> Result<SessionSql, Refusal> {
         let within = within.min(SESSION_MAX);
-        let sql = async {
+        let ServerFacts { server, place, clock_ms, .. } = self.facts().await?;
+        let deadline_ms = (u128::from(clock_ms) + within.as_millis()).to_string();
+        let (id, gid) = (branch.id.to_string(), &*branch.gid);
+        let gid = check_name(gid).is_ok().then_some(gid);
+        self.working.add(&branch.id, within);
+        Ok(Script { id: &id, gid, marker: &self.marker, server, place: &place, deadline_ms }.sql())
+    }
+
+    async fn facts(&self) -> Result<ServerFacts, Refusal> {
+        let facts = async {
             let mut session = self.sessions.alive().await?;
             if session.reused && !session.takes_writes().await.unwrap_or(false) {
                 // A new connection may lead to the new primary.
                 drop(session);
                 session = self.sessions.alive().await?;
             }
-            let sql = self.script(&mut session, branch, within).await;
+            let (read, server) = (self.read_facts(&mut session).await, session.server);
+            let identity = Arc::clone(&session.identity);
             session.give_back();
-            sql.map_err(Fault::refusal)
+            let (place, clock_ms) = read.map_err(Fault::refusal)?;
+            Ok(ServerFacts { server, identity, place, clock_ms })
         };
-        let sql = in_time(self.finish_timeout, sql).await?;
-        self.working.add(&branch.id, within);
-        Ok(sql)
+        in_time(self.finish_timeout, facts).await
     }
 
-    async fn script(
-        &self,
-        session: &mut Session,
-        branch: &Branch,
-        within: Duration,
-    ) -> Result<SessionSql, Fault> {
+    async fn read_facts(&self, session: &mut Session) -> Result<(String, u64), Fault> {
         if !session.takes_writes().await? {
             return Err(Fault::Refused(refusal::read_only("read_only")));
         }
         self.look_at_server(session).await?;
         self.marker.note_use(session).await?;
-        let (server, within_ms) = (session.server, within.as_millis());
-        let look = format!(
-            "SELECT {}, CAST(@@timestamp * 1000 AS UNSIGNED) + {within_ms}",
-            script::place(server)
-        );
+        let look = format!("SELECT {}, {CLOCK_MS}", script::place(session.server));
         let sets = session.batch(&look).await?;
-        let place: String = xa::cell(&sets, 0).unwrap_or_default();
-        let deadline_ms = xa::cell(&sets, 1).unwrap_or_default();
-        Ok(Script { branch, marker: &self.marker, server, place: &place, deadline_ms }.sql())
+        let place = xa::cell(&sets, 0).unwrap_or_default();
+        Ok((place, xa::cell(&sets, 1).unwrap_or_default()))
     }
 
-    /// See [`crate::Participant::session_vote`].
-    pub(super) async fn vote_of_session(&self, branch: &BranchId, within: Duration) -> Prepared {
-        self.working.remove(branch);
+    /// See [`crate::Participant::session_vote`]. With `is_kept`, the application keeps its
+    /// connection to commit the branch.
+    pub(super) async fn vote_of_session(
+        &self,
+        branch: &BranchId,
+        within: Duration,
+        is_kept: bool,
+    ) -> Prepared {
+        if !is_kept {
+            self.working.remove(branch);
+        }
+        let closing = (!is_kept).then(|| CLOSING.min(within / 2));
         let vote = async {
             let mut session = self.sessions.alive().await?;
-            let vote = self.find_vote(&mut session, branch, CLOSING.min(within / 2)).await;
+            let vote = self.find_vote(&mut session, branch, closing).await;
             session.give_back();
             vote.map_err(|stopped| errors::refused(&stopped.error))
         };
@@ -143,14 +166,17 @@ impl Mysql {
         &self,
         session: &mut Session,
         branch: &BranchId,
-        closing: Duration,
+        closing: Option<Duration>,
     ) -> Result<Prepared, Stopped> {
         if !is_prepared(session, branch).await? {
             return Ok(nothing_prepared());
         }
         let begun = begun(session, &self.marker, branch).await?;
         let Some(begun) = begun.filter(|begun| begun.has_gate) else { return Ok(unmarked()) };
-        if let Some(connection) = begun.connection
+        // Under a lease, a connection has a row also where it is detached from its branch.
+        let is_detached = session.server.detaches && branch.run.is_leased();
+        if let Some((connection, closing)) = begun.connection.zip(closing)
+            && !is_detached
             && !has_left(session, connection, closing).await?
         {
             return Ok(not_prepared(
@@ -203,12 +229,20 @@ async fn bar(
     if ack != Ack::Finished || !session.takes_writes().await? {
         return Ok(ack);
     }
-    session.batch("SET innodb_lock_wait_timeout = 1").await?;
-    let insert = format!("INSERT IGNORE INTO {} (branch) VALUES ('{}')", marker.name, gate(branch));
-    match batch(session, &insert).await {
+    match insert_gate(session, marker, branch).await {
         Err(stopped) if errors::number(&stopped.error) != errors::NO_SUCH_TABLE => Err(stopped),
         _ => Ok(ack),
     }
+}
+
+async fn insert_gate(
+    session: &mut Session,
+    marker: &Marker,
+    branch: &BranchId,
+) -> Result<(), Stopped> {
+    session.batch("SET innodb_lock_wait_timeout = 1").await?;
+    let insert = format!("INSERT IGNORE INTO {} (branch) VALUES ('{}')", marker.name, gate(branch));
+    batch(session, &insert).await.map(drop)
 }
 
 /// See [`crate::Participant::preparer`]. The server does not tell who has prepared. A node writes

@@ -34,6 +34,8 @@ const AT_ONCE: usize = 1000;
 /// How long adding a column waits for those who use the table, in seconds: new branches wait
 /// behind it.
 const ALTER_WAIT_S: u32 = 1;
+/// Begins a value of the column `gid` that is none.
+pub(super) const NO_GID: char = '!';
 const GID: &str = "gid VARCHAR(64) CHARACTER SET ascii COLLATE ascii_bin NULL";
 
 /// The marker table of one resource.
@@ -359,7 +361,7 @@ impl Marker {
     ) -> Result<Vec<(BranchId, String)>, Stopped> {
         let (ours, since_s) = (self.is_ours(), since_ms / 1_000);
         let which = format!(
-            "at >= FROM_UNIXTIME({since_s}) AND {ours} AND gid IS NOT NULL \
+            "at >= FROM_UNIXTIME({since_s}) AND {ours} AND LEFT(gid, 1) <> '{NO_GID}' \
              ORDER BY at LIMIT {limit}"
         );
         self.with_gids(session, &which).await

@@ -31,7 +31,7 @@ pub(super) const DUPID: u16 = 1440;
 const NO_SUCH_THREAD: u16 = 1094;
 
 /// The XA id of a branch, as SQL. Its characters need no quoting.
-pub(super) fn xid(branch: &BranchId) -> String {
+pub(super) fn xid(branch: impl std::fmt::Display) -> String {
     format!("'{branch}','',{FORMAT}")
 }
 

@@ -1,6 +1,8 @@
 //! [Session branches](crate::session) in PostgreSQL: the node's side.
 
 mod checks;
+mod leased_script;
+mod leasing;
 mod procedures;
 mod script;
 mod votes;
@@ -34,7 +36,7 @@ use crate::{
 };
 
 /// Follows the id in the `application_name` of a session's block. A node ends the blocks of its
-/// predecessors by their names, and must leave these alone.
+/// predecessors by their names, and must leave these alone. Under a lease, the deadline follows.
 pub(super) const NAME_END: &str = " session";
 
 /// Most time that an abort waits for the application's transaction to go, in ms.
@@ -169,43 +171,56 @@ impl Session {
             let text = |at| row.get(at).unwrap_or_default();
             let (owner, prepared_s) = (text(0).into(), text(3).into());
             let [is_our_role, can_finish, is_session] = [1, 2, 4].map(|at| text(at) == "t");
+            let is_session = is_session || branch.run.is_leased();
             Found { owner, is_our_role, can_finish, prepared_s, is_session }
         }))
     }
 
     /// See [`crate::Participant::abort_session`].
     pub(super) async fn bar(&self, branch: &BranchId, proof: &Proof) -> Result<Ack, Fault> {
-        // The rights are asked first, to keep errors out of the server's log.
-        let end = format!(
-            "SELECT CASE WHEN pg_has_role(usesysid, 'USAGE') \
-             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END \
-             FROM pg_stat_activity WHERE application_name = '{branch}{NAME_END}'"
-        );
-        match self.client().simple_query(&end).await.map_err(Fault::from) {
-            Ok(ended) if rows(&ended).any(|row| row.get(0).is_none()) => return Ok(HELD),
-            // The application is a superuser.
-            Err(fault) if fault.state() == "42501" => return Ok(HELD),
-            ended => drop(ended?),
+        if !self.end_connection(branch).await? {
+            return Ok(HELD);
         }
         let was_prepared = self.end_as_owner("ROLLBACK", branch).await?;
         // Without a table or writes, no application can leave its mark either.
         if let Ok(table) = &self.table
             && self.takes_writes().await?
+            && !self.insert_gate(table, branch).await?
         {
-            let bar = format!(
-                "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; \
-                 SET LOCAL lock_timeout = {BAR_WAIT_MS}; \
-                 INSERT INTO {table} (branch, gid) VALUES ('{}', '') ON CONFLICT DO NOTHING",
-                gate(branch)
-            );
-            match self.client().batch_execute(&bar).await.map_err(|error| self.unmarked(error)) {
-                Err(fault) if fault.is(refusal::LOCK_TIMEOUT) => return Ok(HELD),
-                barred => barred?,
-            }
+            return Ok(HELD);
         }
         match was_prepared {
             true => Ok(Ack::Finished),
             false => self.rolled_back(branch, proof).await,
+        }
+    }
+
+    /// Ends the application's connection that works on the branch; false if it may not.
+    async fn end_connection(&self, branch: &BranchId) -> Result<bool, Fault> {
+        // The rights are asked first, to keep errors out of the server's log.
+        let end = format!(
+            "SELECT CASE WHEN pg_has_role(usesysid, 'USAGE') \
+             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END \
+             FROM pg_stat_activity WHERE starts_with(application_name, '{branch}{NAME_END}')"
+        );
+        match self.client().simple_query(&end).await.map_err(Fault::from) {
+            // The application is a superuser.
+            Err(fault) if fault.state() == "42501" => Ok(false),
+            ended => Ok(rows(&ended?).all(|row| row.get(0).is_some())),
+        }
+    }
+
+    /// False while the application's transaction holds the gate.
+    async fn insert_gate(&self, table: &str, branch: &BranchId) -> Result<bool, Fault> {
+        let bar = format!(
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; \
+             SET LOCAL lock_timeout = {BAR_WAIT_MS}; \
+             INSERT INTO {table} (branch, gid) VALUES ('{}', '') ON CONFLICT DO NOTHING",
+            gate(branch)
+        );
+        match self.client().batch_execute(&bar).await.map_err(|error| self.unmarked(error)) {
+            Err(fault) if fault.is(refusal::LOCK_TIMEOUT) => Ok(false),
+            barred => barred.map(|()| true),
         }
     }
 }
@@ -217,7 +232,8 @@ struct Found {
     can_finish: bool,
     /// When it was prepared, in seconds since 1970.
     prepared_s: String,
-    /// Whether it has the lock that `begin` takes in one statement with the mark.
+    /// Whether it has the lock that `begin` takes in one statement with the mark. The statements of
+    /// a lease take none: their `prepare` fails unless their `begin` has run.
     is_session: bool,
 }
 

@@ -239,7 +239,7 @@ impl Session {
     }
 
     /// Whether this is our marker table, as far as a proof tells.
-    fn uses(&self, table: Option<&str>) -> bool {
+    pub(super) fn uses(&self, table: Option<&str>) -> bool {
         table.is_none_or(|table| self.table.as_deref() == Ok(table))
     }
 

@@ -111,6 +111,8 @@ pub(super) struct Session {
     pub(super) role_query: Statement,
     /// The query for the votes of session branches, once it was needed.
     pub(super) vote_query: OnceCell<Statement>,
+    /// The query for the marks of sessions that their applications commit, once it was needed.
+    pub(super) commit_query: OnceCell<Statement>,
     /// What it last read for the statements of a session branch.
     pub(super) facts: Mutex<Option<ServerFacts>>,
     pub(super) procedures: OnceLock<Procedures>,
@@ -214,6 +216,7 @@ impl Session {
         let session = Self {
             role_query,
             vote_query: OnceCell::new(),
+            commit_query: OnceCell::new(),
             facts: Mutex::default(),
             procedures: OnceLock::new(),
             is_read_only: role.is_read_only,

@@ -79,7 +79,8 @@ impl Session {
 
 fn party(pid: &str, name: &str) -> Party {
     let session = || Party::Session(pid.parse().unwrap_or_default());
-    BranchId::parse(name.strip_suffix(NAME_END).unwrap_or(name)).map_or_else(session, Party::Branch)
+    let id = name.split_once(NAME_END).map_or(name, |(id, _)| id);
+    BranchId::parse(id).map_or_else(session, Party::Branch)
 }
 
 /// Whether two locks on one thing exclude each other.

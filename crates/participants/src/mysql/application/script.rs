@@ -1,13 +1,14 @@
 //! The statements that an application sends. They hold nothing that a driver could read as a
 //! parameter.
 
-use handfast_core::id::{BranchId, check_name};
+use std::fmt::Display;
 
 use crate::{
-    Branch, SessionSql,
+    SessionSql,
+    leasing::{DEADLINE, SECOND, WITH},
     mysql::{
         connect::Server,
-        marker::{Form, Marker},
+        marker::{Form, Marker, NO_GID},
         xa,
     },
     session::{ELSEWHERE, LATE, TAKEN, gate},
@@ -15,24 +16,63 @@ use crate::{
 
 const ATTACHED: &str = "Handfast: close this connection; xa_detach_on_prepare is off";
 
-/// What the statements of one branch are made of.
+/// Stands between the id of a branch and the number of its connection, in the name of a row.
+pub(super) const BY: &str = "_by_";
+
+/// What the statements of one branch, or of all branches of a lease, are made of.
 pub(super) struct Script<'a> {
-    pub(super) branch: &'a Branch,
+    pub(super) id: &'a str,
+    /// `None` if it cannot stand in a mark.
+    pub(super) gid: Option<&'a str>,
     pub(super) marker: &'a Marker,
     pub(super) server: Server,
     /// What [`place`] answers the node.
     pub(super) place: &'a str,
-    /// By the server's clock, since 1970.
-    pub(super) deadline_ms: u64,
+    /// An expression: by the server's clock, since 1970.
+    pub(super) deadline_ms: String,
 }
 
 impl Script<'_> {
     pub(super) fn sql(&self) -> SessionSql {
-        let (id, left_s) = (&self.branch.id, self.left_s());
-        let (xid, late) = (xa::xid(id), format!("WHEN {left_s} <= 0 THEN '{LATE}'"));
-        let (place, expected) = (place(self.server), self.place);
+        let (id, restore) = (self.id, self.restore());
+        let connection = (!self.server.detaches).then_some("NULL");
+        let begin = self.begin(&self.left_s(), connection);
+        let (mut prepare, mut reset, mut commit) = (self.prepare(), Vec::new(), Vec::new());
+        if self.server.detaches {
+            prepare.push(format!("DO IF(@@xa_detach_on_prepare, RELEASE_LOCK('{id}'), 0)"));
+            reset.push(format!("{}, {restore}", refuse_attached()));
+        } else {
+            commit = self.at_once("", self.commit());
+        }
+        let rollback = self.rollback();
+        SessionSql { database: "mysql", begin, prepare, rollback, close: true, reset, commit }
+    }
+
+    /// The statements of a leased branch, and those that decide if there is a row to `lock`.
+    pub(super) fn leased_sql(&self, lock: Option<&str>) -> (SessionSql, Vec<String>) {
+        let (left_s, deadline) = (self.left_s(), format!("'{NO_GID}{DEADLINE}'"));
+        let begin = match self.server.mariadb {
+            true => self.at_once(
+                &format!("DECLARE left_s DOUBLE DEFAULT {left_s}; "),
+                self.begin("left_s", Some(&deadline)),
+            ),
+            false => self.begin(&left_s, Some(&deadline)),
+        };
+        let [prepare, commit, rollback] =
+            [self.prepare(), self.commit(), self.rollback()].map(|all| self.at_once("", all));
+        let decide = lock.map(|lock| self.at_once("", self.decide(lock)));
+        let reset = [vec![refuse_attached()], self.leave()].concat();
+        let reset = if self.server.detaches { reset } else { Vec::new() };
+        let sql =
+            SessionSql { database: "mysql", begin, prepare, rollback, close: true, reset, commit };
+        (sql, decide.unwrap_or_default())
+    }
+
+    /// `connection` is the `gid` of the row that names the connection, if there is to be one.
+    fn begin(&self, left_s: &str, connection: Option<&str>) -> Vec<String> {
+        let (id, place, expected) = (self.id, place(self.server), self.place);
         let check = refuse(&format!(
-            "WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' {late} \
+            "WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' WHEN {left_s} <= 0 THEN '{LATE}' \
              WHEN COALESCE(GET_LOCK('{id}', 0), 0) = 0 THEN '{TAKEN}'"
         ));
         let save = self.each_timeout(|name, _| format!("@handfast_{name} = @@SESSION.{name}"));
@@ -42,43 +82,68 @@ impl Script<'_> {
             format!("{now} = CAST(IF({now} > 0, CEIL(LEAST({now}, {left})), {left}) AS UNSIGNED)")
         });
         // A `SET` changes nothing unless all of its values are taken.
-        let begin =
-            vec![format!("{check}, {save}, {shorten}"), format!("XA START {xid}"), self.insert()];
-        let restore = self.each_timeout(|name, _| format!("@@SESSION.{name} = @handfast_{name}"));
-        let mut prepare = vec![refuse(&late), format!("XA END {xid}"), format!("XA PREPARE {xid}")];
-        let mut reset = Vec::new();
-        if self.server.detaches {
-            prepare.push(format!("DO IF(@@xa_detach_on_prepare, RELEASE_LOCK('{id}'), 0)"));
-            // The application's connection may have another setting than the node's.
-            let check = refuse(&format!("WHEN NOT @@xa_detach_on_prepare THEN '{ATTACHED}'"));
-            reset.push(format!("{check}, {restore}"));
+        let set = format!("{check}, {save}, {shorten}");
+        vec![set, format!("XA START {}", xa::xid(id)), self.insert(connection)]
+    }
+
+    fn prepare(&self) -> Vec<String> {
+        let xid = xa::xid(self.id);
+        vec![self.refuse_late(), format!("XA END {xid}"), format!("XA PREPARE {xid}")]
+    }
+
+    fn commit(&self) -> Vec<String> {
+        [vec![format!("XA COMMIT {}", xa::xid(self.id))], self.leave()].concat()
+    }
+
+    fn rollback(&self) -> Vec<String> {
+        let xid = xa::xid(self.id);
+        [vec![format!("XA END {xid}"), format!("XA ROLLBACK {xid}")], self.leave()].concat()
+    }
+
+    /// The insert of a row that is there takes a shared lock on it, and needs no other right. The
+    /// commit comes last, so that no error follows it.
+    fn decide(&self, lock: &str) -> Vec<String> {
+        let (id, table, xid) = (self.id, &self.marker.table, xa::xid(self.id));
+        let rows = format!(
+            "INSERT IGNORE INTO `{table}` (branch) VALUES ('{lock}'), \
+             (IF('{SECOND}' = '', '{lock}', '{id}{WITH}{SECOND}'))"
+        );
+        let commit = vec![format!("XA END {xid}"), format!("XA COMMIT {xid} ONE PHASE")];
+        [vec![rows, self.refuse_late()], self.leave(), commit].concat()
+    }
+
+    /// Leaves the connection as it was found.
+    fn leave(&self) -> Vec<String> {
+        vec![format!("DO RELEASE_LOCK('{}')", self.id), format!("SET {}", self.restore())]
+    }
+
+    fn restore(&self) -> String {
+        self.each_timeout(|name, _| format!("@@SESSION.{name} = @handfast_{name}"))
+    }
+
+    fn refuse_late(&self) -> String {
+        refuse(&format!("WHEN {} <= 0 THEN '{LATE}'", self.left_s()))
+    }
+
+    /// One statement for all, where the server has that: drivers send no lists by default.
+    fn at_once(&self, declarations: &str, statements: Vec<String>) -> Vec<String> {
+        match self.server.mariadb {
+            true => vec![format!("BEGIN NOT ATOMIC {declarations}{}; END", statements.join("; "))],
+            false => statements,
         }
-        let rollback = vec![
-            format!("XA END {xid}"),
-            format!("XA ROLLBACK {xid}"),
-            format!("DO RELEASE_LOCK('{id}')"),
-            format!("SET {restore}"),
-        ];
-        SessionSql { database: "mysql", begin, prepare, rollback, close: true, reset }
     }
 
     /// The table is in the connection's database, which is checked before.
-    fn insert(&self) -> String {
-        let Branch { id, gid } = self.branch;
-        let is_named = self.marker.form() == Form::Gid && check_name(gid).is_ok();
-        let (columns, gid, none) = match is_named {
-            true => {
-                let gid = gid.replace(':', "', CHAR(58 USING ascii), '");
-                ("branch, gid", format!(", CONCAT('{gid}')"), ", NULL")
-            }
-            false => ("branch", String::new(), ""),
-        };
-        let (table, gate) = (&self.marker.table, gate(id));
-        let mut rows = format!("('{gate}'{none}), ('{id}'{gid})");
-        if !self.server.detaches {
-            rows += &format!(", (CONCAT('{}', CONNECTION_ID()){none})", by(id));
+    fn insert(&self, connection: Option<&str>) -> String {
+        let gid = self.gid.filter(|_| self.marker.form() == Form::Gid);
+        let with_gid = |value: &str| gid.map(|_| format!(", {value}")).unwrap_or_default();
+        let own = gid.unwrap_or_default().replace(':', "', CHAR(58 USING ascii), '");
+        let (id, table, own) = (self.id, &self.marker.table, with_gid(&format!("CONCAT('{own}')")));
+        let mut rows = format!("('{}'{}), ('{id}'{own})", gate(id), with_gid("NULL"));
+        if let Some(value) = connection {
+            rows += &format!(", (CONCAT('{}', CONNECTION_ID()){})", by(id), with_gid(value));
         }
-        format!("INSERT INTO `{table}` ({columns}) VALUES {rows}")
+        format!("INSERT INTO `{table}` (branch{}) VALUES {rows}", with_gid("gid"))
     }
 
     /// An assignment for each setting that ends the work by the deadline, made from
@@ -106,8 +171,13 @@ pub(super) fn place(server: Server) -> String {
 }
 
 /// The name of the row that tells the application's connection, up to its number.
-pub(super) fn by(branch: &BranchId) -> String {
-    format!("{branch}_by_")
+pub(super) fn by(branch: impl Display) -> String {
+    format!("{branch}{BY}")
+}
+
+/// The application's connection may have another setting than the node's.
+fn refuse_attached() -> String {
+    refuse(&format!("WHEN NOT @@xa_detach_on_prepare THEN '{ATTACHED}'"))
 }
 
 /// A statement that fails with the text of the first case that holds. MySQL can raise no error

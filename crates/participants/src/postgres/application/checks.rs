@@ -95,7 +95,7 @@ impl Checks<'_> {
 }
 
 /// Expressions that end the work when `rest` has passed. Shorter timeouts of the application stay.
-fn timeouts() -> String {
+pub(super) fn timeouts() -> String {
     let current = |name| format!("CAST(current_setting('{name}', true) AS interval)");
     let set = |name, to| format!("set_config('{name}', concat({to}, 's'), true)");
     let shorten = |name| {

@@ -4,7 +4,10 @@
 //! rights of their caller, and so give nobody a right. Their names end with a hash of their text,
 //! so that nodes of different versions and settings can share a database.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use handfast_core::id::BranchId;
 use parking_lot::Mutex;
@@ -20,15 +23,15 @@ use crate::{
 };
 
 /// The last parameter of `begin`. A database that lacks the procedure repeats it in its error.
-const DATABASE_PARAMETER: &str =
+pub(super) const DATABASE_PARAMETER: &str =
     "\"Handfast: this connection leads to another server or database\"";
 
 /// The least time between two tries to make them: each failure is an error in the server's log.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
-/// When a resource last tried to make the procedures.
+/// When a resource last tried to make procedures, by the name of the first.
 #[derive(Default)]
-pub(in crate::postgres) struct LastTry(Mutex<Option<Instant>>);
+pub(in crate::postgres) struct LastTry(Mutex<HashMap<String, Instant>>);
 
 /// The procedures for one marker table and one `session_role`.
 pub(in crate::postgres) struct Procedures {
@@ -37,6 +40,8 @@ pub(in crate::postgres) struct Procedures {
     begin: Procedure,
     end: Procedure,
 }
+
+type Definition = (&'static [&'static str], String);
 
 struct Procedure {
     /// With the schema.
@@ -66,18 +71,24 @@ impl Procedures {
             checks.application_name,
             quoted(NO_COMMIT)
         );
+        let of_begin = &["id", "gid", "deadline", "started", "node", DATABASE_PARAMETER];
+        Self::of(table, (of_begin, checks.begin(&mark)), (&["id", "deadline"], checks.end()))
+    }
+
+    /// Each is given by its parameters and its body.
+    pub(super) fn of(table: &str, begin: Definition, end: Definition) -> Self {
         let schema = table.rsplit_once('.').map_or("public", |(schema, _)| schema);
-        let procedure = |verb: &str, parameters, body: String| {
+        let procedure = |verb: &str, (parameters, body): Definition| {
             let hash = Sha256::digest(format!("{table}{body}"));
             let hash: String = hash[..6].iter().map(|byte| format!("{byte:02x}")).collect();
             Procedure { name: format!("{schema}.handfast_{verb}_{hash}"), parameters, body }
         };
-        let of_begin = &["id", "gid", "deadline", "started", "node", DATABASE_PARAMETER];
-        Self {
-            schema: schema.into(),
-            begin: procedure("begin", of_begin, checks.begin(&mark)),
-            end: procedure("end", &["id", "deadline"], checks.end()),
-        }
+        Self { schema: schema.into(), begin: procedure("begin", begin), end: procedure("end", end) }
+    }
+
+    /// Their names, with the schema.
+    pub(super) fn names(&self) -> [&str; 2] {
+        [&self.begin.name, &self.end.name]
     }
 
     /// `gid` is an expression. The last three say where the node is: the start of its server, the
@@ -128,10 +139,10 @@ impl Procedures {
     pub(super) async fn make(&self, session: &Session) -> Result<bool, Fault> {
         {
             let mut last = session.shared.procedures_tried.0.lock();
-            if last.is_some_and(|last| last.elapsed() < TRY_AGAIN_AFTER) {
+            if last.get(&self.begin.name).is_some_and(|last| last.elapsed() < TRY_AGAIN_AFTER) {
                 return Ok(false);
             }
-            *last = Some(Instant::now());
+            last.insert(self.begin.name.clone(), Instant::now());
         }
         let [begin, end] = [&self.begin, &self.end].map(Procedure::definition);
         note(session.client(), &format!("{begin}; {end}")).await

@@ -29,18 +29,18 @@ const OFF: &str = "prepared transactions are off; set max_prepared_transactions 
 pub(in crate::postgres) struct ServerFacts {
     pub(super) read_at: Instant,
     /// The server's clock at that time, in ms since 1970.
-    clock_ms: u128,
+    pub(super) clock_ms: u128,
     /// When the server was started, without the colons that drivers take for parameters.
-    started: String,
+    pub(super) started: String,
     /// What [`DATABASE`] answers the node.
-    database: String,
+    pub(super) database: String,
     /// The oid of the node's user.
-    node: String,
+    pub(super) node: String,
     /// The value of [`MAY_SET`].
     may_set: String,
     has_transaction_timeout: bool,
     /// Whether the database has the procedures.
-    has_procedures: bool,
+    pub(super) has_procedures: bool,
 }
 
 impl ServerFacts {
@@ -96,7 +96,7 @@ impl Script<'_> {
         let Self { branch: Branch { id, gid }, procedures, server, .. } = self;
         let ms = server.clock_ms + (server.read_at.elapsed() + self.within).as_millis();
         let deadline_s = format!("{}.{:03}", ms / 1000, ms % 1000);
-        let gid = format!("'{}'", gid.replace(['\'', '\\'], "").replace(':', "' || chr(58) || '"));
+        let gid = gid_expression(gid);
         let ServerFacts { started, database, node, .. } = server;
         let (begin, end) = if server.has_procedures {
             let place = [started, node, database];
@@ -157,6 +157,11 @@ impl Script<'_> {
         all.push(timeouts.iter().fold(rest, set) + " IS NOT NULL");
         all.join(" AND ")
     }
+}
+
+/// A gid without the colons that drivers take for parameters.
+pub(super) fn gid_expression(gid: &str) -> String {
+    format!("'{}'", gid.replace(['\'', '\\'], "").replace(':', "' || chr(58) || '"))
 }
 
 /// The statement that runs a block of PL/pgSQL.

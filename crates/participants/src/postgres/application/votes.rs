@@ -72,7 +72,8 @@ impl Session {
         let query = self.vote_query.get_or_try_init(prepare).await?;
         let (mut proofs, mut is_synchronous) = (HashMap::new(), false);
         for row in self.client().query(query, &[&names]).await? {
-            let lacks_mark: bool = row.try_get(3)?;
+            let is_leased = BranchId::parse(row.try_get(0)?).is_some_and(|it| it.run.is_leased());
+            let lacks_mark = row.try_get(3)? && !is_leased;
             if !lacks_mark && self.table.is_ok() {
                 self.shared.preparers.lock().note(row.try_get(2)?);
                 proofs.insert(row.try_get(0)?, self.session_proof(row.try_get(1)?));
