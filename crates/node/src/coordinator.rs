@@ -1,7 +1,7 @@
 //! The coordinator of a node: runs transactions, and recovers them.
 //!
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
-//! that wait, the calls that run, and the last known state of the resources. It has ten parts, each
+//! that wait, the calls that run, and the last known state of the resources. It has eleven parts, each
 //! of which imports only those below it: see `ARCHITECTURE.md`. The handles here have no logic.
 
 mod api;
@@ -9,6 +9,7 @@ mod execution;
 mod for_features;
 mod incoming_calls;
 mod isolation;
+mod leases;
 mod lifecycle;
 mod model;
 mod recovery;

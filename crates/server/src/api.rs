@@ -26,6 +26,7 @@ mod resources;
 mod sagas;
 mod schemas;
 mod search;
+mod session_leases;
 pub(crate) mod sign_on;
 mod snapshots;
 mod subjects;
@@ -77,6 +78,7 @@ macro_rules! features {
 
 const ALL: &[Feature] = &features![
     transactions,
+    session_leases,
     cuts,
     sagas,
     workers,

@@ -2,6 +2,7 @@
 
 pub mod application;
 mod conflicts;
+mod leases;
 mod opening;
 mod refusals;
 mod strays;

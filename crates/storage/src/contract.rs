@@ -213,6 +213,8 @@ impl Collection {
     pub const RETENTION_CLOCK: &str = "retention-clock";
     /// The document with what subscriptions know and their brokers do not. Changes are synced.
     pub const SUBSCRIPTIONS: &str = "subscriptions";
+    /// The document with the leases of names for sessions. Changes are synced.
+    pub const SESSION_LEASES: &str = "session-leases";
     /// The document with the record of the last [restore](crate::Restored).
     pub const RESTORED: &str = "restored";
     /// The document with the last loss after which an operator let the node resume.

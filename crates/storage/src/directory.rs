@@ -54,6 +54,7 @@ pub(crate) const STATE_FILES: &[(&str, &str)] = &[
     (Collection::RESTORED, RESTORED),
     (Collection::RESUMED, "resumed.json"),
     (Collection::RETENTION_CLOCK, "events/retention/clock"),
+    (Collection::SESSION_LEASES, "session-leases.json"),
     (Collection::SUBSCRIPTIONS, "subscriptions.json"),
 ];
 

@@ -90,7 +90,9 @@ impl Files {
         let is_durable = match self.layout {
             Layout::Durable { .. } => true,
             Layout::Spread => false,
-            Layout::Fixed(_) => name == Collection::SUBSCRIPTIONS,
+            Layout::Fixed(_) => {
+                [Collection::SESSION_LEASES, Collection::SUBSCRIPTIONS].contains(&name)
+            }
         };
         change(&path, is_durable).map_err(fault("write", &path))
     }

@@ -24,12 +24,13 @@ const LAYERS: [&str; 12] = [
 ];
 
 /// From the bottom up. Everything else in the coordinator is a handle, and above all of them.
-const PARTS: [&str; 10] = [
+const PARTS: [&str; 11] = [
     "model",
     "role",
     "telemetry",
     "runs",
     "resources",
+    "leases",
     "isolation",
     "execution",
     "recovery",

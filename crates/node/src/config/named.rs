@@ -50,6 +50,8 @@ pub struct Resource {
     pub lock_timeout_ms: u64,
     /// For databases: the table for the marks of branches.
     pub marker_table: String,
+    /// For databases: whether its commit may be the decision of a transaction with sessions.
+    pub may_decide: bool,
     /// For services: the time limit for a call.
     pub call_timeout_ms: u64,
     /// For services: the headers that are sent with every call.
@@ -152,6 +154,7 @@ impl Resource {
             statement_timeout_ms: from.number(&key("statement_timeout_ms")),
             lock_timeout_ms: from.number(&key("lock_timeout_ms")),
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
+            may_decide: from.switch(&key("may_decide")),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
             signing_secret: secrets::read(
@@ -168,6 +171,9 @@ impl Resource {
             },
             url: Hidden::new(url),
         };
+        if resource.may_decide && !matches!(resource.speaks, BranchContent::Sql(_)) {
+            from.fault(&key("may_decide"), "only PostgreSQL, MariaDB and MySQL have this setting");
+        }
         if resource.is_broker() {
             brokers::check(from, &resource);
         }

@@ -8,6 +8,7 @@ mod cuts;
 mod dry_run;
 pub(super) mod joins;
 mod known;
+mod leases;
 mod lists;
 pub(super) mod replies;
 mod reschedule;
@@ -40,6 +41,7 @@ pub(crate) use self::{
 use super::{
     execution::Execution,
     isolation::Isolation,
+    leases::Leases,
     model::{Rejected, trace_id, view},
     recovery::Recovery,
     resources::Resources,
@@ -54,6 +56,7 @@ pub(crate) struct Api {
     telemetry: Arc<Telemetry>,
     runs: Arc<Runs>,
     resources: Arc<Resources>,
+    leases: Arc<Leases>,
     isolation: Arc<Isolation>,
     execution: Arc<Execution>,
     recovery: Arc<Recovery>,
@@ -72,6 +75,7 @@ impl Api {
             telemetry: Arc::clone(runs.telemetry()),
             runs: Arc::clone(runs),
             resources: Arc::clone(resources),
+            leases: Arc::clone(isolation.leases()),
             isolation: Arc::clone(isolation),
             execution: Arc::clone(execution),
             recovery: Arc::clone(recovery),

@@ -25,9 +25,9 @@ use std::{
 
 use handfast_core::{
     id::RunId,
-    transaction::{Input, Transaction},
+    transaction::{Effect, Input, Timer, Transaction},
 };
-use handfast_runtime::Refused;
+use handfast_runtime::{Effects, Refused};
 
 pub(crate) use self::{
     branches::within,
@@ -129,6 +129,22 @@ impl Execution {
         self.effects_allowed.get_or_init(|| ());
     }
 
+    /// Adds the leased runs that begin with these effects. No request could do that: a repeated
+    /// one has the same run id, and its run may have ended.
+    fn adopt_leased(&self, effects: &Effects<Transaction>) {
+        for (gid, effect) in effects {
+            if let Effect::Commit { run, .. }
+            | Effect::Abort { run, .. }
+            | Effect::ArmAt { timer: Timer::Deadline(run), .. }
+            | Effect::Close { run } = effect
+                && run.is_leased()
+                && self.runs.table().adopt(*run, gid)
+            {
+                self.telemetry.metrics().begun();
+            }
+        }
+    }
+
     /// Forgets a run that has ended, or never began.
     pub(crate) fn forget(&self, run: RunId) -> Option<OpenRun> {
         let open = self.runs.table().remove(run);
@@ -152,6 +168,7 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
                 execution.forget(begin.run);
                 begin.request
             }
+            Input::Leased(brought) => brought.request,
             Input::Command { request, .. }
             | Input::Add { request, .. }
             | Input::AddWith { request, .. }

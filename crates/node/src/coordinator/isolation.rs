@@ -31,6 +31,7 @@ pub(crate) use self::{
     },
 };
 use super::{
+    leases::Leases,
     model::Growing,
     resources::{Resource, ResourceTable, Resources},
     role::Role,
@@ -45,6 +46,7 @@ pub(crate) struct Isolation {
     telemetry: Arc<Telemetry>,
     runs: Arc<Runs>,
     resources: Arc<Resources>,
+    leases: Arc<Leases>,
     admission: Admission,
     deadlocks: Deadlocks,
     sessions: SessionWatches,
@@ -60,7 +62,7 @@ pub(crate) struct Isolation {
 impl Isolation {
     /// `other_nodes` are those whose transactions can meet this node's at the resources.
     pub(crate) fn new(
-        resources: &Arc<Resources>,
+        (resources, leases): (&Arc<Resources>, &Arc<Leases>),
         (locks, steps): (NamedLocks, Arc<RunningSteps>),
         other_nodes: Option<&Members>,
     ) -> Self {
@@ -70,6 +72,7 @@ impl Isolation {
             telemetry: Arc::clone(runs.telemetry()),
             runs: Arc::clone(runs),
             resources: Arc::clone(resources),
+            leases: Arc::clone(leases),
             admission: Admission::default(),
             deadlocks: Deadlocks::new(other_nodes.cloned()),
             sessions: SessionWatches::default(),
@@ -106,6 +109,10 @@ impl Isolation {
     pub(crate) fn closed(&self, run: RunId) {
         self.admission.closed(run);
         self.sessions.end(run);
+    }
+
+    pub(crate) fn leases(&self) -> &Arc<Leases> {
+        &self.leases
     }
 
     pub(crate) fn admission(&self) -> &Admission {

@@ -29,7 +29,10 @@ pub(crate) use self::{
     },
     records::{first_run_id, known_from, marked_run, parse_run, replay},
     replies::{SERVICE_REFUSED, fault, refusal, reply_input, unasked, unfilled},
-    requests::{Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input},
+    requests::{
+        Begin, Present, Rejected, WantedLocks, bad_query, check_outcome, command_input,
+        reason_and_caller,
+    },
     responses::{Received, rules_of as response_rules},
     trace_id::is_made_for,
 };

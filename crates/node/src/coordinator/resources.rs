@@ -2,6 +2,7 @@
 
 pub(super) mod brokers;
 mod event_store;
+mod own_commits;
 mod pace;
 mod resource;
 pub(super) mod worker_findings;
@@ -38,6 +39,7 @@ pub(crate) struct Resources {
     telemetry: Arc<Telemetry>,
     runs: Arc<Runs>,
     table: Growing<ResourceTable>,
+    own_commits: own_commits::OwnCommits,
 }
 
 impl Deref for Resources {
@@ -59,6 +61,7 @@ pub(crate) struct NewResource {
     pub(crate) server: Option<ServerAddress>,
     pub(crate) workers: Option<Arc<Workers>>,
     pace: Pace,
+    may_decide: bool,
 }
 
 /// The settings of a resource that the node applies, and its participant does not know.
@@ -70,6 +73,7 @@ pub(crate) struct ResourceOptions {
     pauses_resource: Option<bool>,
     /// Given if workers take its calls.
     lease: Option<Duration>,
+    may_decide: bool,
 }
 
 impl ResourceOptions {
@@ -78,6 +82,7 @@ impl ResourceOptions {
             broker: configured.is_broker().then(|| configured.replies.clone()),
             pauses_resource: configured.calls.pauses_resource,
             lease: configured.calls.lease,
+            may_decide: configured.may_decide,
         }
     }
 }
@@ -99,6 +104,7 @@ impl NewResource {
             server: None,
             workers: None,
             pace,
+            may_decide: false,
         }
     }
 
@@ -125,7 +131,8 @@ impl NewResource {
             let participant = handfast_participants::open_as(settings, claimant)?;
             let pauses_resource = options.pauses_resource.unwrap_or(service.interval.is_some());
             let pace = Pace::new(service.interval, pauses_resource);
-            return Ok(Self { service, server, pace, ..Self::of(name, participant, calls) });
+            let (may_decide, bare) = (options.may_decide, Self::of(name, participant, calls));
+            return Ok(Self { service, server, pace, may_decide, ..bare });
         };
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);
@@ -139,7 +146,8 @@ impl Resources {
     /// It has no resource yet.
     pub(crate) fn new(runs: Arc<Runs>) -> Self {
         let (role, telemetry) = (Arc::clone(runs.role()), Arc::clone(runs.telemetry()));
-        Self { role, telemetry, runs, table: Growing::new(ResourceTable::new()) }
+        let table = Growing::new(ResourceTable::new());
+        Self { role, telemetry, runs, table, own_commits: own_commits::OwnCommits::default() }
     }
 
     /// Adds resources; a later one replaces an earlier one of its name. `prepare` gets the new

@@ -37,6 +37,7 @@ use crate::{
 const VERBS: &[(&str, Role)] = &[
     ("commit", Write),
     ("abort", Write),
+    ("open", Write),
     ("signal", Write),
     ("reply", Write),
     ("cancel", Write),
@@ -82,6 +83,7 @@ where
         show,
         commit,
         abort,
+        open,
         retry,
         edit,
         resolve,
@@ -302,7 +304,8 @@ async fn tell(
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
     if !VERBS.iter().any(|(known, _)| *known == verb) {
         let detail = "a transaction accepts `:commit`, `:abort`, `:signal`, `:reply`, \
-                      `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun` or `:reschedule`";
+                      `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun`, `:reschedule` or \
+                      `:open`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
@@ -319,6 +322,8 @@ async fn tell(
         "signal" | "reply" | "cancel" if dry_run => {
             Err(Problem::new(&codes::BAD_QUERY, format!("a {verb} takes no `dry_run`")))
         }
+        "open" if dry_run => Err(Problem::new(&codes::BAD_QUERY, "`:open` takes no `dry_run`")),
+        "open" => open(to, request).await,
         "signal" => waits::signal(to, request).await,
         "reply" => waits::reply(to, request).await,
         "cancel" => waits::cancel(to, request).await,
@@ -359,8 +364,8 @@ impl ToOne<'_> {
 ))]
 async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let place = body.extensions().get::<Place>().cloned();
-    let wanted = body::json_or_empty(body).await?;
-    if let Some(place) = &place {
+    let wanted: wire::CommitTransaction = body::json_or_empty(body).await?;
+    if let Some(place) = place.as_ref().filter(|_| wanted.leased.is_none()) {
         to.transactions.make_room(to.gid, place).await?;
     }
     if to.dry_run {
@@ -383,6 +388,24 @@ async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
 ))]
 async fn abort(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     to.give(OperatorCommand::AbortWith(body::json_or_empty(body).await?), aborted).await
+}
+
+/// Opens a transaction that has begun under a leased gid, so that it can get other branches.
+///
+/// It is then an open, joinable transaction like any other.
+#[cfg_attr(feature = "openapi", utoipa::path(
+    post, path = "/v1/transactions/{gid}:open", tag = "transactions",
+    params(("gid" = String, Path, description = "The transaction's gid.")),
+    request_body = wire::OpenLeased,
+    responses(
+        (status = 202, description = "It is open.", body = wire::Transaction),
+        (status = 409, description = "The transaction is aborted, or its lease has ended.",
+            body = wire::Problem, content_type = "application/problem+json"),
+    )
+))]
+async fn open(to: ToOne<'_>, request: Request) -> Result<Response, Problem> {
+    let (trace, wanted) = (Trace::of(request.headers()), body::json(request).await?);
+    Ok(begun(to.transactions.open_leased(to.gid, wanted, &trace).await, Some(to.gid.into())))
 }
 
 fn aborted(known: wire::Transaction) -> Response {

@@ -78,6 +78,22 @@ impl Application {
         Ok(())
     }
 
+    pub async fn send(&mut self, texts: &[String]) -> Result<(), String> {
+        self.connection.send(texts).await
+    }
+
+    pub async fn prepare_and_keep(&mut self) {
+        self.connection.send(&self.session.prepare).await.unwrap();
+    }
+
+    pub async fn commit(&mut self) -> Result<(), String> {
+        self.connection.send(&self.session.commit).await
+    }
+
+    pub async fn roll_back(mut self) {
+        self.connection.send(&self.session.rollback).await.unwrap();
+    }
+
     pub async fn prepare(self) {
         self.try_prepare().await.unwrap();
     }

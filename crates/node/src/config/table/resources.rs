@@ -1,6 +1,6 @@
 //! The settings of resources.
 
-use super::{DAY_MS, Setting, TLS_MODES, choice, number, secret, text};
+use super::{DAY_MS, Setting, TLS_MODES, choice, number, secret, switch, text};
 
 const RULES: &str =
     "a list of statuses, classes such as `4xx`, and conditions; in a variable or flag, as JSON";
@@ -75,6 +75,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "handfast_marker",
         "Databases: the table in which every branch writes its mark, so that its outcome can be \
          proved. It is created if missing. PostgreSQL also accepts `schema.table`.",
+    ),
+    switch(
+        "resources.<name>.may_decide",
+        "Databases: let the commit of a block's first session be the decision, which saves a \
+         request and two syncs. If this database then fails, rows of the block's second database \
+         can stay locked until it is back.",
     ),
     number(
         "resources.<name>.call_timeout_ms",

@@ -15,6 +15,7 @@ use handfast_wire as wire;
 use super::Api;
 use crate::coordinator::{
     isolation::locking::TakenLocks,
+    leases::may_be_leased,
     model::{
         Begin, Rejected,
         checks::{self, Trace},
@@ -50,6 +51,9 @@ impl Api {
     ) -> Result<wire::Transaction, Rejected> {
         let (execution, began) = (&self.execution, self.telemetry.spans().now());
         self.check_takes(&begin)?;
+        if !begin.is_new && may_be_leased(&begin.gid) {
+            Box::pin(self.refuse_leased(&begin.gid)).await?;
+        }
         let gid: Arc<str> = begin.gid.as_str().into();
         self.resources.check_known(&begin.branches)?;
         let agreed = execution.protocols().agree(begin.decide, &begin.branches, &self.resources);

@@ -38,6 +38,7 @@ impl<'a> Scoped<'a> {
             .map_err(|_| bad("`Handfast-Owner` must have 1 to 64 letters, digits and `. _ - :`"))?;
         let unscoped = Scoped { scope: &Scope::ALL, ..self };
         unscoped.check_gid(gid).await?;
+        Box::pin(unscoped.await_opening(gid)).await?;
         // The same answer whether the transaction exists or not.
         let wrong = || bad("`Handfast-Join` does not have the ticket of this transaction");
         let present = match self.api.present(gid).await {
@@ -74,7 +75,11 @@ impl Joined<'_> {
         let added = self.unscoped.add_session_to(&self.present, wanted, Some(&self.joiner)).await;
         Ok(match self.scope.hidden(added)? {
             AddedSession::NotTaken(known) => AddedSession::NotTaken(self.own_part(*known).into()),
-            ready @ AddedSession::Ready(_) => ready,
+            AddedSession::Ready(mut session) => {
+                // A called service has responded before the decision.
+                session.commit.clear();
+                AddedSession::Ready(session)
+            }
         })
     }
 

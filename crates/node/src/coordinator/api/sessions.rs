@@ -9,7 +9,7 @@ use handfast_core::{
     transaction::{Branch, Input},
     vote::{Cause, Refusal, Vote},
 };
-use handfast_participants::{self as participants, SessionSql};
+use handfast_participants as participants;
 use handfast_wire as wire;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ use crate::{
     coordinator::model::{
         Present, Rejected,
         checks::{self, Trace},
-        refusal,
+        refusal, view,
     },
     platform::context::Permit,
     problem::{Problem, codes},
@@ -171,7 +171,7 @@ impl Api {
         let made = timeout(MADE_WITHIN, made).await.unwrap_or_else(|_| {
             Err(refusal(codes::UNREACHABLE.name, &format!("no answer within {MADE_WITHIN:?}")))
         });
-        made.map(|sql| answer(&id, sql)).map_err(|why| {
+        made.map(|sql| view::session(id.to_string(), sql)).map_err(|why| {
             resource.start_probe();
             not_made(&why)
         })
@@ -196,14 +196,6 @@ impl Api {
             .await
             .filter(|view| view.outcome == wire::Outcome::Aborted))
     }
-}
-
-fn answer(id: &BranchId, sql: SessionSql) -> wire::Session {
-    let mut session = wire::Session::default();
-    (session.id, session.database) = (id.to_string(), sql.database.into());
-    (session.begin, session.prepare, session.rollback) = (sql.begin, sql.prepare, sql.rollback);
-    (session.close, session.reset) = (sql.close, sql.reset);
-    session
 }
 
 /// The cures of these codes are for aborts, and this transaction is still open.

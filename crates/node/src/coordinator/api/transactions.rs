@@ -10,13 +10,14 @@ use handfast_wire as wire;
 
 use super::{
     at_holder::{ForwardedCommand, ShowTransaction},
+    leases::caller_abort,
     scoped::Scoped,
 };
 use crate::{
     coordinator::model::{
         Begin, Present, Rejected, bad_query,
         checks::{self, trace::Trace},
-        is_keyless, is_wanted, publishes,
+        is_keyless, is_wanted, publishes, view,
     },
     coordinator::resources::worker_findings::findings_of_workers,
     platform::{
@@ -140,7 +141,11 @@ impl Scoped<'_> {
             (To::holder_of(gid), show)
         };
         let here = |()| async move {
+            if self.ask_lease(gid, None).await? {
+                return Ok(view::unknown(gid));
+            }
             self.content_in_scope(gid).await?;
+            self.api.await_own_commits(gid).await;
             self.scope.hidden(self.api.show(gid, with_values).await.map_err(|it| self.explain(it)))
         };
         self.api.role.run_or_forward((), forwarded, here).await
@@ -199,11 +204,37 @@ impl Scoped<'_> {
     pub async fn commit(
         self,
         gid: &str,
-        wanted: wire::CommitTransaction,
+        mut wanted: wire::CommitTransaction,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        let (own, leased) = (std::mem::take(&mut wanted.own_commits), wanted.leased.take());
+        let Some(work) = leased else { return self.commit_known(gid, wanted, &own, by).await };
+        if !wanted.joined.is_empty() || work.is_decide_sent && !own.is_empty() {
+            let detail = "`leased` takes no `joined`, and with `is_decide_sent` no `own_commits`";
+            return Err(Problem::new(&codes::WRONG_SHAPE, detail));
+        }
+        let ended = self.scope.hidden(self.end_leased(gid, (*work, &own), None).await)?;
+        if ended.outcome == wire::Outcome::Committed && own.is_empty() {
+            return Box::pin(self.commit_known(gid, wanted, &own, by)).await;
+        }
+        self.api.until_cuts_pass(&ended).await;
+        Ok(ended)
+    }
+
+    /// `own` are the sessions that the caller commits itself.
+    async fn commit_known(
+        self,
+        gid: &str,
+        mut wanted: wire::CommitTransaction,
+        own: &[String],
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
         self.check_transaction(gid).await?;
         let committed = async {
+            self.note_own_commits(gid, own)?;
+            if !own.is_empty() {
+                wanted.ack = Some(wire::AckWhen::Decided);
+            }
             let (command, reason) = self.checked_commit(gid, wanted)?;
             let (api, wait_ms) = (self.api, self.rules.limits.wait_ms_max);
             let known = match command {
@@ -216,7 +247,11 @@ impl Scoped<'_> {
                 // A commit without options is what an operator sends, so it is logged.
                 command => api.command(gid, command, (&reason, by), wait_ms).await,
             };
-            known.map_err(|rejected| self.explain(rejected))
+            let known = known.map_err(|rejected| self.explain(rejected))?;
+            if !own.is_empty() {
+                api.until_cuts_pass(&known).await;
+            }
+            Ok(known)
         };
         self.scope.hidden(committed.await)
     }
@@ -231,6 +266,9 @@ impl Scoped<'_> {
         if let OperatorCommand::CommitWith(wanted) = command {
             return Box::pin(self.commit(gid, wanted, by)).await;
         }
+        if let Some(ended) = Box::pin(self.abort_leased(gid, &command, by)).await? {
+            return Ok(ended);
+        }
         self.check_command(gid, &command).await?;
         let given = async {
             let (command, reason) = self.checked_command(gid, command).await?;
@@ -243,6 +281,28 @@ impl Scoped<'_> {
             Ok(known)
         };
         self.scope.hidden(given.await)
+    }
+
+    /// Aborts a transaction under a leased gid that has no record. `None` if the command is
+    /// another, or its machine must answer it.
+    async fn abort_leased(
+        self,
+        gid: &str,
+        command: &OperatorCommand,
+        by: &str,
+    ) -> Result<Option<wire::Transaction>, Problem> {
+        let (reason, is_retryable, work) = match command {
+            OperatorCommand::Abort(why) => (&why.reason, false, None),
+            OperatorCommand::AbortWith(it) => (&it.reason, it.retryable, it.leased.clone()),
+            _ => return Ok(None),
+        };
+        let why = caller_abort(&operator_commands::reason(reason.clone())?, by, is_retryable);
+        let Some(work) = work else {
+            self.check_gid(gid).await?;
+            return Ok(self.ask_lease(gid, Some(why)).await?.then(|| view::unknown(gid)));
+        };
+        let ended = self.scope.hidden(self.end_leased(gid, (*work, &[]), Some(why)).await)?;
+        Ok((ended.outcome != wire::Outcome::Committed).then_some(ended))
     }
 
     /// What a command would do.

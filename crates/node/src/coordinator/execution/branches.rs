@@ -40,6 +40,8 @@ pub(crate) struct BranchCall {
     pub(crate) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(crate) filling: Option<Filling>,
+    /// Whether it is a session that its application keeps, to commit it.
+    pub(super) is_own_commit: bool,
     pub(super) _under_way: Option<BlockPin>,
 }
 
@@ -153,8 +155,12 @@ impl BranchCall {
         stop_point::reach(format_args!("before_prepare.{}", self.branch));
         let id = self.execution.runs.branch_id(self.run, self.branch);
         let branch = Branch { id, gid: Arc::clone(&self.gid) };
+        let kept = resource.participant.leasing().filter(|_| self.is_own_commit);
         let prepare = match (protocol, one_phase) {
-            _ if work.is_session() => resource.participant.session_vote(branch, within),
+            _ if work.is_session() => match kept {
+                Some(leasing) => leasing.vote_of_kept(branch.id, within),
+                None => resource.participant.session_vote(branch, within),
+            },
             (Some(protocol), _) => resource.participant.prepare_in(protocol, branch, work, within),
             (None, false) if self.filling.as_ref().is_some_and(|it| it.is_used(self.branch)) => {
                 Box::pin(self.prepare_with_output(resource, branch, work, within))
@@ -202,9 +208,16 @@ impl BranchCall {
             return;
         }
         let Some(resource) = self.open_resource(&mut ack).await else { return };
-        let mut asked = self.ask(&resource, CallKind::Commit);
         stop_point::reach(format_args!("before_commit.{}", self.branch));
         let id = self.execution.runs.branch_id(self.run, self.branch);
+        if self.is_own_commit {
+            let _working = resource.working();
+            if self.execution.resources.await_own_commit(&resource, &self.gid, id.clone()).await {
+                stop_point::reach(format_args!("after_commit.{}", self.branch));
+                return ack.give(Ack::Finished);
+            }
+        }
+        let mut asked = self.ask(&resource, CallKind::Commit);
         let call = match one_phase {
             false => resource.participant.commit(id, proof),
             true => resource.participant.commit_one_phase(id, proof),

@@ -64,6 +64,7 @@ pub(crate) fn dispatcher(
                 _ => None,
             });
         }
+        execution.adopt_leased(&effects);
         stuck_log.follow(partition.blocks(), |run| execution.runs.table().gid(run).is_some());
         execution.runs.recorded().follow(partition, &effects);
         execution.isolation.database_locks().follow(partition, &effects);
@@ -192,10 +193,11 @@ impl Turn<'_> {
         self.known(gid).and_then(|known| known.plan.as_ref()).is_some_and(|plan| plan.terms.open)
     }
 
-    /// The current state of a transaction with a plan: its caller gets the branches, too.
+    /// The current state of a transaction with a plan or with sessions: its caller gets the
+    /// branches, too.
     fn with_plan(&self, gid: &str) -> Option<ViewWithAttempts> {
         let (saved, live) = self.partition.machine(gid)?;
-        saved.known.as_ref()?.plan.as_ref()?;
+        saved.known.as_ref().filter(|known| known.plan.is_some() || known.run.is_leased())?;
         let view = self.execution.view(gid, saved, live)?;
         Some(ViewWithAttempts { view, attempts: Vec::new() })
     }
@@ -310,8 +312,12 @@ impl Turn<'_> {
         context: Option<CallContext>,
     ) -> BranchCall {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
-        let (execution, under_way) = (Arc::clone(self.execution), self.execution.under_way(&gid));
-        BranchCall { execution, gid, run, branch, resource, filling, _under_way: under_way }
+        let (execution, _under_way) = (Arc::clone(self.execution), self.execution.under_way(&gid));
+        let session = self.known(&gid).filter(|known| known.is_session(branch));
+        let name = session.and_then(|known| known.branches.get(usize::from(branch)));
+        let own_commits = execution.resources.own_commits();
+        let is_own_commit = name.is_some_and(|it| own_commits.is_expected(&gid, &it.name));
+        BranchCall { execution, gid, run, branch, resource, filling, is_own_commit, _under_way }
     }
 
     fn call(
@@ -384,6 +390,9 @@ impl Turn<'_> {
         if let Some(known) = known.filter(|known| known.run == run) {
             metrics.sagas.ended(known, took);
             self.execution.telemetry.note_outcome(gid, known);
+            if (0..).take(known.branches.len()).any(|at| known.is_session(at)) {
+                self.execution.resources.own_commits().forget(gid);
+            }
         }
         let Some(took) = took else { return };
         // If no branch had to be told, the transaction ended with its decision.

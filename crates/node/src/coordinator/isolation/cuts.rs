@@ -30,6 +30,7 @@ use super::{
     gates::{CutAtResource, Gate, HOLD_MAX},
 };
 use crate::coordinator::{
+    leases::DecisionsHeld,
     model::{Rejected, refusal},
     resources::Resource,
     telemetry::metrics,
@@ -246,6 +247,7 @@ impl Isolation {
         deadline: Instant,
     ) -> Result<Readers, AttemptError> {
         let (all, since) = (Arc::clone(&parts), Instant::now());
+        let decisions = self.hold_decisions(&parts, deadline).await?;
         let shares = match self.cuts.shares.as_ref().zip(map) {
             Some((members, map)) => {
                 Some(self.close_shares(members, map, &parts).await.ok_or(AttemptError::Late(0))?)
@@ -268,11 +270,35 @@ impl Isolation {
         let opened = try_join_all(opening).await;
         self.cuts.held.observe(since.elapsed().as_secs_f64());
         opened?;
+        if !decisions.release().await {
+            return Err(AttemptError::Late(0));
+        }
         match shares {
             Some(shares) => {
                 shares.open(deadline).await.then_some(readers).ok_or(AttemptError::Late(0))
             }
             None => Ok(readers),
+        }
+    }
+
+    /// Keeps the databases that may decide for these parts from doing so.
+    async fn hold_decisions(
+        &self,
+        parts: &[CutResource],
+        deadline: Instant,
+    ) -> Result<DecisionsHeld, AttemptError> {
+        let is_in_cut = |name: &str| {
+            let gate = self.gates.get(name);
+            parts.iter().any(|part| gate.is_some_and(|gate| Arc::ptr_eq(gate, &part.gate)))
+        };
+        let until = deadline.min(Instant::now() + HOLD_MAX);
+        match timeout_at(until, self.leases.hold_decisions(is_in_cut)).await {
+            Ok(Ok(held)) => Ok(held),
+            Ok(Err(why)) if self.leases.has_decider_down() => {
+                let detail = format!("a database that may have decided does not answer: {why}");
+                Err(AttemptError::Failed(no_snapshot(detail).into()))
+            }
+            _ => Err(AttemptError::Late(0)),
         }
     }
 

@@ -166,9 +166,14 @@ impl Isolation {
         {
             self.end_own(waiter.run, waiter.index, holder).await;
         }
+        let (now, now_ms) = (Instant::now(), self.role.time_of_day_ms());
         let began = |node: &Node| {
             let run = node.run_of(self.runs.cluster())?;
-            Some((!self.sessions.has(run), self.runs.table().since(run)?))
+            let open = self.runs.table().since(run).map(|since| (!self.sessions.has(run), since));
+            open.or_else(|| {
+                let age_ms = now_ms.saturating_sub(self.leases.began_at_ms(run)?);
+                Some((false, now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now)))
+            })
         };
         let mut reported = self.deadlocks.other_nodes.is_some().then(|| waits.clone());
         // A run that is not open any more waits for nothing. One of another share is not open here.
@@ -222,7 +227,11 @@ impl Isolation {
     /// Ends a run in which one branch waits for a lock of another. The lock is kept until both have
     /// voted, so waiting cannot help.
     async fn end_own(&self, run: RunId, waiter: Index, holder: Index) {
-        let Some(gid) = self.runs.table().gid(run) else { return };
+        let Some(gid) = self.runs.table().gid(run) else {
+            let message = "one of its sessions waits for a lock of another".into();
+            let why = Refusal { code: "own_deadlock".into(), message, cause: Cause::Request };
+            return self.lose(run, waiter, why);
+        };
         let names = self.runs.ask(move |partition| {
             let voting = partition.machine(&gid)?.1.voting.as_ref()?;
             let name = |at: Index| Some(voting.branches.get(usize::from(at))?.name.clone());
@@ -238,7 +247,7 @@ impl Isolation {
     }
 
     fn lose(&self, run: RunId, branch: Index, why: Refusal) {
-        let Some(gid) = self.runs.table().gid(run) else { return };
+        let Some(gid) = self.runs.table().gid(run) else { return self.leases.give_way(run, why) };
         tracing::debug!(gid = &*gid, branch, code = why.code, "a branch gives way");
         // If it has voted meanwhile, this changes nothing.
         self.runs.send(&gid, Input::Voted { run, branch, vote: Vote::Lost(why), tried: None });
@@ -249,7 +258,10 @@ impl Isolation {
 async fn ask(isolation: Arc<Isolation>, resource: Arc<Resource>) {
     loop {
         let asked = Instant::now();
-        let answer = resource.participant.waits().await;
+        let mut answer = resource.participant.waits().await;
+        if let Ok(waits) = &mut answer {
+            isolation.leases.name_branches(&resource.name, waits).await;
+        }
         let mut pause = match answer {
             Ok(_) => (asked.elapsed() * PAUSE_PER_ANSWER).clamp(PAUSE, LONG_PAUSE),
             Err(_) => LONG_PAUSE,

@@ -31,6 +31,24 @@ impl SessionWatches {
 }
 
 impl Isolation {
+    /// Watches the resources of leases, at which applications work unseen.
+    pub(crate) async fn watch_leases(self: Arc<Self>) {
+        let (mut in_use, mut watches) = (self.leases.resources_in_use(), HashMap::new());
+        loop {
+            let names = in_use.borrow_and_update().clone();
+            let ended = watches.extract_if(|name, _| !names.contains(name));
+            ended.for_each(|(_, task): (String, AbortHandle)| task.abort());
+            for resource in names.iter().filter_map(|name| self.resources.get(name)) {
+                watches.entry(resource.name.clone()).or_insert_with(|| {
+                    self.role.tasks().spawn(Arc::clone(&self).watch_session(Arc::clone(resource)))
+                });
+            }
+            if in_use.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Watches the session branches of a transaction that is not decided. It takes the partition,
     /// so that no decision can come in between and leave a watch behind.
     pub(crate) fn watch_sessions(self: &Arc<Self>, partition: &Partition<Transaction>, gid: &str) {

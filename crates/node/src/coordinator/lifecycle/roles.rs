@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use handfast_core::{id::Cluster, share::first_run, transaction::Transaction};
+use handfast_log::Documents;
+use handfast_storage::Collection;
 
 use super::Lifecycle;
 use crate::coordinator::{
@@ -10,6 +12,7 @@ use crate::coordinator::{
     isolation::{
         Isolation, LocksAtOwner, NamedLocks, RunningSteps, keep_polling, use_owners_table,
     },
+    leases::Leases,
     recovery::ended,
     resources::{NewResource, Resources},
     runs::{RunsSettings, loss},
@@ -19,6 +22,7 @@ use crate::{
     locks::Locks,
     platform::{
         cluster::ownership::{ClusterRole, Ownership},
+        context::Context,
         partition_host::Partition,
         refusal_after_restore::Hold,
     },
@@ -55,6 +59,12 @@ pub(super) fn runs_settings(
     }
 }
 
+/// The documents in which the node keeps its leases. A share uses those of the owner.
+pub(super) fn documents_for_leases(context: &Context) -> Option<Arc<dyn Documents>> {
+    let is_share = matches!(context.ownership.role(), ClusterRole::Share(_));
+    (!is_share).then(|| context.storage.documents(Collection::State))
+}
+
 /// The owner reads them for its shares, and passes them on.
 pub(super) fn reads_replies(ownership: &Ownership) -> bool {
     !matches!(ownership.role(), ClusterRole::Share(_))
@@ -62,7 +72,7 @@ pub(super) fn reads_replies(ownership: &Ownership) -> bool {
 
 /// `locks` are the node's own, which a share does not have.
 pub(super) fn isolation_and_execution(
-    resources: &Arc<Resources>,
+    (resources, leases): (&Arc<Resources>, &Arc<Leases>),
     locks: Option<Locks>,
     protocols: Protocols,
 ) -> (Arc<Isolation>, Arc<Execution>) {
@@ -76,7 +86,8 @@ pub(super) fn isolation_and_execution(
             (NamedLocks::AtOwner(LocksAtOwner::start(runs, &steps, members.clone())), Some(members))
         }
     };
-    let isolation = Arc::new(Isolation::new(resources, (locks, steps), ownership.members()));
+    let isolation = Isolation::new((resources, leases), (locks, steps), ownership.members());
+    let isolation = Arc::new(isolation);
     let execution = Execution::new(resources, &isolation, protocols, share);
     (isolation, Arc::new(execution))
 }

@@ -13,7 +13,7 @@ use handfast_core::{
     id::{Cluster, check_name},
     share::Blocks,
 };
-use handfast_log::{LogError, NodeLog, Sqlite};
+use handfast_log::{Documents, LogError, NodeLog, Sqlite};
 use handfast_participants::{Claimant, Participant, Settings, Start};
 use handfast_storage::{LogName, Restored};
 use parking_lot::Mutex;
@@ -23,6 +23,7 @@ use crate::coordinator::{
     api::Api,
     execution::{self, Protocols, dispatch, ordered},
     isolation::gates,
+    leases::Leases,
     recovery::{Recovery, orphans},
     resources::{NewResource, ResourceOptions, Resources},
     role::Role,
@@ -89,6 +90,7 @@ type OptionsByResource = BTreeMap<String, ResourceOptions>;
 struct StartSettings {
     log: Box<dyn NodeLog>,
     hold: Option<Hold>,
+    documents_for_leases: Option<Arc<dyn Documents>>,
     /// `None` at a share, which uses those of the owner.
     locks_and_events: Option<(Locks, Events)>,
     configured: Vec<Settings>,
@@ -123,6 +125,7 @@ impl Lifecycle {
             config.resources.iter().map(|one| (one.name.clone(), ResourceOptions::of(one)));
         Self::build(StartSettings {
             hold: Some(hold),
+            documents_for_leases: roles::documents_for_leases(context),
             spans: Spans::open(config, context, &*log).map_err(StartError::Resource)?,
             options: options.collect(),
             configured: config.resources(log.cluster(), start_of(&*log)),
@@ -146,6 +149,7 @@ impl Lifecycle {
             configured: (settings.resources)(log.cluster(), start_of(&*log)),
             log,
             hold: None,
+            documents_for_leases: None,
             spans: Spans::default(),
             options: OptionsByResource::new(),
             locks_and_events: Some((settings.locks, settings.events)),
@@ -181,7 +185,9 @@ impl Lifecycle {
         let role = Arc::new(Role::new(ownership, tasks));
         let (runs, loaded) = Runs::open((&role, &telemetry), log, of_runs)?;
         let resources = Arc::new(Resources::new(Arc::clone(&runs)));
-        let (isolation, execution) = roles::isolation_and_execution(&resources, locks, protocols);
+        let leases = Leases::open(&resources, settings.documents_for_leases, settings.retention)?;
+        let (isolation, execution) =
+            roles::isolation_and_execution((&resources, &Arc::new(leases)), locks, protocols);
         let recovery =
             Arc::new(Recovery::new(&resources, &isolation, &execution, settings.recovery_interval));
         let api = Arc::new(Api::new(&resources, &isolation, &execution, &recovery));
@@ -239,6 +245,8 @@ impl Lifecycle {
         claims::settle(&self, &resources).await;
         self.execution.allow_effects();
         roles::follow_others(&self);
+        self.isolation.leases().start();
+        self.role.tasks().spawn(Arc::clone(&self.isolation).watch_leases());
         orphans::begin_searches(&self.recovery, &resources).await;
         self.has_recovered.store(true, Ordering::Release);
     }

@@ -322,7 +322,7 @@ impl Rules {
         within(field, asked, self.timeout_ms_max)
     }
 
-    fn check_name(&self, what: &str, name: &str) -> Result<(), Problem> {
+    pub(crate) fn check_name(&self, what: &str, name: &str) -> Result<(), Problem> {
         let max = self.limits.name_bytes_max;
         let problem = match check_name(name) {
             Err(problem) => problem.to_string(),
@@ -427,7 +427,7 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     hex(&Sha256::digest(canonical))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     halves.map(|half| char::from(b"0123456789abcdef"[usize::from(half)])).collect()
 }

@@ -201,15 +201,20 @@ impl From<Rejected> for Problem {
 
 /// The machine's input for a command, with its reason as the log keeps it.
 pub(crate) fn command_input(request: RequestId, command: Command, reason: &str, by: &str) -> Input {
-    let signed = match reason.trim() {
-        "" => format!("no reason given (by {by})"),
-        reason => format!("{reason} (by {by})"),
-    };
+    let signed = reason_and_caller(reason, by);
     let reason = match command {
         Command::Retry { fresh_key: true, .. } => format!("a fresh key: {signed}"),
         _ => signed,
     };
     Input::Command { request, command, reason }
+}
+
+/// The reason of a command as the log keeps it.
+pub(crate) fn reason_and_caller(reason: &str, by: &str) -> String {
+    match reason.trim() {
+        "" => format!("no reason given (by {by})"),
+        reason => format!("{reason} (by {by})"),
+    }
 }
 
 /// Returns an error if the outcome is not what the command wants.

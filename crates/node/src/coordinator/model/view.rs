@@ -86,6 +86,15 @@ fn bare(gid: &str, outcome: wire::Outcome, state: wire::State) -> wire::Transact
     }
 }
 
+/// The statements of the session branch with this id.
+pub(crate) fn session(id: String, sql: handfast_participants::SessionSql) -> wire::Session {
+    let mut session = wire::Session::default();
+    (session.id, session.database) = (id, sql.database.into());
+    (session.begin, session.prepare, session.rollback) = (sql.begin, sql.prepare, sql.rollback);
+    (session.close, session.reset, session.commit) = (sql.close, sql.reset, sql.commit);
+    session
+}
+
 /// Converts the machine's answer.
 pub(crate) fn answered(
     gid: &str,

@@ -65,6 +65,7 @@ impl OrphanSearchRuns {
     pub(crate) fn is_ahead(&self, run: RunId) -> bool {
         match self.last_epoch.filter(|_| run.epoch != self.last.epoch) {
             Some(last_epoch) => run.epoch > last_epoch,
+            None if run.is_leased() => run.epoch > self.last.epoch,
             None => run > self.last,
         }
     }
@@ -78,7 +79,7 @@ impl OrphanSearchRuns {
     pub(crate) fn has(&self, run: RunId) -> bool {
         match self.last_epoch.is_some() && run.epoch != self.last.epoch {
             true => self.ended.as_ref().is_some_and(|map| map.has_ended(run)),
-            false => run <= self.last,
+            false => !self.is_ahead(run),
         }
     }
 }

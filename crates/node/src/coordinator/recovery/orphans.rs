@@ -100,7 +100,11 @@ pub(crate) async fn search(recovery: &Arc<Recovery>, resource: &Arc<Resource>) {
     if suspects.is_empty() && brought_back.is_empty() {
         return;
     }
+    // Before the log is read: a lease ends only when its decisions are there.
+    let leased = suspects.runs().into_iter().filter(|run| recovery.isolation.leases().has(*run));
+    let leased: Vec<_> = leased.collect();
     let Ok(mut decided) = decided(recovery, &reach, suspects.runs()).await else { return };
+    leased.into_iter().for_each(|run| _ = decided.entry(run).or_insert(None));
     leave_lost(recovery, resource, suspects.runs(), &mut decided);
     let judged = suspects.judge(&decided);
     let judged = judged.iter().map(|(branch, told)| (branch.clone(), told.cloned()));
@@ -248,7 +252,8 @@ async fn finish(
     let told = told.and_then(|(decision, all)| {
         Some((decision, all.into_iter().nth(usize::from(branch.index))?))
     });
-    let (proof, is_session) = told.as_ref().map(|(_, own)| own.clone()).unwrap_or_default();
+    let unknown = (Proof::default(), branch.run.is_leased());
+    let (proof, is_session) = told.as_ref().map_or(unknown, |(_, own)| own.clone());
     let ack = match &told {
         Some((Decision::Commit, _)) => {
             let _call = resource.calling(CallKind::Commit);
@@ -294,10 +299,11 @@ async fn decided(
         }
         Ok(recorded)
     });
-    let told = |run, entries: Result<Vec<Entry>, LogError>| {
+    let told = |run: RunId, entries: Result<Vec<Entry>, LogError>| {
         // Its holder finishes it, and knows what a cut or a loss holds back.
         let is_open = |entries| known_from(entries).is_none_or(|known| !known.finished);
-        if reach.has_other_holders() && entries.as_deref().is_ok_and(is_open) {
+        // A leased run can have become active since it was looked for.
+        if (reach.has_other_holders() || run.is_leased()) && entries.as_deref().is_ok_and(is_open) {
             return None;
         }
         let told = entries.ok().and_then(|entries| decision(run, &entries));

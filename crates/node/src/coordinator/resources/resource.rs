@@ -58,6 +58,8 @@ pub(crate) struct Resource {
     pub(crate) participant: Arc<dyn Participant>,
     /// What its participant can do.
     pub(crate) can: Capabilities,
+    /// Whether its commit may be the decision about a leased run.
+    pub(crate) may_decide: bool,
     /// What takes its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
     /// Who takes its calls, if it is a resource of workers.
@@ -171,8 +173,7 @@ impl Resource {
     /// SQL steps get half of a database's connections, so that branches that prepare never wait for
     /// steps that in turn wait for their locks.
     pub(super) fn new(new: NewResource, index: Option<ResourceIndex>, of: &Resources) -> Self {
-        let NewResource { name, participant, calls, receiver, service, server, workers, pace } =
-            new;
+        let NewResource { name, participant, calls, receiver, service, server, workers, .. } = new;
         if let Some(workers) = workers.clone() {
             workers.start(&of.role);
         }
@@ -202,7 +203,8 @@ impl Resource {
             call_within,
             responses: service.responses,
             unprotected_sagas: Mutex::default(),
-            pace,
+            pace: new.pace,
+            may_decide: new.may_decide,
             backlog: Mutex::default(),
             calls_max,
             calls: AtomicU64::new(0),

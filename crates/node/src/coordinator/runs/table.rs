@@ -237,6 +237,17 @@ impl RunTable {
         self.lock().awake.entry(run).or_insert_with(|| OpenRun::new(gid, false));
     }
 
+    /// Adds a leased run whose machine has just begun it. Returns false if it is here already.
+    pub(crate) fn adopt(&self, run: RunId, gid: &Arc<str>) -> bool {
+        let mut table = self.lock();
+        let is_new = !table.awake.contains_key(&run) && !table.asleep.contains_key(&run);
+        if is_new {
+            let open = OpenRun { has_begun: true, ..OpenRun::new(Arc::clone(gid), true) };
+            table.awake.insert(run, open);
+        }
+        is_new
+    }
+
     /// Sets when a run from before this process was decided, in ms since 1970.
     pub(crate) fn began(&self, run: RunId, at_ms: u64) {
         let age = Duration::from_millis(self.clock.now_ms().saturating_sub(at_ms));

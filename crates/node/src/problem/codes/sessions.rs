@@ -12,6 +12,11 @@ codes! {
          and its error was ignored, after which PostgreSQL rolls back instead of preparing."
         "Look for the first database error in the application, and see docs/reference/sessions.md. \
          Then run it again" [new_gid] ".";
+    NO_SESSION_LEASE "no_session_lease" 409 "The node gives no lease for these sessions"
+        "None of the resources can have a lease now, the node cannot keep one, or the lease of \
+         the gid has ended. The message says why. Nothing has happened."
+        "Open the transaction at the node, as the SDKs then do: see \
+         docs/reference/session-leases.md.";
     UNREPORTED_BRANCH "unreported_branch" 409 "The reports of called services are incomplete"
         "At `:commit`, `joined` did not list exactly the branches that other services had added. \
          A service failed after it had joined, was still at work, or its response was lost; or the \

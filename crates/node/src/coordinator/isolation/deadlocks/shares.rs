@@ -95,6 +95,7 @@ impl Isolation {
             let Some(run) = edge.from.run_of(self.runs.cluster()) else { return true };
             let rank =
                 self.runs.table().since_ms(run).map(|since_ms| (!self.sessions.has(run), since_ms));
+            let rank = rank.or_else(|| Some((false, self.leases.began_at_ms(run)?)));
             rank.map(|rank| runs.insert(run, rank)).is_some()
         });
         let mut sending = self.deadlocks.outbox.0.lock();
@@ -130,6 +131,10 @@ impl ReportWaits {
         for (epoch, order) in orders {
             let for_task = Arc::clone(isolation);
             isolation.role.tasks().spawn(async move {
+                // The owner reports the waits of leased runs.
+                if epoch == for_task.runs.table().epoch {
+                    return for_task.give_way(order.victims, BTreeMap::new()).await;
+                }
                 let Some(members) = &for_task.deadlocks.other_nodes else { return };
                 // If it is lost, the victim is picked again.
                 let _ = timeout(CALL_WITHIN, members.call(To::Share(epoch), order)).await;

@@ -25,6 +25,7 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
     // The only unsent call of a function is one that has waited for a worker.
     let attempts = |it: &Progress| if is_in_workers(known, at) { it.tries } else { it.calls() };
     view.attempts = live.progress.get(usize::from(at)).map_or(0, attempts);
+    view.session = known.is_session(at);
     let answer = known.last_answer(live, at);
     view.last_answer = answer.map(String::from);
     view.not_called = answer.and_then(|it| FailureKind::NotCalled.read(it)).map(String::from);
@@ -77,7 +78,6 @@ fn place(view: &mut BranchView, known: &Known, plan: &Plan, at: Index) {
         Kind::Step => BranchKind::Step,
         Kind::Deliver => BranchKind::Deliver,
     };
-    view.session = planned.work.is_session();
     view.joined_by = planned.joined_by.as_ref().map(|joiner| joiner.call.clone());
     view.without_output = known.is_passed_over(at).then_some(wire::WithoutOutput::Continue);
     let name = |at: &Index| Some(known.branches.get(usize::from(*at))?.name.clone());

@@ -39,6 +39,9 @@ impl Recovery {
             let (prepared, mut left) = prepared_of(recovery, run).await;
             if !anyway {
                 check_evidence(recovery, run, commits, logged, &left).await?;
+                if commits && !logged && prepared.iter().all(|(_, id)| id.index > 0) {
+                    check_leased_commit(recovery, run).await?;
+                }
             }
             if prepared.is_empty() && left.is_empty() {
                 let detail = format!("no branch of the run of {branch} is prepared");
@@ -48,12 +51,20 @@ impl Recovery {
             }
             recovery.role.ownership().confirm().await?;
             tracing::warn!(%branch, commits, anyway, reason, "an operator ends a lost run");
-            let mut result = wire::EndedBranches::default();
+            let (mut result, mut is_against) = (wire::EndedBranches::default(), false);
             for (resource, id) in prepared {
                 let name = at(&id, &resource.name);
+                if is_against {
+                    left.push(format!("{name}: another branch has just ended the other way"));
+                    continue;
+                }
                 match end(&resource, id, commits).await {
                     Ack::Finished => result.ended.push(name),
-                    ack => left.push(format!("{name}: {ack}")),
+                    ack => {
+                        // Its application may have had the decision before the loss.
+                        is_against = !anyway && matches!(ack, Ack::Heuristic(_));
+                        left.push(format!("{name}: {ack}"));
+                    }
                 }
             }
             result.left = left;
@@ -113,6 +124,7 @@ async fn check_evidence(
 ) -> Result<(), Problem> {
     let mut silent = silent.to_vec();
     if !commits {
+        silent.extend(recovery.isolation.leases().bar_lost(run).await);
         let (mut siblings, untold) = committed_of(recovery, &[run]).await;
         let sibling = siblings.remove(&run).map(|sibling| format!("{sibling} has committed"));
         let logged = is_commit_logged.then(|| "the log has a decision to commit it".to_owned());
@@ -126,6 +138,16 @@ async fn check_evidence(
     let Some(why) = silent.first() else { return Ok(()) };
     let cure = "Nothing was ended. Repeat it when all resources answer, or add `anyway`.";
     Err(Problem::new(&codes::UNREACHABLE, why.as_str()).cure(cure))
+}
+
+/// Refuses to commit a leased run whose first branch is neither prepared nor committed.
+async fn check_leased_commit(recovery: &Recovery, run: RunId) -> Result<(), Problem> {
+    if !run.is_leased() || committed_of(recovery, &[run]).await.0.contains_key(&run) {
+        return Ok(());
+    }
+    let detail = "the run must not be committed: its first branch is neither prepared nor marked";
+    let cure = "Roll it back. If you have done the rest by hand, add `anyway`.";
+    Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure))
 }
 
 pub(super) async fn end(resource: &Resource, id: BranchId, commits: bool) -> Ack {

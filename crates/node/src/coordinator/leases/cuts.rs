@@ -1,0 +1,89 @@
+//! Keeps databases from deciding while a cut opens, and names the leased branches that wait.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::future::join_all;
+use handfast_participants::{Party, Wait, leasing::HeldDecisions};
+use tokio::sync::OwnedRwLockReadGuard;
+
+use super::Leases;
+
+/// No database decides for the resources of a cut, until this is released or dropped.
+pub(crate) struct DecisionsHeld {
+    _no_new_leases: OwnedRwLockReadGuard<()>,
+    held: Vec<Box<dyn HeldDecisions>>,
+}
+
+impl DecisionsHeld {
+    /// Returns whether all were held all the while.
+    pub(crate) async fn release(self) -> bool {
+        let released = Vec::from_iter(self.held.into_iter().map(HeldDecisions::release));
+        join_all(released).await.into_iter().all(|has_held| has_held)
+    }
+}
+
+impl Leases {
+    /// Holds the databases that may decide for a resource of a cut, and records all that they have
+    /// decided. What is left of those commits is then at the gates. The error says why it failed.
+    pub(crate) async fn hold_decisions(
+        &self,
+        is_in_cut: impl Fn(&str) -> bool,
+    ) -> Result<DecisionsHeld, String> {
+        let _no_new_leases = Arc::clone(&self.adding).read_owned().await;
+        let mut leases = self.all();
+        leases.retain(|lease| {
+            let cleared = lease.cleared.lock();
+            lease.resources.iter().any(|one| is_in_cut(&one.name) && !cleared.contains(&one.name))
+        });
+        let deciders = leases.iter().flat_map(|it| &it.resources).filter(|one| one.decides);
+        // In one order, so that two cuts never wait for each other.
+        let deciders: BTreeSet<&str> = deciders.map(|one| &*one.name).collect();
+        let mut held = Vec::new();
+        for decider in &deciders {
+            let lock = self.lock_of(decider);
+            let hold = self.ask(decider, |it| Some(it.participant.leasing()?.hold_decisions(lock)));
+            held.push(hold.await?);
+        }
+        for decider in &deciders {
+            self.read_marks_at(decider, &leases, None).await?;
+        }
+        Ok(DecisionsHeld { _no_new_leases, held })
+    }
+
+    /// Whether a resource that may decide is known to be down.
+    pub(crate) fn has_decider_down(&self) -> bool {
+        self.resources.values().any(|resource| resource.may_decide && resource.is_down())
+    }
+
+    /// Puts leased branches in place of their connections, where a resource lists only those.
+    pub(crate) async fn name_branches(&self, resource: &str, waits: &mut Vec<Wait>) {
+        let is_unnamed = |party: &Party| matches!(party, Party::Session(_));
+        if !waits.iter().any(|wait| is_unnamed(&wait.waiter) || is_unnamed(&wait.holder)) {
+            return;
+        }
+        let here = self.all().into_iter().filter(|lease| lease.place_of(resource).is_some());
+        let names: Vec<_> = here.flat_map(|lease| lease.unheard()).collect();
+        if names.is_empty() {
+            return;
+        }
+        let open = self.ask(resource, |it| Some(it.participant.leasing()?.open_branches(names)));
+        let open = open.await.unwrap_or_default().all.into_iter();
+        let branches: BTreeMap<_, _> =
+            open.map(|it| (Party::Session(it.connection), Party::Branch(it.id))).collect();
+        // Other nodes know these branches only by their connections.
+        let mut links = BTreeSet::new();
+        for wait in waits.iter_mut() {
+            if let Some(branch) = branches.get(&wait.holder) {
+                let connection = std::mem::replace(&mut wait.holder, branch.clone());
+                links.insert(Wait { waiter: connection, holder: branch.clone() });
+            }
+            if let Some(branch) = branches.get(&wait.waiter) {
+                wait.waiter = branch.clone();
+            }
+        }
+        waits.extend(links);
+    }
+}

@@ -1,0 +1,345 @@
+//! Ends what applications have left under leased names, and then the leases.
+//!
+//! A run is aborted only after its first database can no longer decide, and has not. A lease ends
+//! in this order: it takes no more requests; the clocks of its databases are past all deadlines;
+//! every branch that is left has a record; its marks are read once more.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use handfast_core::{
+    id::{BranchId, RunId},
+    lease::LeasedName,
+    transaction::{Decision, Reason},
+    vote::{Ack, Proof, Refusal},
+};
+use handfast_participants::{
+    Finding, Level,
+    leasing::{Names, OpenBranch, OpenBranches, Prevented},
+};
+
+use super::{
+    LeasedRun, Leases,
+    lease::{Lease, LeasedResource},
+    recording::Recorded,
+};
+use crate::coordinator::model::refusal;
+
+/// Time between two searches for late branches.
+const SEARCH_EVERY: Duration = Duration::from_millis(500);
+/// Most names that are ended at once.
+const AT_ONCE: usize = 32;
+/// How often a first branch is asked whose connection was just ended. Each try waits for it.
+const PREVENT_TRIES: usize = 3;
+
+/// What a resource has of leased runs that has not ended.
+struct Unfinished {
+    open: OpenBranches,
+    prepared: Vec<BranchId>,
+}
+
+pub(super) async fn keep_ending(leases: Arc<Leases>) {
+    let (mut in_use, mut prepared_before) = (leases.resources_in_use(), BTreeSet::new());
+    while in_use.wait_for(|all| !all.is_empty()).await.is_ok() && !leases.role.is_stopping() {
+        leases.search(&mut prepared_before).await;
+        tokio::time::sleep(SEARCH_EVERY).await;
+    }
+}
+
+impl Leases {
+    async fn search(self: &Arc<Self>, prepared_before: &mut BTreeSet<BranchId>) {
+        let (now_ms, mut due) = (self.role.time_of_day_ms(), self.all());
+        due.retain(|lease| lease.age_ms(now_ms) >= lease.deadline_ms);
+        due.iter().filter(|it| it.age_ms(now_ms) >= it.lasts_ms()).for_each(|lease| lease.close());
+        let found = self.unfinished(&due, Lease::unheard).await;
+        let late = self.late_runs(&due, &found, prepared_before);
+        let prepared = found.values().flat_map(|found| &found.prepared);
+        *prepared_before = prepared.cloned().collect();
+        let mut unended = BTreeSet::new();
+        for some in Vec::from_iter(late).chunks(AT_ONCE) {
+            let mut ends = Vec::new();
+            for run in some {
+                ends.push(self.end_run(*run, refusal("deadline", "its deadline has passed")));
+            }
+            let failed = some.iter().zip(join_all(ends).await).filter(|(_, end)| end.is_err());
+            unended.extend(failed.filter_map(|(run, _)| Some(LeasedName::of(*run)?.lease)));
+        }
+        let mut ended = Vec::new();
+        for lease in due.into_iter().filter(|lease| lease.is_closed()) {
+            let is_left = unended.contains(&lease.id);
+            let cleared =
+                lease.resources.iter().filter(|it| !is_left && is_past(&lease, it, &found));
+            *lease.cleared.lock() = cleared.map(|it| it.name.clone()).collect();
+            if !is_left && self.is_over(&lease, &found).await {
+                ended.push(lease);
+            }
+        }
+        if !ended.is_empty() {
+            self.remove(&ended);
+            // If this fails, the next start ends them again.
+            let _ = self.store().await;
+        }
+    }
+
+    /// The runs of these leases that have a branch which must end now.
+    fn late_runs(
+        &self,
+        due: &[Arc<Lease>],
+        found: &BTreeMap<String, Unfinished>,
+        prepared_before: &BTreeSet<BranchId>,
+    ) -> BTreeSet<RunId> {
+        let due: BTreeSet<_> = due.iter().map(|lease| lease.id).collect();
+        let of = |id: &BranchId| self.of_run(id.run).filter(|(lease, _)| due.contains(&lease.id));
+        let mut late = BTreeSet::new();
+        for (resource, Unfinished { open, prepared }) in found {
+            for OpenBranch { id, deadline_ms, .. } in &open.all {
+                let Some((lease, name)) = of(id) else { continue };
+                let began_ms = lease.resource(lease.place_of(resource)).map(|it| it.clock_ms);
+                let is_late = began_ms.is_some_and(|it| it + deadline_ms <= open.clock_ms);
+                late.extend((is_late && lease.is_unheard(name.number)).then_some(id.run));
+            }
+            for id in prepared {
+                let Some((lease, name)) = of(id) else { continue };
+                // A request that the node has heard may not have reached its machine.
+                let is_left = lease.is_unheard(name.number) && prepared_before.contains(id);
+                late.extend((is_left || lease.is_closed()).then_some(id.run));
+            }
+        }
+        late
+    }
+
+    /// Whether a closed lease without late branches has nothing left to record.
+    async fn is_over(&self, lease: &Arc<Lease>, found: &BTreeMap<String, Unfinished>) -> bool {
+        for resource in lease.resources.iter().filter(|it| self.resources.contains_key(&it.name)) {
+            let leases = std::slice::from_ref(lease);
+            if !is_past(lease, resource, found)
+                || self.read_marks_at(&resource.name, leases, None).await.is_err()
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// By resource. One that does not answer is left out.
+    async fn unfinished(
+        &self,
+        leases: &[Arc<Lease>],
+        names: impl Fn(&Lease) -> Vec<Names>,
+    ) -> BTreeMap<String, Unfinished> {
+        let mut wanted = BTreeMap::<&str, Vec<Names>>::new();
+        for lease in leases {
+            for resource in &lease.resources {
+                wanted.entry(&resource.name).or_default().extend(names(lease));
+            }
+        }
+        let mut asked = Vec::new();
+        for (resource, names) in wanted {
+            asked.push(self.unfinished_at(resource, names));
+        }
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// In this order, so that a branch that prepares meanwhile is in one of the lists.
+    async fn unfinished_at(&self, name: &str, names: Vec<Names>) -> Option<(String, Unfinished)> {
+        let open = self.ask(name, |it| Some(it.participant.leasing()?.open_branches(names)));
+        let open = open.await.ok()?;
+        let mut prepared = self.ask(name, |it| Some(it.participant.all_prepared())).await.ok()?;
+        prepared.retain(|id| id.cluster == *self.runs.cluster() && id.run.is_leased());
+        Some((name.into(), Unfinished { open, prepared }))
+    }
+
+    /// Aborts the victim of a deadlock, if it is leased. While that lasts, it is picked again.
+    pub(crate) fn give_way(self: &Arc<Self>, run: RunId, why: Refusal) {
+        if self.has(run) && self.giving_way.lock().insert(run) {
+            let leases = Arc::clone(self);
+            self.role.tasks().spawn(async move {
+                // If this fails, it is picked again.
+                let _ = leases.end_run(run, why).await;
+                leases.giving_way.lock().remove(&run);
+            });
+        }
+    }
+
+    /// Aborts a leased run, unless it has committed. The error says why it is not recorded yet.
+    async fn end_run(&self, run: RunId, why: Refusal) -> Result<(), String> {
+        let Some((lease, name)) = self.of_run(run) else { return Ok(()) };
+        self.end_name(&lease, (name.number, name.first), why).await
+    }
+
+    /// The same, also if it is not known which resource has joined first.
+    pub(super) async fn end_name(
+        &self,
+        lease: &Arc<Lease>,
+        (number, first): (u16, Option<u8>),
+        why: Refusal,
+    ) -> Result<(), String> {
+        let before = self.branches_of(lease, number).await;
+        let seen = before.keys().find_map(|id| LeasedName::of(id.run)?.first);
+        let (name, leases) = (lease.name(number, first.or(seen)), std::slice::from_ref(lease));
+        let firsts = (0..).take(lease.resources.len()).map(|place| lease.name(number, Some(place)));
+        let firsts = firsts.filter(|one| name.first.is_none_or(|_| *one == name));
+        let firsts: Vec<_> = firsts.filter(|one| lease.may_decide(*one)).collect();
+        let mut prevented = Ok(());
+        for one in &firsts {
+            prevented = self.prevent_decision(lease, *one, &before).await.and(prevented);
+        }
+        // A second branch is in this list, or its mark is read afterwards: it may have committed
+        // under a decision that the first database has lost.
+        let branches =
+            if firsts.is_empty() { before } else { self.branches_of(lease, number).await };
+        for (place, resource) in (0..).zip(&lease.resources).filter(|_| !firsts.is_empty()) {
+            // A mark proves the commit on any server. Its record then keeps the abort out.
+            let read = self.read_marks_at(&resource.name, leases, Some(number)).await;
+            if firsts.iter().any(|one| one.first == Some(place)) {
+                read?;
+            }
+        }
+        if prevented.is_err() && !self.is_recorded(lease, number).await? {
+            return prevented;
+        }
+        let resource_of = |index| match index {
+            0 => lease.resource(name.first),
+            _ => {
+                let resource = branches.get(&self.runs.branch_id(name.run(), index))?;
+                lease.resource(lease.place_of(resource))
+            }
+        };
+        let run = LeasedRun {
+            gid: lease.gid(number),
+            run: name.run(),
+            sessions: unnamed_sessions((0..).map_while(resource_of)),
+            decision: Decision::Abort(Reason { branch: None, refusal: why }),
+            is_applied: false,
+        };
+        let (_, recorded) = self.record(vec![run]).await.pop().ok_or("it is not recorded yet")?;
+        lease.heard(number);
+        if recorded == Recorded::Aborted {
+            // Its record may lack some.
+            branches.into_iter().for_each(|(id, resource)| self.roll_back(&resource, id));
+        }
+        Ok(())
+    }
+
+    /// The branches of one name that have not ended, each with its resource.
+    async fn branches_of(&self, lease: &Arc<Lease>, number: u16) -> BTreeMap<BranchId, String> {
+        let found = self.unfinished(std::slice::from_ref(lease), |it| it.only(number)).await;
+        let is_its = |id: &BranchId| {
+            LeasedName::of(id.run).is_some_and(|it| (it.lease, it.number) == (lease.id, number))
+        };
+        let all = found.into_iter().flat_map(|(resource, Unfinished { open, prepared })| {
+            let ids = open.all.into_iter().map(|it| it.id).chain(prepared);
+            ids.map(move |id| (id, resource.clone()))
+        });
+        all.filter(|(id, _)| is_its(id)).collect()
+    }
+
+    async fn is_recorded(&self, lease: &Lease, number: u16) -> Result<bool, String> {
+        let entries = self.runs.entries(&lease.gid(number)).await;
+        Ok(!entries.map_err(|why| why.to_string())?.is_empty())
+    }
+
+    /// Makes sure that the first database of this name does not decide from now on.
+    async fn prevent_decision(
+        &self,
+        lease: &Lease,
+        name: LeasedName,
+        branches: &BTreeMap<BranchId, String>,
+    ) -> Result<(), String> {
+        let Some(first) = lease.resource(name.first).filter(|it| it.decides) else { return Ok(()) };
+        let id = self.runs.branch_id(name.run(), 0);
+        let mut why = "its first session has not ended".to_owned();
+        for _ in 0..PREVENT_TRIES {
+            let (id, proof) = (id.clone(), first.proof.clone());
+            let asked = self
+                .ask(&first.name, |it| Some(it.participant.leasing()?.prevent_decision(id, proof)));
+            why = match asked.await {
+                Ok(Prevented::Yes) => return Ok(()),
+                Ok(Prevented::NotYet) => continue,
+                Ok(Prevented::Unprovable(why)) => format!("resource `{}`: {why}", first.name),
+                Err(why) => why,
+            };
+            break;
+        }
+        if let Some((branch, resource)) = branches.iter().find(|(other, _)| other.index > 0) {
+            let stuck = (branch.clone(), resource.clone(), why.clone());
+            if lease.stuck.lock().replace(stuck).is_none() {
+                tracing::warn!(%branch, resource, why, "it is not known whether {id} has committed");
+            }
+        }
+        Err(why)
+    }
+
+    /// Rolls back a branch of an aborted run. If that fails, the searches find it.
+    pub(crate) fn roll_back(&self, resource: &str, id: BranchId) {
+        let Some(resource) = self.resources.get(resource).cloned() else { return };
+        self.role.tasks().spawn(async move {
+            if resource.refuses().await.is_none() {
+                resource.abort(id, Proof::default(), true).await;
+            }
+        });
+    }
+
+    /// The warning about a prepared branch whose decision no database can tell.
+    pub(crate) async fn finding(&self, resource: &str) -> Option<Finding> {
+        let prepared = self.ask(resource, |it| Some(it.participant.all_prepared()));
+        let stuck = self.all().into_iter().filter_map(|lease| lease.stuck.lock().clone());
+        let mut stuck: Vec<_> = stuck.filter(|(_, at, _)| at == resource).collect();
+        if !stuck.is_empty() {
+            let prepared = prepared.await.ok()?;
+            stuck.retain(|(branch, ..)| prepared.contains(branch));
+        }
+        let (branch, _, why) = stuck.pop()?;
+        let first = BranchId { index: 0, ..branch.clone() };
+        Some(Finding {
+            level: Level::Warning,
+            code: "decision_unknown",
+            message: format!("{branch} keeps its locks, because its decision is not known: {why}"),
+            cure: format!(
+                "bring back the database that decides. If it is gone for good, commit the branch \
+                 by hand if the data that replace it have the mark {first}, and else roll it back"
+            ),
+        })
+    }
+
+    /// Keeps the first database of a run from deciding, after its lease was lost with the log.
+    pub(crate) async fn bar_lost(&self, run: RunId) -> Vec<String> {
+        let (first, mut silent) = (self.runs.branch_id(run, 0), Vec::new());
+        let deciders = self.resources.values().filter(|it| it.may_decide && run.is_leased());
+        for resource in Vec::from_iter(deciders.cloned()) {
+            let prepared = self.ask(&resource.name, |it| Some(it.participant.all_prepared())).await;
+            if prepared.is_ok_and(|all| all.contains(&first)) {
+                continue;
+            }
+            let ack = resource.abort(first.clone(), Proof::default(), true).await;
+            // The caller finds the mark of one that has committed.
+            if !matches!(ack, Ack::Finished | Ack::Heuristic(_)) {
+                silent.push(format!("`{}` may still commit {first}: {ack}", resource.name));
+            }
+        }
+        silent
+    }
+}
+
+/// Whether a resource's own clock was past all deadlines when it listed its branches.
+fn is_past(lease: &Lease, resource: &LeasedResource, found: &BTreeMap<String, Unfinished>) -> bool {
+    let clock_ms = found.get(&resource.name).map_or(0, |found| found.open.clock_ms);
+    clock_ms >= resource.clock_ms + lease.lasts_ms()
+}
+
+/// Sessions whose own names only their application knew. They get those of their resources.
+pub(super) fn unnamed_sessions<'a>(
+    resources: impl Iterator<Item = &'a LeasedResource>,
+) -> Vec<(String, String, Proof)> {
+    let mut sessions: Vec<(String, String, Proof)> = Vec::new();
+    for LeasedResource { name, proof, .. } in resources {
+        let is_taken = sessions.iter().any(|(other, ..)| other == name);
+        let own = if is_taken { format!("session-{}", sessions.len()) } else { name.clone() };
+        sessions.push((own, name.clone(), proof.clone()));
+    }
+    sessions
+}

@@ -1,0 +1,176 @@
+//! Finds the transactions that databases have decided, by their marks, and records them.
+//!
+//! The mark of a first branch is the decision. That of a second one proves it too, and shows a
+//! decision that its database has lost.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use handfast_core::{id::BranchId, lease::LeasedName, transaction::Decision};
+use handfast_participants::leasing::{Names, Row};
+
+use super::{
+    LeasedRun, Leases,
+    lease::{Lease, LeasedResource},
+};
+
+/// Time between two reads. Lists lag by so much.
+const READ_EVERY: Duration = Duration::from_millis(200);
+/// A lease whose names are no longer taken is read only every so many times.
+const QUIET_ROUNDS: u64 = 5;
+/// Most ranges of names in one query.
+const RANGES_MAX: usize = 200;
+
+/// A transaction that has committed.
+struct Committed {
+    lease: Arc<Lease>,
+    name: LeasedName,
+    /// The place of its second resource.
+    second: Option<u8>,
+    /// Whether the mark of its first branch was seen, and that of its second.
+    marks: [bool; 2],
+}
+
+pub(super) async fn keep_reading(leases: Arc<Leases>) {
+    let mut in_use = leases.resources_in_use();
+    for round in 0_u64.. {
+        if in_use.wait_for(|all| !all.is_empty()).await.is_err() || leases.role.is_stopping() {
+            return;
+        }
+        let (now_ms, mut due) = (leases.role.time_of_day_ms(), leases.all());
+        due.retain(|lease| lease.is_busy(now_ms) || round % QUIET_ROUNDS == 0);
+        for why in leases.read_marks(&due, None).await {
+            tracing::debug!(why, "the marks of leased transactions were not read");
+        }
+        tokio::time::sleep(READ_EVERY).await;
+    }
+}
+
+impl Leases {
+    /// Records what has committed under these leases: under all names that the node has not heard
+    /// of, or under `only` one. Returns why some may be missing.
+    pub(super) async fn read_marks(&self, leases: &[Arc<Lease>], only: Option<u16>) -> Vec<String> {
+        // Those that decide come first, so that the others have few names left.
+        let resources = leases.iter().filter(|it| it.has_decider()).flat_map(|it| &it.resources);
+        let resources: BTreeSet<_> = resources.map(|one| (!one.decides, &*one.name)).collect();
+        let mut failures = Vec::new();
+        for (_, resource) in resources {
+            failures.extend(self.read_marks_at(resource, leases, only).await.err());
+        }
+        failures
+    }
+
+    pub(super) async fn read_marks_at(
+        &self,
+        resource: &str,
+        leases: &[Arc<Lease>],
+        only: Option<u16>,
+    ) -> Result<(), String> {
+        let here = leases.iter().filter(|lease| lease.has_decider());
+        let here: Vec<_> = here.filter_map(|it| Some((it, it.place_of(resource)?))).collect();
+        // Before the read: a later report may be of a commit that the read does not show yet.
+        let mut found = BTreeMap::new();
+        for (lease, place) in here.iter().filter(|_| only.is_none()) {
+            let mut reported = lease.reported.lock();
+            reported.retain(|number, _| lease.is_unheard(*number));
+            for (number, _) in reported.iter().filter(|(_, first)| *first == place) {
+                let name = lease.name(*number, Some(*place));
+                found.insert(name, Committed::new(lease, name));
+            }
+        }
+        let names = |lease: &Lease| only.map_or_else(|| lease.unheard(), |it| lease.only(it));
+        let names: Vec<Names> = here.iter().flat_map(|(lease, _)| names(lease)).collect();
+        for some in names.chunks(RANGES_MAX) {
+            let some = some.to_vec();
+            let rows = self.ask(resource, |it| Some(it.participant.leasing()?.rows(some))).await?;
+            self.add_rows(resource, rows, &mut found);
+        }
+        self.find_other_marks(&mut found).await;
+        let by_gid = |one: Committed| (one.lease.gid(one.name.number), one);
+        let mut found: BTreeMap<_, _> = found.into_values().map(by_gid).collect();
+        let runs = found.iter().filter_map(|(gid, one)| one.run(gid)).collect();
+        for (gid, _) in self.record(runs).await {
+            found.remove(&gid).into_iter().for_each(|one| one.lease.heard(one.name.number));
+        }
+        found.keys().next().map_or(Ok(()), |gid| Err(format!("`{gid}` is not recorded yet")))
+    }
+
+    fn add_rows(
+        &self,
+        resource: &str,
+        rows: Vec<(BranchId, Row)>,
+        found: &mut BTreeMap<LeasedName, Committed>,
+    ) {
+        for (id, row) in rows {
+            let Some((lease, name)) = self.of_run(id.run) else { continue };
+            // Two resources can be one database.
+            let is_first = id.index == 0 && name.first == lease.place_of(resource);
+            if !lease.may_decide(name) || !is_first && id.index != 1 {
+                continue;
+            }
+            let one = found.entry(name).or_insert_with(|| Committed::new(&lease, name));
+            match row {
+                Row::Second(second) => one.second = Some(second),
+                Row::Mark => one.add_mark(id.index, resource),
+            }
+        }
+    }
+
+    /// Asks for the marks that are at another resource. Without an answer, the machine asks.
+    async fn find_other_marks(&self, found: &mut BTreeMap<LeasedName, Committed>) {
+        let mut wanted = BTreeMap::<String, Vec<BranchId>>::new();
+        for one in found.values() {
+            for (index, resource) in one.unseen_marks() {
+                let id = self.runs.branch_id(one.name.run(), index);
+                wanted.entry(resource.name.clone()).or_default().push(id);
+            }
+        }
+        for (resource, ids) in wanted {
+            let asked = self.ask(&resource, |it| Some(it.participant.leasing()?.committed(ids)));
+            for id in asked.await.unwrap_or_default() {
+                let one = LeasedName::of(id.run).and_then(|name| found.get_mut(&name));
+                one.into_iter().for_each(|one| one.add_mark(id.index, &resource));
+            }
+        }
+    }
+}
+
+impl Committed {
+    fn new(lease: &Arc<Lease>, name: LeasedName) -> Self {
+        Self { lease: Arc::clone(lease), name, second: None, marks: [false; 2] }
+    }
+
+    fn add_mark(&mut self, index: u8, resource: &str) {
+        self.marks[usize::from(index.min(1))] = true;
+        if index > 0 {
+            self.second = self.second.or(self.lease.place_of(resource));
+        }
+    }
+
+    /// The indexes of its branches whose marks were not seen, each with where to look. Only the
+    /// first branch's rows say where the second is.
+    fn unseen_marks(&self) -> Vec<(u8, &LeasedResource)> {
+        let seconds: Vec<_> = match (self.marks, self.lease.resource(self.second)) {
+            ([_, true], _) | ([true, _], None) => Vec::new(),
+            (_, Some(second)) => vec![second],
+            (_, None) => self.lease.resources.iter().collect(),
+        };
+        let first = self.lease.resource(self.name.first).filter(|_| !self.marks[0]);
+        first.map(|it| (0, it)).into_iter().chain(seconds.into_iter().map(|it| (1, it))).collect()
+    }
+
+    fn run(&self, gid: &str) -> Option<LeasedRun> {
+        let first = self.lease.resource(self.name.first)?;
+        let resources = [Some(first), self.lease.resource(self.second)].into_iter().flatten();
+        Some(LeasedRun {
+            gid: gid.into(),
+            run: self.name.run(),
+            sessions: super::ending::unnamed_sessions(resources),
+            decision: Decision::Commit,
+            is_applied: self.marks[0] && (self.second.is_none() || self.marks[1]),
+        })
+    }
+}

@@ -1,0 +1,140 @@
+//! Sessions that their application commits itself, after the node's decision.
+//!
+//! The node only waits for their marks, and asks each database for many at once. If a mark does not
+//! come soon, the node commits the branch as it does any other.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_core::id::BranchId;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, oneshot},
+    time::timeout,
+};
+
+use super::{Resource, Resources};
+
+/// Time between two questions to a database.
+const ASK_EVERY: Duration = Duration::from_millis(20);
+/// How long an application has for its commit. A cut waits twice as long.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// A note about a transaction that never ends here is dropped after this time.
+const NOTE_LASTS: Duration = Duration::from_secs(3_600);
+
+#[derive(Default)]
+pub(crate) struct OwnCommits {
+    /// By gid: the names of the sessions, and since when they are noted.
+    expected: Mutex<HashMap<Arc<str>, (Vec<String>, Instant)>>,
+    /// By resource. One that is here has a task that asks it.
+    awaited: Mutex<HashMap<String, Vec<AwaitedMark>>>,
+    hurry: Notify,
+}
+
+struct AwaitedMark {
+    gid: Arc<str>,
+    id: BranchId,
+    since: Instant,
+    /// Dropped if the node must commit.
+    found: oneshot::Sender<()>,
+}
+
+impl OwnCommits {
+    /// Notes the sessions of a transaction that its application will commit.
+    pub(crate) fn expect(&self, gid: &Arc<str>, names: Vec<String>) {
+        let mut expected = self.expected.lock();
+        if expected.len() == expected.capacity() {
+            expected.retain(|_, (_, since)| since.elapsed() < NOTE_LASTS);
+        }
+        expected.insert(Arc::clone(gid), (names, Instant::now()));
+    }
+
+    pub(crate) fn is_expected(&self, gid: &str, name: &str) -> bool {
+        self.expected.lock().get(gid).is_some_and(|(names, _)| names.iter().any(|it| it == name))
+    }
+
+    /// The transaction has ended.
+    pub(crate) fn forget(&self, gid: &str) {
+        self.expected.lock().remove(gid);
+    }
+
+    /// The application has committed what it could, and leaves the rest to the node.
+    pub(crate) fn take_back(&self, gid: &str) {
+        if self.expected.lock().remove(gid).is_some() {
+            self.hurry.notify_waiters();
+        }
+    }
+
+    /// Looks for the marks of a transaction now. Returns whether any is expected.
+    pub(crate) fn hurry(&self, gid: &str) -> bool {
+        let is_expected = self.expected.lock().contains_key(gid);
+        if is_expected {
+            self.hurry.notify_waiters();
+        }
+        is_expected
+    }
+}
+
+impl Resources {
+    pub(crate) fn own_commits(&self) -> &OwnCommits {
+        &self.own_commits
+    }
+
+    /// Waits for the application to commit a branch. Returns whether it has.
+    pub(crate) async fn await_own_commit(
+        self: &Arc<Self>,
+        resource: &Arc<Resource>,
+        gid: &Arc<str>,
+        id: BranchId,
+    ) -> bool {
+        let (found, is_found) = oneshot::channel();
+        let mark = AwaitedMark { gid: Arc::clone(gid), id, since: Instant::now(), found };
+        {
+            let mut awaited = self.own_commits.awaited.lock();
+            if let Some(marks) = awaited.get_mut(&resource.name) {
+                marks.push(mark);
+            } else {
+                awaited.insert(resource.name.clone(), vec![mark]);
+                self.role.tasks().spawn(ask_for_marks(Arc::clone(self), Arc::clone(resource)));
+            }
+        }
+        is_found.await.is_ok()
+    }
+}
+
+async fn ask_for_marks(resources: Arc<Resources>, resource: Arc<Resource>) {
+    let (own, mut marks) = (&resources.own_commits, Vec::new());
+    loop {
+        let _ = timeout(ASK_EVERY, own.hurry.notified()).await;
+        {
+            let mut awaited = own.awaited.lock();
+            marks.append(awaited.entry(resource.name.clone()).or_default());
+            if marks.is_empty() {
+                awaited.remove(&resource.name);
+                return;
+            }
+        }
+        // Before the question: an application takes a commit back after it has tried it.
+        let is_patient = |mark: &AwaitedMark| {
+            mark.since.elapsed() < PATIENCE && own.expected.lock().contains_key(&mark.gid)
+        };
+        let patience: Vec<bool> = marks.iter().map(is_patient).collect();
+        let ids = marks.iter().map(|mark| mark.id.clone()).collect();
+        let committed = match resource.participant.leasing() {
+            Some(leasing) => leasing.committed(ids).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let committed: HashSet<BranchId> = committed.into_iter().collect();
+        for (mark, is_patient) in std::mem::take(&mut marks).into_iter().zip(patience) {
+            if committed.contains(&mark.id) {
+                // Its call may have been stopped.
+                let _ = mark.found.send(());
+            } else if is_patient {
+                marks.push(mark);
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Leased transactions that do not commit as planned.
+
+use serde_json::json;
+
+use super::{Block, NEVER_MS, deciding, lease, listed};
+use crate::{
+    services::{ends, shows},
+    sessions::application::{MYSQL, OTHER_POSTGRES, POSTGRES},
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_that_is_asked_for_or_aborted_cannot_come_later() {
+    for servers in [[POSTGRES, MYSQL], [MYSQL, POSTGRES]] {
+        let Some(site) = deciding(servers).await else { return };
+        let lease = lease(&site, NEVER_MS).await;
+        for (count, is_operator) in [(0, false), (1, true)] {
+            let mut block = Block::new(&lease, count);
+            let [mut first, _second] = block.until_decision(&site).await;
+            let (answer, status) = match is_operator {
+                true => (site.tell(&block.gid, "abort").await, 200),
+                false => (block.ask_outcome(&site).await, 409),
+            };
+            assert_eq!(answer.status, status, "{}", answer.body);
+            assert!(block.decide(&mut first).await.is_err());
+            ends(&site.world, &block.gid, "aborted").await;
+        }
+        let mut decided = Block::new(&lease, 2);
+        let [mut first, _second] = decided.until_decision(&site).await;
+        decided.decide(&mut first).await.unwrap();
+        assert_eq!(site.tell(&decided.gid, "abort").await.code(), "wrong_state");
+        assert_eq!(decided.ask_outcome(&site).await.body["outcome"], "committed");
+        ends(&site.world, &decided.gid, "committed").await;
+        assert_eq!(site.rows().await, [1, 1]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_application_that_goes_on_after_an_operators_abort_leaves_nothing() {
+    let Some(site) = deciding([POSTGRES, MYSQL]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    assert_eq!(site.tell(&block.gid, "abort").await.status, 200);
+    for at in 0..2 {
+        block.joined = vec![at];
+        let begun = super::Application::begin(&site.databases[at], block.session(0)).await;
+        assert!(begun.is_err());
+    }
+    site.commits("next").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_its_database_has_lost_is_shown() {
+    let Some(site) = deciding([POSTGRES, OTHER_POSTGRES]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    // Only the second database has the first; only the application knows of the other.
+    let (mut half, none) = (Block::new(&lease, 0), Block::new(&lease, 1));
+    let [first, mut second] = half.until_decision(&site).await;
+    first.roll_back().await;
+    second.commit().await.unwrap();
+    let report = json!({ "gid_prefix": lease.gid_prefix, "secret": lease.secret,
+        "decided": { "d0": [none.number] } });
+    assert_eq!(site.world.post("/v1/session-leases:report", report).await.status, 204);
+    for gid in [&half.gid, &none.gid] {
+        // It is stuck instead if the server has started in the second of the lease.
+        shows(&site.world, gid, |it| it["state"] == "mixed" || it["stuck"] == true).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_leased_blocks_in_opposite_order_the_later_gives_way() {
+    let Some(site) = deciding([POSTGRES, MYSQL]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let (mut early, mut late) = (Block::new(&lease, 0), Block::new(&lease, 1));
+    let (mut held, _lost) = (early.work(&site, 0).await, late.work(&site, 1).await);
+    let (mut wins, mut loses) = (early.begin(&site, 1).await, late.begin(&site, 0).await);
+    let (won, lost) = tokio::join!(wins.add(1), loses.add(1));
+    assert_eq!((won, lost.is_err()), (Ok(()), true));
+    listed(&site, &late.gid, "aborted").await;
+    let answer = late.tell(&site, "abort", json!({ "leased": late.leased() })).await.body;
+    assert_eq!(
+        (&answer["reason"]["code"], &answer["reason"]["retryable"]),
+        (&json!("deadlock"), &json!(true))
+    );
+    wins.prepare_and_keep().await;
+    early.decide(&mut held).await.unwrap();
+    ends(&site.world, &early.gid, "committed").await;
+    assert_eq!(site.rows().await, [1, 1]);
+}
