@@ -6,6 +6,7 @@ mod gate;
 mod golden;
 mod group;
 mod key;
+mod leases;
 mod lock;
 mod orders;
 mod orphans;

@@ -14,7 +14,7 @@ use handfast_core::{
     work::{Sql, Statement, Work},
 };
 
-use crate::{golden, peers};
+use crate::{golden, leases, peers};
 
 #[test]
 fn traces_are_as_written() {
@@ -98,6 +98,7 @@ pub fn input(line: &str) -> Input {
     let words: Vec<_> = line.split(' ').collect();
     match words.as_slice() {
         ["begin", who, rest @ ..] => begin(request(who), rest),
+        ["leased", who, rest @ ..] => leases::decision(request(who), rest),
         [branch @ ("A" | "B" | "C" | "X"), "votes", vote @ ..] => Input::Voted {
             run: run("1.1"),
             branch: index(branch),
