@@ -3,7 +3,7 @@
 //! [`mod@walk`] takes random schedules of large worlds, [`check`] takes every schedule of a small
 //! one, and the [`lab`] measures commit protocols and locks in virtual time. All of them drive the
 //! same simulated nodes, see [`world`]. Locks, idempotency keys and consumer groups have models of
-//! their own, see [`single`], and so have [`sessions`], runs with [`waits`],
+//! their own, see [`single`], and so have [`sessions`], their [`leases`], runs with [`waits`],
 //! [`isolation`] across databases, and nodes that share a store, see [`cluster`] and [`shares`].
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ pub mod isolation;
 pub mod joins;
 pub mod keys;
 pub mod lab;
+pub mod leases;
 pub mod locks;
 pub mod mutants;
 pub mod published;

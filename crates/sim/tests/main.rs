@@ -10,6 +10,7 @@ mod isolation;
 mod joins;
 mod keys;
 mod lab;
+mod leases;
 mod locks;
 mod mistakes;
 mod mutants;
