@@ -11,8 +11,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import httpx
 import pytest
 
-from handfast._io import LEAN, AsyncIo, BlockingIo, Fault, block
-from handfast._lean_http import ResponseParser
+from handfast._io import AsyncIo, BlockingIo, Fault, block
+from handfast._lean_http import LeanRequest, ResponseParser
 
 OK = b"HTTP/1.1 200 OK\r\n"
 
@@ -40,7 +40,7 @@ def test_each_form_of_a_response(sent, body, can_reuse, size):
     parser = ResponseParser()
     pieces = [*(sent[at : at + size] for at in range(0, len(sent), size)), b""]
     try:
-        got = next(filter(None, map(parser.feed, pieces))).read()
+        got = next(filter(None, map(parser.feed, pieces))).body
     except httpx.RemoteProtocolError:
         got = None
     assert (got, parser.can_reuse) == (body, can_reuse)
@@ -70,7 +70,7 @@ def serve(server):
 
 
 def get(url, is_lean=True):
-    return httpx.Request("GET", url, extensions={LEAN: True} if is_lean else {})
+    return LeanRequest.of("GET", url, "/", {}) if is_lean else httpx.Request("GET", url)
 
 
 @pytest.mark.parametrize("is_lean", [False, True])

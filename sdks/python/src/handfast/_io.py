@@ -24,7 +24,14 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 import httpx
 
 from . import json
-from ._lean_http import ANSWER_BYTES_MAX, IDLE_SECONDS, AsyncLeanTransport, LeanTransport
+from ._lean_http import (
+    ANSWER_BYTES_MAX,
+    CONNECT_TIMEOUT,
+    IDLE_SECONDS,
+    AsyncLeanTransport,
+    LeanRequest,
+    LeanTransport,
+)
 
 if TYPE_CHECKING:
     from .wire import Problem
@@ -32,9 +39,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Flow = Coroutine[Any, Any, T]
 
-LEAN = "handfast_lean"
-"""A request with this extension goes through a transport of `_lean_http`."""
-CONNECT_TIMEOUT = 3.0
+Request = httpx.Request | LeanRequest
+
 # How long a cancelled task waits for its clean-up, which then continues without it.
 SHIELD_SECONDS = 30.0
 _IDLE_TRANSPORTS_MAX = 256
@@ -130,7 +136,7 @@ class Io(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault: ...
+    async def exchange(self, request: Request, within: float) -> ReceivedResponse | Fault: ...
 
     def spawn(self, flow: Flow[T]) -> Job[T]:
         """Starts a flow. Cancelling it stops a task, but not a thread."""
@@ -203,14 +209,14 @@ class BlockingIo:
 
     def __init__(self, tls: ssl.SSLContext) -> None:
         self.tls = tls
-        self._pools: dict[tuple[int, bool], _Pool[httpx.BaseTransport]] = {}
+        self._pools: dict[tuple[int, bool], _Pool[Any]] = {}
 
-    def _pool(self, is_lean: bool) -> _Pool[httpx.BaseTransport]:
+    def _pool(self, is_lean: bool) -> _Pool[Any]:
         # After a fork, a shared socket would give one process the answer of another.
         key = os.getpid(), is_lean
         return self._pools.get(key) or self._pools.setdefault(key, _Pool())
 
-    def _new_transport(self, is_lean: bool) -> httpx.BaseTransport:
+    def _new_transport(self, is_lean: bool) -> httpx.BaseTransport | LeanTransport:
         if is_lean:
             return LeanTransport(self.tls)
         return httpx.HTTPTransport(verify=self.tls, limits=_LIMITS)
@@ -218,12 +224,14 @@ class BlockingIo:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
 
-    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
-        _limit(request, within)
+    async def exchange(self, request: Request, within: float) -> ReceivedResponse | Fault:
         end, body = time.monotonic() + within, bytearray()
-        pool = self._pool(is_lean := LEAN in request.extensions)
-        transport = pool.take() or self._new_transport(is_lean)
+        pool = self._pool(is_lean := isinstance(request, LeanRequest))
+        transport: Any = pool.take() or self._new_transport(is_lean)
         try:
+            if isinstance(request, LeanRequest):
+                return ReceivedResponse(*transport.send(request, within))
+            _limit(request, within)
             response = transport.handle_request(request)
             try:
                 for chunk in response.iter_bytes():
@@ -281,11 +289,11 @@ class AsyncIo:
 
     def __init__(self, tls: ssl.SSLContext) -> None:
         self.tls = tls
-        self._pools: dict[tuple[AbstractEventLoop, bool], _Pool[httpx.AsyncBaseTransport]] = {}
+        self._pools: dict[tuple[AbstractEventLoop, bool], _Pool[Any]] = {}
         # A loop holds its tasks only weakly.
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def _pool(self, is_lean: bool) -> _Pool[httpx.AsyncBaseTransport]:
+    def _pool(self, is_lean: bool) -> _Pool[Any]:
         # A connection works only in the loop that opened it.
         key = asyncio.get_running_loop(), is_lean
         if key not in self._pools:
@@ -295,7 +303,7 @@ class AsyncIo:
             self._pools[key] = _Pool()
         return self._pools[key]
 
-    def _new_transport(self, is_lean: bool) -> httpx.AsyncBaseTransport:
+    def _new_transport(self, is_lean: bool) -> httpx.AsyncBaseTransport | AsyncLeanTransport:
         if is_lean:
             return AsyncLeanTransport(self.tls)
         return httpx.AsyncHTTPTransport(verify=self.tls, limits=_LIMITS)
@@ -303,12 +311,14 @@ class AsyncIo:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def exchange(self, request: httpx.Request, within: float) -> ReceivedResponse | Fault:
-        _limit(request, within)
+    async def exchange(self, request: Request, within: float) -> ReceivedResponse | Fault:
         end, body = time.monotonic() + within, bytearray()
-        pool = self._pool(is_lean := LEAN in request.extensions)
-        transport = pool.take() or self._new_transport(is_lean)
+        pool = self._pool(is_lean := isinstance(request, LeanRequest))
+        transport: Any = pool.take() or self._new_transport(is_lean)
         try:
+            if isinstance(request, LeanRequest):
+                return ReceivedResponse(*await transport.send(request, within))
+            _limit(request, within)
             response = await transport.handle_async_request(request)
             try:
                 async for chunk in response.aiter_bytes():

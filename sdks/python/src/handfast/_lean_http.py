@@ -1,27 +1,63 @@
-"""Transports for httpx that cost a fraction of its own, for workers and the runs that they serve.
+"""Transports that cost a fraction of httpx's, for workers, their runs, and the commits of blocks.
 
-With short functions, httpx's own transport would take most of a process's time. These speak only
-HTTP/1.1, serve one request at a time, and keep one connection for each address.
+With short work, httpx would take most of a process's time. These speak only HTTP/1.1, serve one
+request at a time, and keep one connection for each address. They raise the errors of httpx.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import select
 import socket
 import ssl
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Mapping
+from typing import NamedTuple
 
 import httpx
 
 ANSWER_BYTES_MAX = 8 << 20
+CONNECT_TIMEOUT = 3.0
 IDLE_SECONDS = 30.0
 _RECEIVE_BYTES = 1 << 16
 
 _Address = tuple[str, int, bool]
 """Host, port, and whether it has TLS."""
+
+
+class LeanRequest(NamedTuple):
+    address: _Address
+    data: bytes
+
+    @classmethod
+    def of(
+        cls, method: str, base: str, path: str, headers: Mapping[str, str], content: bytes = b""
+    ) -> LeanRequest:
+        """`path` is escaped already."""
+        address, host, root = _parts(base)
+        lines = [f"{method} {root}{path} HTTP/1.1", f"host: {host}"]
+        lines += [f"{name}: {value}" for name, value in headers.items()]
+        if content or method != "GET":
+            lines.append(f"content-length: {len(content)}")
+        return cls(address, "\r\n".join([*lines, "", ""]).encode() + content)
+
+
+@functools.lru_cache(maxsize=64)
+def _parts(base: str) -> tuple[_Address, str, str]:
+    """The address, the value of `Host`, and the path."""
+    url = httpx.URL(base)
+    has_tls = url.scheme == "https"
+    address = url.raw_host.decode(), url.port or (443 if has_tls else 80), has_tls
+    return address, url.netloc.decode(), url.raw_path.decode().rstrip("/")
+
+
+class LeanResponse(NamedTuple):
+    status: int
+    headers: dict[str, str]
+    """Names are in lower case."""
+    body: bytes
 
 
 class ResponseParser:
@@ -32,7 +68,7 @@ class ResponseParser:
         self._parsing = self._response()
         self.can_reuse = False
 
-    def feed(self, data: bytes) -> httpx.Response | None:
+    def feed(self, data: bytes) -> LeanResponse | None:
         """Returns the response once it is complete."""
         self._buffer += data
         self._received, self._has_ended = self._received + len(data), not data
@@ -41,7 +77,7 @@ class ResponseParser:
         try:
             next(self._parsing)
         except StopIteration as end:
-            response: httpx.Response = end.value
+            response: LeanResponse = end.value
             return response
         except (ValueError, IndexError):
             raise httpx.RemoteProtocolError("the answer is not HTTP/1.1") from None
@@ -49,26 +85,26 @@ class ResponseParser:
             raise httpx.RemoteProtocolError("the connection has ended before the answer")
         return None
 
-    def _response(self) -> Generator[None, None, httpx.Response]:
+    def _response(self) -> Generator[None, None, LeanResponse]:
         status = 100
         while status < 200:
-            first, *lines = (yield from self._until(b"\r\n\r\n")).split(b"\r\n")
+            first, *lines = (yield from self._until(b"\r\n\r\n")).decode("latin-1").split("\r\n")
             status = int(first.split()[1])
-        parts = (line.partition(b":") for line in lines)
+        parts = (line.partition(":") for line in lines)
         headers = {name.lower(): value.strip() for name, _, value in parts}
         if status in (204, 304):
             body = b""
-        elif b"chunked" in headers.get(b"transfer-encoding", b"").lower():
+        elif "chunked" in headers.get("transfer-encoding", "").lower():
             body = yield from self._chunks()
-        elif b"content-length" in headers:
-            body = yield from self._take(int(headers[b"content-length"]))
+        elif "content-length" in headers:
+            body = yield from self._take(int(headers["content-length"]))
         else:
             while not self._has_ended:
                 yield
             body = bytes(self._buffer)
-        closes = self._has_ended or b"close" in headers.get(b"connection", b"").lower()
-        self.can_reuse = first.startswith(b"HTTP/1.1 ") and not (closes or self._buffer)
-        return httpx.Response(status, headers=headers, stream=httpx.ByteStream(body))
+        closes = self._has_ended or "close" in headers.get("connection", "").lower()
+        self.can_reuse = first.startswith("HTTP/1.1 ") and not (closes or self._buffer)
+        return LeanResponse(status, headers, body)
 
     def _chunks(self) -> Generator[None, None, bytes]:
         body = bytearray()
@@ -94,16 +130,6 @@ class ResponseParser:
         return taken
 
 
-def _encoded(request: httpx.Request) -> bytes:
-    lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
-    return b"\r\n".join([*lines, *map(b": ".join, request.headers.raw), b"", request.content])
-
-
-def _address(url: httpx.URL) -> _Address:
-    has_tls = url.scheme == "https"
-    return url.raw_host.decode(), url.port or (443 if has_tls else 80), has_tls
-
-
 @contextlib.contextmanager
 def _failing_as(kind: type[httpx.TransportError]) -> Iterator[None]:
     try:
@@ -126,22 +152,22 @@ def _is_usable(connection: socket.socket, idle_since: float) -> bool:
     return not events.poll(0)
 
 
-class LeanTransport(httpx.BaseTransport):
+class LeanTransport:
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
         self._idle: dict[_Address, tuple[socket.socket, float]] = {}
 
-    def handle_request(self, request: httpx.Request) -> httpx.Response:
-        address, timeout = _address(request.url), request.extensions["timeout"]
-        connection, parser = self._connection(address, timeout["connect"]), ResponseParser()
-        end = time.monotonic() + timeout["read"]
+    def send(self, request: LeanRequest, within: float) -> LeanResponse:
+        address, parser = request.address, ResponseParser()
+        connection = self._connection(address, min(within, CONNECT_TIMEOUT))
+        end = time.monotonic() + within
         try:
             with _failing_as(httpx.ReadError):
-                if connection.gettimeout() != timeout["read"]:
-                    connection.settimeout(timeout["read"])
+                if connection.gettimeout() != within:
+                    connection.settimeout(within)
                 # A server that refuses a long body may respond, and close, before it has all.
                 with contextlib.suppress(ConnectionError):
-                    connection.sendall(_encoded(request))
+                    connection.sendall(request.data)
                 while (response := parser.feed(connection.recv(_RECEIVE_BYTES))) is None:
                     if time.monotonic() > end:
                         raise TimeoutError
@@ -173,19 +199,19 @@ class LeanTransport(httpx.BaseTransport):
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class AsyncLeanTransport(httpx.AsyncBaseTransport):
+class AsyncLeanTransport:
     def __init__(self, tls: ssl.SSLContext) -> None:
         self._tls = tls
         self._idle: dict[_Address, tuple[_Streams, float]] = {}
 
-    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        address, timeout = _address(request.url), request.extensions["timeout"]
-        reader, writer = await self._connection(address, timeout["connect"])
+    async def send(self, request: LeanRequest, within: float) -> LeanResponse:
+        address = request.address
+        reader, writer = await self._connection(address, min(within, CONNECT_TIMEOUT))
         parser, loop = ResponseParser(), asyncio.get_running_loop()
-        timer = loop.call_later(timeout["read"], reader.set_exception, TimeoutError())
+        timer = loop.call_later(within, reader.set_exception, TimeoutError())
         try:
             with _failing_as(httpx.ReadError):
-                writer.write(_encoded(request))
+                writer.write(request.data)
                 while (response := parser.feed(await reader.read(_RECEIVE_BYTES))) is None:
                     pass
             return response

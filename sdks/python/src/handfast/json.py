@@ -32,13 +32,15 @@ def dumps(value: Any) -> str:
 
     Raises `TypeError` for any other type, and `ValueError` for NaN and infinity.
     """
+    if type(value) is str:
+        return _plain(value)
     if isinstance(value, enum.Enum):
         return dumps(value.value)
     if value is None or isinstance(value, (str, int, float)):
         return _plain(value)
     if isinstance(value, Decimal):
         return str(value) if value.is_finite() else _refuse(str(value))
-    if isinstance(value, Mapping):
+    if isinstance(value, (dict, Mapping)):
         return "{" + ",".join(f"{_key(key)}:{dumps(item)}" for key, item in value.items()) + "}"
     if isinstance(value, (list, tuple)):
         return "[" + ",".join(map(dumps, value)) + "]"

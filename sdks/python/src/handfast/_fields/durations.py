@@ -30,7 +30,8 @@ def in_api_form(fields: Mapping[str, Any], names: Iterable[str]) -> dict[str, An
     for name in names:
         time = sent.get(name)
         seconds = time.total_seconds() if isinstance(time, timedelta) else time
-        if isinstance(seconds, SupportsFloat):
+        # `isinstance` with a protocol is slow, and each block comes here.
+        if seconds is not None and hasattr(seconds, "__float__"):
             del sent[name]
             # A method's default for `deadline` must not replace the caller's `deadline_ms`.
             sent.setdefault(f"{name}_ms", round(float(seconds) * 1000))

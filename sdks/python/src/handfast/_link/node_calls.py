@@ -21,7 +21,8 @@ from urllib.parse import quote
 import httpx
 
 from .. import json
-from .._io import LEAN, AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse
+from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse, Request
+from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
 from .bearer_token import Token
 
@@ -200,9 +201,9 @@ class Link:
         at, within, arrived, failed = self.at, attempt, False, list[str]()
         while True:
             content = self.encoded(body()) if callable(body) else fixed
-            request = self.request(at, method, path, content, query=query, headers=headers)
-            if lean:
-                request.extensions[LEAN] = True
+            request = self.request(
+                at, method, path, content, query=query, headers=headers, lean=lean
+            )
             sent = time.monotonic()
             last = await self._unless_silent(at, request, within)
             own -= backoff.extend(min(own, time.monotonic() - sent) if patience else 0)
@@ -246,7 +247,8 @@ class Link:
         *,
         query: Mapping[str, Any] | None = None,
         headers: Mapping[str, str] | None = None,
-    ) -> httpx.Request:
+        lean: bool = False,
+    ) -> Request:
         """A request for the address with the index `at`."""
         sent = {**self._headers, **(headers or {})}
         if self._token:
@@ -254,6 +256,9 @@ class Link:
         if content is not None:
             sent.setdefault("content-type", "application/json")
         params = present(**query) if query else None
+        if lean:
+            path += f"?{httpx.QueryParams(params)}" if params else ""
+            return LeanRequest.of(method, self.bases[at], path, sent, content or b"")
         url = _parsed_url(self.bases[at] + path)
         return httpx.Request(method, url, params=params, headers=sent, content=content)
 
@@ -265,7 +270,7 @@ class Link:
         return following
 
     async def _unless_silent(
-        self, at: int, request: httpx.Request, within: float
+        self, at: int, request: Request, within: float
     ) -> ReceivedResponse | Fault:
         """A paused process closes no connection, and looks like a node that waits for a lock."""
         if len(self.bases) == 1:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections import deque
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
@@ -28,6 +29,20 @@ def _guard_successor(session: Session, _: SessionTransaction, connection: Connec
     for guards in _in_context.get():
         if guards.is_replaced_by(session, connection):
             guards.refuse_connection(connection, ENDED)
+
+
+def _own_listeners(target: Any, name: str) -> deque[Any] | None:
+    """The listeners of one session or connection; `None` if SQLAlchemy keeps them otherwise.
+
+    With `event.listen` and `event.remove`, the guards cost more than a short transaction does.
+    """
+    if isinstance(target, Connection):
+        if not hasattr(target, "_has_events"):
+            return None
+        target._has_events = True
+    collection = getattr(target.dispatch, name).for_modify(target.dispatch)
+    listeners = getattr(getattr(collection, "local", collection), "listeners", None)
+    return listeners if isinstance(listeners, deque) else None
 
 
 class Guards:
@@ -106,8 +121,12 @@ class Guards:
         others = (one for one in _in_context.get() if one is not self and not one._is_removed)
         _in_context.set((*others, self))
 
-    def _listen(self, target: object, name: str, listener: Callable[..., None]) -> None:
-        if not event.contains(target, name, listener):
+    def _listen(self, target: object, name: str, listener: Callable[..., Any]) -> None:
+        if (listeners := _own_listeners(target, name)) is not None:
+            if listener not in listeners:
+                listeners.append(listener)
+                self._removals.callback(listeners.remove, listener)
+        elif not event.contains(target, name, listener):
             event.listen(target, name, listener)
             self._removals.callback(event.remove, target, name, listener)
 
@@ -115,8 +134,9 @@ class Guards:
         self._listen(connection, "before_cursor_execute", self._before_statement)
         self._listen(connection, "commit", self._before_connection_commit)
 
-    def _before_statement(self, _: Connection, __: Any, sql: str, *___: Any) -> None:
+    def _before_statement(self, _: Connection, __: Any, sql: str, values: Any, *___: Any) -> Any:
         self._watch.before_statement(sql)
+        return sql, values
 
     def _after_statement(self, _: Connection, __: Any, sql: str, *___: Any) -> None:
         self._is_used |= not self._watch.is_paused

@@ -21,6 +21,7 @@ _MYSQL_TOKENS = re.compile(
 )
 _COMMENT_MARKS = re.compile(r"/\*|\*/")
 
+_ROWS = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE)\s", re.IGNORECASE)
 _SAVEPOINT = re.compile(
     r"(?:(?P<begin>SAVEPOINT)|(?P<release>RELEASE)|ROLLBACK\s+(?:(?:WORK|TRANSACTION)\s+)?TO)\b\s*"
     r"(?:SAVEPOINT\b\s*)?(?P<name>\"[^\"]+\"|`[^`]+`|[\w$]+)",
@@ -58,8 +59,18 @@ class Statement(NamedTuple):
     name: str | None = None
 
 
+_WORK = Statement("work")
+
+
+def is_plain_work(sql: str) -> bool:
+    """Tells the usual string quickly: one statement that reads or writes rows."""
+    return ";" not in sql and bool(_ROWS.match(sql))
+
+
 def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
     """What each statement of the string does to the transaction."""
+    if is_plain_work(sql):
+        return [_WORK]
     parts = filter(None, (part.strip() for part in _split(sql, is_mysql)))
     statements = []
     for code in parts:

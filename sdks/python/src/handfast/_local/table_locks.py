@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from .._db.connection import Db
-from .statements import texts
+from .statements import is_plain_work, texts
 
 # The isolation level; whether the transaction has used no table but the SDK's, since the hooks do
 # not see `COPY`; how to set what a lock depends on without a query; and how to restore what the
@@ -84,6 +84,7 @@ class TableLocks:
 
     def is_needed_for(self, sql: str) -> bool:
         """Whether `lock_first` must run before this string."""
+        self.has_queried = self.has_queried or is_plain_work(sql)
         if self.has_queried:
             return False
         leading = _before_first_query(sql)
