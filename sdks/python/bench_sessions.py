@@ -1,7 +1,9 @@
-"""Measures transfers between two PostgreSQL databases: through the SDK, and by hand.
+"""Measures transfers in blocks with sessions, against the same library without Handfast.
 
-By hand is two-phase commit with the same driver: prepare both, sync a decision, commit both.
-It starts a node (`HANDFAST_BINARY`), and makes and drops a database on each server.
+Two databases are compared with two-phase commit by hand: prepare both, sync a decision, commit
+both. One database is compared with a local transaction. PostgreSQL is used through psycopg, and
+MariaDB or MySQL through a connection of SQLAlchemy with PyMySQL.
+It starts nodes (`HANDFAST_BINARY`), and makes and drops databases on the servers.
 """
 
 import argparse
@@ -9,15 +11,17 @@ import contextlib
 import functools
 import multiprocessing
 import os
+import tempfile
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 import psycopg
+import sqlalchemy as sa
 
 from handfast import Handfast
 from handfast.testing import Node
@@ -26,27 +30,54 @@ RESOURCES = ("source", "target")
 AMOUNTS = (-1, 1)
 UPDATE = "UPDATE account SET balance = balance + %s WHERE id = %s"
 WARM_UP = 20
-
-Connections = list[psycopg.Connection[Any]]
-
-
-def through_sdk(hf: Handfast, connections: Connections, account: int) -> None:
-    with hf.transaction(sessions=RESOURCES) as tx:
-        for resource, db, amount in zip(RESOURCES, connections, AMOUNTS, strict=True):
-            tx.join(resource, db).execute(UPDATE, [amount, account])
+# The number of databases, and `may_decide`.
+CASES = {"the node decides": (2, False), "may_decide": (2, True), "one database": (1, True)}
 
 
-def by_hand(decisions: int, connections: Connections, account: int) -> None:
-    gid = uuid.uuid4().hex
+def is_postgres(url: str) -> bool:
+    return url.startswith("postgres")
+
+
+def connect(url: str) -> Any:
+    if is_postgres(url):
+        return psycopg.connect(url)
+    url = urlsplit(url)._replace(scheme="mysql+pymysql").geturl()
+    options = {} if urlsplit(url).password else {"ssl_disabled": True}
+    return sa.create_engine(url, poolclass=sa.NullPool, connect_args=options).connect()
+
+
+def update(db: Any, amount: int, account: int) -> None:
+    execute = db.exec_driver_sql if isinstance(db, sa.Connection) else db.execute
+    execute(UPDATE, (amount, account))
+
+
+def through_sdk(hf: Handfast, connections: list[Any], account: int) -> None:
+    with hf.transaction(sessions=RESOURCES[: len(connections)]) as tx:
+        for resource, db, amount in zip(RESOURCES, connections, AMOUNTS, strict=False):
+            update(tx.join(resource, db), amount, account)
+
+
+def locally(db: Any, account: int) -> None:
+    update(db, AMOUNTS[0], account)
+    db.commit()
+
+
+def by_hand(decisions: int, connections: list[Any], account: int) -> None:
+    gid, ends = uuid.uuid4().hex, []
     for db, amount in zip(connections, AMOUNTS, strict=True):
-        db.tpc_begin(f"{gid}{amount}")
-        db.execute(UPDATE, [amount, account])
-    for db in connections:
-        db.tpc_prepare()
+        if isinstance(db, sa.Connection):
+            branch = db.begin_twophase(f"{gid}{amount}")
+            ends.append((branch.prepare, branch.commit))
+        else:
+            db.tpc_begin(f"{gid}{amount}")
+            ends.append((db.tpc_prepare, db.tpc_commit))
+        update(db, amount, account)
+    for prepare, _ in ends:
+        prepare()
     os.write(decisions, f"{gid}\n".encode())
     os.fsync(decisions)
-    for db in connections:
-        db.tpc_commit()
+    for _, commit in ends:
+        commit()
 
 
 def call(
@@ -54,10 +85,13 @@ def call(
 ) -> tuple[int, float]:
     """One caller, on its own account. Returns its transfers, and their rate."""
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(psycopg.connect(url)) for url in urls]
+        connections = [stack.enter_context(connect(url)) for url in urls]
+        transfer: Callable[[], None]
         if node_url:
             hf = stack.enter_context(Handfast(node_url))
             transfer = functools.partial(through_sdk, hf, connections, account)
+        elif len(urls) == 1:
+            transfer = functools.partial(locally, connections[0], account)
         else:
             decisions = stack.enter_context(log.open("ab"))
             transfer = functools.partial(by_hand, decisions.fileno(), connections, account)
@@ -75,24 +109,29 @@ def measure(
     urls: list[str], node_url: str | None, log: Path, callers: int, seconds: float
 ) -> float:
     """Transfers per second. Each caller is a process, so that no interpreter lock limits them."""
+    rows = ", ".join(f"({account}, 0)" for account in range(callers))
     for url in urls:
         run(url, "TRUNCATE account")
-        run(url, f"INSERT INTO account SELECT generate_series(0, {callers - 1}), 0")
+        run(url, f"INSERT INTO account VALUES {rows}")
     with multiprocessing.Manager() as manager, ProcessPoolExecutor(callers) as pool:
         start = manager.Barrier(callers)
         jobs = [pool.submit(call, urls, node_url, log, n, start, seconds) for n in range(callers)]
         results = [job.result() for job in jobs]
-    for url, amount in zip(urls, AMOUNTS, strict=True):
-        balances = run(url, "SELECT balance FROM account ORDER BY id")
-        prepared = run(url, "SELECT 1 FROM pg_prepared_xacts WHERE database = current_database()")
-        if prepared or balances != [(amount * count,) for count, _ in results]:
+    for url, amount in zip(urls, AMOUNTS, strict=False):
+        # This fails at a row that a prepared branch still holds.
+        balances = run(url, "SELECT balance FROM account ORDER BY id FOR UPDATE NOWAIT")
+        if balances != [(amount * count,) for count, _ in results]:
             raise SystemExit("the databases do not show exactly the transfers that were counted")
     return sum(rate for _, rate in results)
 
 
 def run(url: str, sql: str) -> list[Any]:
-    with psycopg.connect(url, autocommit=True) as db:
-        cursor = db.execute(sql.encode())
+    with connect(url) as db:
+        if isinstance(db, sa.Connection):
+            result = db.execution_options(isolation_level="AUTOCOMMIT").exec_driver_sql(sql)
+            return [tuple(row) for row in result] if result.returns_rows else []
+        db.autocommit = True
+        cursor = db.execute(sql)
         return cursor.fetchall() if cursor.description is not None else []
 
 
@@ -105,26 +144,43 @@ def new_database(server: str) -> Iterator[str]:
         run(url, "CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL)")
         yield url
     finally:
-        run(server, f"DROP DATABASE {name} WITH (FORCE)")
+        run(server, f"DROP DATABASE {name}" + " WITH (FORCE)" * is_postgres(server))
+
+
+@contextlib.contextmanager
+def new_node(urls: list[str], may_decide: bool) -> Iterator[Node]:
+    with tempfile.TemporaryDirectory() as directory:
+        config, setting = Path(directory, "handfast.toml"), "may_decide = true\n" * may_decide
+        resources = zip(RESOURCES, urls, strict=False)
+        config.write_text("".join(f'[resources.{r}]\nurl = "{u}"\n{setting}' for r, u in resources))
+        with Node(config=config) as node:
+            yield node
+
+
+def compare(servers: list[str], case: str, all_callers: list[int], seconds: float) -> None:
+    count, may_decide = CASES[case]
+    with contextlib.ExitStack() as stack:
+        urls = [stack.enter_context(new_database(one)) for one in (servers * 2)[:count]]
+        node = stack.enter_context(new_node(urls, may_decide))
+        # On the same disk as the node's log.
+        log, kind = node.directory / "decisions", urlsplit(urls[0]).scheme
+        for callers in all_callers:
+            plain, sdk = (measure(urls, url, log, callers, seconds) for url in (None, node.url))
+            rates = f"{plain:9.0f}  {sdk:5.0f}  {sdk / plain:5.2f}"
+            print(f"{kind:10}  {case:16}  {callers:7}  {rates}", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("servers", nargs=2, metavar="URL", help="a superuser's postgres:// address")
+    about = "a superuser's postgres:// or mysql:// address, or two of one kind with a comma"
+    parser.add_argument("servers", nargs="+", metavar="URLS", help=about)
     parser.add_argument("--seconds", type=float, default=10, help="for each measurement")
     parser.add_argument("--callers", type=int, nargs="+", default=[1, 32])
     options = parser.parse_args()
-    with contextlib.ExitStack() as stack:
-        urls = [stack.enter_context(new_database(server)) for server in options.servers]
-        node = stack.enter_context(Node(dict(zip(RESOURCES, urls, strict=True))))
-        # On the same disk as the node's log.
-        log = node.directory / "decisions"
-        print("callers  by hand/s  SDK/s  ratio")
-        for callers in options.callers:
-            hand, sdk = (
-                measure(urls, url, log, callers, options.seconds) for url in (None, node.url)
-            )
-            print(f"{callers:7}  {hand:9.0f}  {sdk:5.0f}  {sdk / hand:5.2f}", flush=True)
+    print("database    case              callers  without/s  SDK/s  ratio")
+    for servers in options.servers:
+        for case in CASES:
+            compare(servers.split(","), case, options.callers, options.seconds)
 
 
 if __name__ == "__main__":

@@ -136,7 +136,8 @@ async def connect(stack, database, library):
             url = database.sqlalchemy() if "psycopg" in library else database.sqlalchemy_async()
             engine, session = create_async_engine(url, **pool), AsyncSession
         else:
-            engine, session = sa.create_engine(database.sqlalchemy(), **pool), orm.Session
+            url = database.sqlalchemy("postgresql+psycopg2" if "psycopg2" in library else None)
+            engine, session = sa.create_engine(url, **pool), orm.Session
         stack.push_async_callback(lambda: done(engine.dispose()))
         db = session(engine) if "session" in library else await done(engine.connect())
     stack.push_async_callback(lambda: done(db.close()))

@@ -244,5 +244,4 @@ async def test_a_connection_is_kept_where_the_server_allows_it(app):
         async with entered(app.hf.transaction()) as tx:
             await done(tx.join("db", app.db))
             await app.run(f"INSERT INTO {table} VALUES (connection_id())")
-    is_mariadb = "MariaDB" in app.database.run("SELECT version()")[0][0]
-    assert len(set(app.database.run(f"SELECT id FROM {table}"))) == (2 if is_mariadb else 1)
+    assert len(set(app.database.run(f"SELECT id FROM {table}"))) == 1

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from . import outcome, wire
 from ._blocks.called_service import Called
 from ._blocks.join_headers import Headers
-from ._blocks.open_transaction import Open, Sessions
+from ._blocks.leased_transaction import Leasable
+from ._blocks.open_transaction import Sessions
 from ._blocks.outbox import OpenOutbox
 from ._blocks.retry import retry
 from ._client import waiting_runs
@@ -18,6 +19,7 @@ from ._client.async_client import AsyncHandfast
 from ._io import BlockingIo, block
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
+from ._link.session_leases import Leases
 from .audit import AuditEntry, entries
 from .branches import AnyCall, Time
 from .cut import Snapshot
@@ -61,6 +63,7 @@ class Handfast(BlockingClient):
         literal_strings: bool = False,
     ) -> None:
         self._link = link_to(BlockingIo, url, token, ca_file, timeout, literal_strings)
+        self._leases = Leases(self._link)
 
     def transaction(
         self,
@@ -83,7 +86,8 @@ class Handfast(BlockingClient):
         That saves a request for each, and the block must join them all.
         """
         fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
-        run = Open(self._link, gid, traceparent, sessions, isolation=isolation, **fields)
+        fields["isolation"] = isolation
+        run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return Transaction(run)
 
     def retry(
@@ -302,6 +306,7 @@ class Handfast(BlockingClient):
 
     def close(self) -> None:
         """Closes the connections."""
+        block(self._leases.here().close())
         block(self._link.io.close())
 
     def __enter__(self) -> Handfast:

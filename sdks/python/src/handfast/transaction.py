@@ -65,6 +65,7 @@ class _Block:
     @property
     def gid(self) -> str:
         """Known before the first request."""
+        self._run.is_gid_known = True
         return self._run.gid
 
     @property

@@ -254,6 +254,7 @@ class _Session(TypedDict):
 
 
 class Session(_Session, total=False):
+    commit: list[str]
     reset: list[str]
 
 

@@ -138,6 +138,8 @@ class Called(Work):
         # In a serializable transaction, the node first waits for the database's lock.
         session = await super()._session({**branch, "name": name}, VOTES_MS / 1000)
         self._added.add(name)
+        # The response leaves before the decision.
+        session.pop("commit", None)
         return session
 
     async def _send(self, addition: Addition) -> None:
@@ -185,7 +187,7 @@ class Called(Work):
         return refusal
 
     async def finish(self) -> None:
-        await self._prepare()
+        await self._prepare(self._locals)
         await self.link.io.shielded(self._end_locals())
         if self._has_late_work:
             error = RuntimeError(_LATE)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import uuid
+import os
+import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -12,6 +13,7 @@ from .. import wire
 from .._db.driver_errors import is_conflict, is_of_a_database
 from .._io import Backoff, ReceivedResponse
 from .._link.node_calls import Call, Link, present
+from .._local.interface import release
 from .._waiting import deadlock
 from ..branches import refuse_rounded
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
@@ -28,7 +30,7 @@ from ..outcome import (
 )
 from .added_branch import Addition
 from .service_calls import Calls
-from .work import Work
+from .work import Work, log
 
 Sessions = Iterable[str] | Mapping[str, str]
 """Resources, or the resource for each name."""
@@ -37,6 +39,10 @@ Sessions = Iterable[str] | Mapping[str, str]
 _LAST_WAIT = 1.0
 # How long the node waits for the databases under `ack: applied`, in seconds.
 _APPLY_WAIT = 5.0
+# The kinds of branches that `ack: applied` does not wait for.
+_NOT_APPLIED = ("deliver", "step", "wait")
+# The states of a branch that needs nothing more for the commit.
+_APPLIED = ("finished", "done", "skipped", "read-only")
 
 
 class Open(Work):
@@ -54,18 +60,20 @@ class Open(Work):
             raise TypeError(f"`sessions` is a list of resources: write [{sessions!r}]")
         super().__init__(link, gid_or_new(link, gid))
         self._is_made = gid is None
+        self.is_gid_known = False
+        """Whether the application has read it, and may have stored it."""
         self.result: Committed | None = None
         self.aborted: Aborted | None = None
         self.has_other_owner = False
         self._traceparent = traceparent
         self._fields = self._strings.request(present(**fields))
         # The owner tells a repeat of a request from another run under the same gid.
-        self._owner = uuid.uuid4().hex
+        self._owner = os.urandom(16).hex()
         self._declared: dict[str, str] = (
             dict(sessions) if isinstance(sessions, Mapping) else {r: r for r in sessions or ()}
         )
         self._statements: dict[str, wire.Session] = {}
-        self._has_database_branch = False
+        self._has_database_branch = self._has_branch_to_apply = False
 
     async def enter(self) -> None:
         self._begin()
@@ -128,6 +136,7 @@ class Open(Work):
         backoff = Backoff(0.02, 1, own + link.timeout)
         was_doubtful = name in self._doubtful
         self._doubtful.add(name)
+        self._has_branch_to_apply |= addition.kind not in _NOT_APPLIED
         request = self._post(body, own)
         is_step = addition.kind == "step"
         call = await (deadlock.watched(link, self.gid, request) if is_step else request)
@@ -156,7 +165,10 @@ class Open(Work):
             raise ValueError(f"`sessions` gives `{name}` the resource `{declared}`: join that one")
         # Under `serializable`, the node first waits for the database's lock.
         own = vote_time(self._fields) if "isolation" in self._fields else own
-        return self._statements.get(name) or await super()._session(branch, own)
+        return self._statements.get(name) or await self._new_session(branch, own)
+
+    async def _new_session(self, branch: wire.SessionBranch, own: float) -> wire.Session:
+        return await super()._session(branch, own)
 
     def _check_complete(self) -> None:
         if self.aborted:
@@ -167,9 +179,10 @@ class Open(Work):
             raise RuntimeError(f"the session `{min(missing)}` was named but never joined: {cure}")
 
     async def finish(self) -> None:
-        await self._prepare()
+        await self._prepare(self._locals)
+        kept = [name for name, session in self._sessions.items() if session.get("commit")]
         try:
-            await self._decide()
+            await (self._commit_with_own(kept) if kept else self._decide())
         except asyncio.CancelledError:
             # The request may not have left, and prepared branches keep their locks.
             job = self.link.io.spawn(self._decide_unattended())
@@ -185,15 +198,85 @@ class Open(Work):
         with contextlib.suppress(HandfastError, Unknown):
             await self._decide()
 
-    async def _commit(self) -> Committed:
-        own = 0 if "ask" in self._fields else vote_time(self._fields)
+    def _commit_body(self) -> dict[str, Any]:
         body: dict[str, Any] = {"owner": self._owner}
         if self._calls and self._calls.reported:
             body["joined"] = sorted(self._calls.reported)
+        return body
+
+    async def _commit_with_own(self, kept: list[str]) -> None:
+        """The `kept` sessions commit on their connections, but only after a 200 to this request."""
+        body, own = {**self._commit_body(), "own_commits": kept}, vote_time(self._fields)
+        sent = time.monotonic()
+        try:
+            call = await self._command("commit", body, own=own, patience=0, once=True)
+        except BaseException:
+            await self.link.io.shielded(self._let_go(kept))
+            raise
+        seen = None
+        with contextlib.suppress(HandfastError, Unknown):
+            seen = seen_in(self.link, self.gid, call)
+        is_ok = isinstance(call.last, ReceivedResponse) and call.last.status == 200
+        if is_ok and seen and seen["outcome"] == "committed":
+            self.outcome, self.result = "committed", Committed(seen)
+            has_committed_all = await self.link.io.shielded(self._commit_kept(kept, seen))
+            has_others = self._has_branch_to_apply or len(kept) < len(self._sessions)
+            if has_others or "joined" in body or not has_committed_all:
+                await self._wait_until_applied()
+            return
+        # While MariaDB has the connection, nobody else can finish its branch.
+        await self.link.io.shielded(self._let_go(kept))
+        patience = self.link.timeout - max(0.0, time.monotonic() - sent - own)
+        is_aborted = seen is not None and seen["outcome"] == "aborted"
+        ask_again = patience > 0 and not is_aborted
+        self.result = await (self._commit(patience) if ask_again else self._result_of(call))
+
+    async def _commit_kept(self, kept: list[str], seen: wire.Transaction) -> bool:
+        """Notes in `seen` what has committed, and returns whether all have."""
+        left = set(kept)
+
+        async def commit(name: str) -> None:
+            try:
+                await self._locals[name].commit_prepared()
+                left.remove(name)
+            except Exception:
+                log.debug("`%s` of `%s` is left to the node", name, self.gid, exc_info=True)
+
+        try:
+            await self.link.io.together([commit(name) for name in kept])
+        finally:
+            await self._let_go(left)
+        views = seen.get("branches", [])
+        for view in views:
+            if view["name"] in kept and view["name"] not in left:
+                view["state"] = "finished"
+        if seen["state"] == "committing" and all(one["state"] in _APPLIED for one in views):
+            seen["state"] = "committed"
+        return not left
+
+    async def _let_go(self, names: Iterable[str]) -> None:
+        for name in names:
+            await release(self._locals[name])
+
+    async def _wait_until_applied(self) -> None:
+        """The transaction has committed, whatever becomes of this request."""
+        if self._fields.get("ack") == "decided":
+            return
+        body = {**self._commit_body(), "ack": "applied"}
+        call = await self._command("commit", body, own=_APPLY_WAIT, patience=0)
+        with contextlib.suppress(HandfastError, Unknown):
+            if (seen := seen_in(self.link, self.gid, call))["outcome"] == "committed":
+                self.result = Committed(seen)
+
+    async def _commit(self, patience: float | None = None) -> Committed:
+        body, own = self._commit_body(), 0 if "ask" in self._fields else vote_time(self._fields)
         if self._has_database_branch or "joined" in body:
             # The caller's next read expects its writes.
             body["ack"], own = "applied", own + _APPLY_WAIT
-        call = await self.link.call("POST", f"{self._path}:commit", body, own=own)
+        call = await self._command("commit", body, own=own, patience=patience)
+        return await self._result_of(call)
+
+    async def _result_of(self, call: Call) -> Committed:
         try:
             seen = seen_in(self.link, self.gid, call)
         except HandfastError as error:

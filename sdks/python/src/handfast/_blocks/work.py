@@ -6,7 +6,7 @@ import contextlib
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, cast
 
 from .. import wire
@@ -45,6 +45,7 @@ class Work:
         # Branches that the node may or may not have: committing would do an unknown amount.
         self._doubtful: set[str] = set()
         self._locals: dict[str, Local] = {}
+        self._sessions: dict[str, wire.Session] = {}
         # Those that have failed to join. They are held, so that nothing is written through them.
         self._blocked: list[Local] = []
         # Additions that wait for their savepoints, since the node cannot take one back.
@@ -69,6 +70,10 @@ class Work:
     async def _post(self, branch: Any, own: float = 0) -> Call:
         """Asks the node to add a branch."""
         raise NotImplementedError
+
+    async def _command(self, action: str, body: dict[str, Any], **options: Any) -> Call:
+        """Sends `:commit` or `:abort`."""
+        return await self.link.call("POST", f"{self._path}:{action}", body, **options)
 
     async def _send(self, addition: Addition) -> Any:
         """Adds a branch, and returns its output."""
@@ -221,12 +226,6 @@ class Work:
 
     def join_when_awaited(self, name: str, resource: str, db: Any) -> Flow[Any]:
         """As `join`, and returns `db`. A write before it has ended would commit by itself."""
-        what = f"`tx.join` of `{name}`"
-
-        def refuse_early_write() -> None:
-            error = RuntimeError(f"{what} has not ended: `await` it before the first write")
-            self.fail(error)
-            raise error
 
         async def join() -> Any:
             await self.join(name, resource, target, is_async=True)
@@ -238,8 +237,17 @@ class Work:
         with contextlib.suppress(Exception):
             # A scoped session would be another one in the task that awaits.
             target = local_of(db, is_async=True).db
-            self._join_seals.append(Seal(target, refuse_early_write))
-        return self._when_awaited(what, join)
+            self._seal_until_joined(name, target)
+        return self._when_awaited(f"`tx.join` of `{name}`", join)
+
+    def _seal_until_joined(self, name: str, db: Any) -> None:
+        def refuse_early_write() -> None:
+            cure = "`await` it before the first write"
+            error = RuntimeError(f"`tx.join` of `{name}` has not ended: {cure}")
+            self.fail(error)
+            raise error
+
+        self._join_seals.append(Seal(db, refuse_early_write))
 
     async def _join(self, name: str, resource: str, db: Any, is_async: bool) -> None:
         local = local_of(db, is_async)
@@ -250,7 +258,7 @@ class Work:
                     raise ValueError(f"`{name}` has joined already: {cure}")
                 self._joining_names.add(name)
             self.before_join(local.db)
-            await self._begin_branch(name, resource, local)
+            local = await self._begin_branch(name, resource, local)
         except Exception:
             # After the end of the block, nobody would free it again.
             if self._is_open:
@@ -258,7 +266,8 @@ class Work:
             raise
         self._locals[name] = local
 
-    async def _begin_branch(self, name: str, resource: str, local: Local) -> None:
+    async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
+        """Returns the adapter that has begun."""
         await local.check()
         session = await self._session({"name": name, "resource": resource, "kind": "session"})
         if local.database != session["database"]:
@@ -272,6 +281,8 @@ class Work:
         except BaseException:
             await self.link.io.shielded(roll_back(local))
             raise
+        self._sessions[name] = session
+        return local
 
     async def _block(self, local: Local) -> None:
         """Code that catches the error of a join must not commit by itself instead."""
@@ -351,18 +362,18 @@ class Work:
         if self._calls and (missing := self._calls.missing()):
             raise CallNotJoined(missing)
 
-    async def _prepare(self) -> None:
+    async def _prepare(self, names: Iterable[str]) -> None:
         failures: dict[str, Exception] = {}
 
-        async def prepare(name: str, local: Local) -> None:
+        async def prepare(name: str) -> None:
             try:
                 if not failures:
-                    await local.prepare()
+                    await self._locals[name].prepare()
             except Exception as error:
                 failures[name] = error
 
         try:
-            await self.link.io.together([prepare(*one) for one in self._locals.items()])
+            await self.link.io.together([prepare(name) for name in names])
         except BaseException as error:
             await self._give_up(error)
             raise
@@ -400,8 +411,8 @@ class Work:
         body: dict[str, Any] = {"reason": reason}
         if is_conflict(error):
             body["retryable"] = True
-        path, patience = f"{self._path}:abort", None if isinstance(error, Exception) else 0
-        call = await self.link.call("POST", path, body, headers=headers, patience=patience)
+        patience = None if isinstance(error, Exception) else 0
+        call = await self._command("abort", body, headers=headers, patience=patience)
         try:
             seen = seen_in(self.link, self.gid, call)
         except (HandfastError, Unknown) as failure:

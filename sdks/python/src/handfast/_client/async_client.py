@@ -10,12 +10,14 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from .. import outcome, wire
 from .._blocks.called_service import Called
 from .._blocks.join_headers import Headers
-from .._blocks.open_transaction import Open, Sessions
+from .._blocks.leased_transaction import Leasable
+from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.retry import retry
 from .._io import AsyncIo
 from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
+from .._link.session_leases import Leases
 from ..audit import AuditEntry, async_entries
 from ..branches import AnyCall, Time
 from ..cut import AsyncSnapshot
@@ -50,6 +52,7 @@ class AsyncHandfast(AsyncClient):
         literal_strings: bool = False,
     ) -> None:
         self._link = link_to(AsyncIo, url, token, ca_file, timeout, literal_strings)
+        self._leases = Leases(self._link)
 
     def transaction(
         self,
@@ -65,7 +68,8 @@ class AsyncHandfast(AsyncClient):
     ) -> AsyncTransaction:
         """As `Handfast.transaction`."""
         fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
-        run = Open(self._link, gid, traceparent, sessions, isolation=isolation, **fields)
+        fields["isolation"] = isolation
+        run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return AsyncTransaction(run)
 
     async def retry(
@@ -250,6 +254,7 @@ class AsyncHandfast(AsyncClient):
 
     async def close(self) -> None:
         """Closes the connections."""
+        await self._leases.here().close()
         await self._link.io.close()
 
     async def __aenter__(self) -> AsyncHandfast:

@@ -115,8 +115,29 @@ class _Django:
     async def prepare(self) -> None:
         assert self._session
         self._send_together(self._session["prepare"])
-        self._must_close = self._must_close and not has_reset(self._session, self._send)
-        self._leave(None)
+        # MariaDB and MySQL refuse the `COMMIT` of `atomic` while the branch is prepared.
+        if not (self._session.get("commit") and self._must_close):
+            self._must_close = self._must_close and not has_reset(self._session, self._send)
+            self._leave(None)
+
+    async def commit_prepared(self) -> None:
+        assert self._session
+        self._send(self._session["commit"])
+        self._leave_committed()
+
+    async def decide(self, statements: list[str]) -> None:
+        self._send_together(statements)
+        self._leave_committed()
+
+    def _leave_committed(self) -> None:
+        self._must_close = False
+        try:
+            self._leave(None)
+        except Exception:
+            logging.getLogger("handfast").warning("a committed connection failed", exc_info=True)
+
+    async def release(self) -> None:
+        await self.roll_back()
 
     async def commit(self) -> None:
         self._leave(None)

@@ -54,7 +54,20 @@ class Local(Protocol):
         """
 
     async def prepare(self) -> None:
-        """Prepares the branch, and resets or closes the connection if the node asks for that."""
+        """Prepares the branch.
+
+        A session with `commit` keeps its connection, until `commit_prepared` or `release`.
+        Any other resets or closes it if the node asks for that.
+        """
+
+    async def commit_prepared(self) -> None:
+        """Sends the session's `commit`, outside a transaction."""
+
+    async def decide(self, statements: list[str]) -> None:
+        """Commits a branch that has not prepared. An error may come before or after the commit."""
+
+    async def release(self) -> None:
+        """Leaves the branch to the node, and runs no hook. It never rolls back a prepared one."""
 
     async def commit(self) -> None:
         """Commits a transaction that is no branch."""
@@ -83,6 +96,14 @@ async def abandon(local: Local, ask: AskOutcome) -> None:
         await local.abandon(ask)
     except Exception:
         _log.debug("a connection could not be freed", exc_info=True)
+
+
+async def release(local: Local) -> None:
+    """Never raises an error of the library."""
+    try:
+        await local.release()
+    except Exception:
+        _log.debug("a connection could not be released", exc_info=True)
 
 
 def in_use(cure: str) -> ValueError:

@@ -9,14 +9,15 @@ import contextlib
 import functools
 import inspect
 import weakref
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator, Iterator
 from typing import Any
 
 import psycopg
-from psycopg.pq import TransactionStatus
+from psycopg import generators
+from psycopg.pq import ExecStatus, TransactionStatus
 
 from .. import wire
-from .interface import AskOutcome, Local, as_one_query, begin_statements, in_use, table_locks_of
+from .interface import AskOutcome, Local, begin_statements, in_use, table_locks_of
 from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
 from .writes import needs_commit
@@ -33,6 +34,21 @@ def find(db: Any) -> tuple[Local, bool] | None:
 async def _done(result: Any) -> None:
     if inspect.isawaitable(result):
         await result
+
+
+def _can_count_transactions(db: Any) -> bool:
+    """Whether a branch can do without `transaction()`, which costs a round trip at each end."""
+    has_parts = hasattr(db, "_num_transactions") and hasattr(db, "_get_tx_start_command")
+    return has_parts and not db.pgconn.pipeline_status
+
+
+def _simple_query(db: Any, statements: list[str]) -> Generator[Any, Any, None]:
+    """For the connection's `wait`. Unlike a cursor, it begins no transaction."""
+    db.pgconn.send_query(";".join(statements).encode(db.info.encoding))
+    results = yield from generators.execute(db.pgconn)
+    for result in results:
+        if result.status not in (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK):
+            raise psycopg.errors.error_from_result(result, encoding=db.info.encoding)
 
 
 def _text(connection: Any, query: Any) -> str:
@@ -169,20 +185,28 @@ class _Psycopg:
         self._is_async = isinstance(db, psycopg.AsyncConnection)
         self._session: wire.Session | None = None
         self._block: Any = None
+        self._is_counted = False
         self._hooks = contextlib.ExitStack()
         self.watch = Watch(self.database)
 
     async def check(self) -> None:
-        if not self.db.closed and self.db.info.transaction_status != TransactionStatus.IDLE:
+        if not self.db.closed and self.db.pgconn.transaction_status != TransactionStatus.IDLE:
             raise in_use("commit or roll it back first")
 
     async def begin(self, session: wire.Session | None) -> None:
         # Inside such a block psycopg refuses `commit()`, and makes further blocks savepoints.
-        block = self.db.transaction()
-        await _done(block.__aenter__() if self._is_async else block.__enter__())
-        self._block, self._session = block, session
+        statements = begin_statements(session)
+        if session and _can_count_transactions(self.db):
+            statements.insert(0, self.db._get_tx_start_command().decode())
+            self.db._num_transactions += 1
+            self._is_counted = True
+        else:
+            block = self.db.transaction()
+            await _done(block.__aenter__() if self._is_async else block.__enter__())
+            self._block = block
+        self._session = session
         self._add_hooks()
-        await self._send_together(begin_statements(session))
+        await self._send_together(statements)
         self.watch.table_locks = table_locks_of(session, self.db, is_first=True)
 
     def _add_hooks(self) -> None:
@@ -223,20 +247,55 @@ class _Psycopg:
                 await _done(self.db.execute(text, prepare=False))
 
     async def _send_together(self, statements: list[str]) -> None:
-        # A pipeline takes no simple query.
-        await self.send(statements if self.db.pgconn.pipeline_status else as_one_query(statements))
+        db = self.db
+        if not statements:
+            return
+        if db.pgconn.pipeline_status:
+            # It takes no simple query. The end of an inner one waits for the results.
+            async with contextlib.AsyncExitStack() as stack:
+                enter = stack.enter_async_context if self._is_async else stack.enter_context
+                await _done(enter(db.pipeline()))
+                await self.send(statements)
+        elif self._is_async:
+            async with db.lock:
+                await db.wait(_simple_query(db, statements))
+        else:
+            with db.lock:
+                db.wait(_simple_query(db, statements))
 
     async def flush(self) -> bool:
         self.watch.check()
-        if self.db.info.transaction_status == TransactionStatus.IDLE:
+        if self.db.pgconn.transaction_status == TransactionStatus.IDLE:
             raise RuntimeError(ENDED)
+        if self._is_counted and self.db._num_transactions > 1:
+            raise RuntimeError("a savepoint is still open: end it inside the block")
         return False
 
     async def prepare(self) -> None:
         assert self._session
+        await self._end_with(self._session["prepare"])
+
+    async def decide(self, statements: list[str]) -> None:
+        await self._end_with(statements)
+
+    async def _end_with(self, statements: list[str]) -> None:
         # Leaving the block sends `COMMIT`, for which the server logs a warning if nothing is open.
-        await self._send_together([*self._session["prepare"], "BEGIN"])
-        await self.commit()
+        await self._send_together(statements if self._is_counted else [*statements, "BEGIN"])
+        await self._leave(None)
+
+    async def commit_prepared(self) -> None:
+        assert self._session
+        db, statements = self.db, self._session["commit"]
+        if db.autocommit or not db.pgconn.pipeline_status:
+            return await self._send_together(statements)
+        await _done(db.set_autocommit(True))
+        try:
+            await self._send_together(statements)
+        finally:
+            await _done(db.set_autocommit(False))
+
+    async def release(self) -> None:
+        await self.roll_back()
 
     async def commit(self) -> None:
         await self._leave(None)
@@ -256,6 +315,11 @@ class _Psycopg:
 
     async def _leave(self, error: Exception | None) -> None:
         self._hooks.close()
+        if self._is_counted:
+            self.db._num_transactions -= 1
+            self._is_counted = False
+            if error:
+                await _done(self.db.rollback())
         block, self._block = self._block, None
         if block is not None:
             leave = block.__aexit__ if self._is_async else block.__exit__

@@ -7,6 +7,7 @@ and `after_commit` follow the outcome.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import sys
 from collections.abc import Callable
@@ -191,6 +192,11 @@ class _SqlAlchemy:
             # The adapter sends `BEGIN` only with its first statement.
             self._send(statements[:1])
             statements = statements[1:]
+        self._send_to_asyncpg(statements)
+
+    def _send_to_asyncpg(self, statements: list[str]) -> None:
+        assert self._connection
+        pooled: Any = self._connection.connection
         for text in as_one_query(statements):
             try:
                 pooled.dbapi_connection.run_async(methodcaller("execute", text))
@@ -227,13 +233,64 @@ class _SqlAlchemy:
     def _prepare(self) -> None:
         assert self._session and self._connection
         self._send_together(self._session["prepare"])
-        self._must_close = self._must_close and not has_reset(self._session, self._send)
         self.watch.refuse(_PREPARED)
+        if not self._session.get("commit"):
+            self._must_close = self._must_close and not has_reset(self._session, self._send)
+            if self._must_close:
+                self._close_driver()
+
+    def _close_driver(self) -> None:
+        assert self._connection
+        pooled: Any = self._connection.connection
+        pooled.detach()
+        driver, pooled.dbapi_connection = pooled.dbapi_connection, _Closed()
+        driver.close()
+
+    async def commit_prepared(self) -> None:
+        await self._run(self._commit_prepared)
+
+    def _commit_prepared(self) -> None:
+        assert self._session and self._connection
+        statements, driver = self._session["commit"], self._bind.dialect.driver
+        if driver == "asyncpg":
+            self._send_to_asyncpg(statements)
+        elif driver == "psycopg2" or self.database != "postgres":
+            # psycopg2 has not seen the transaction end, so it begins none.
+            self._send(statements)
+        else:
+            dbapi: Any = self._connection.connection.dbapi_connection
+            dbapi.autocommit = True
+            # A connection that is left with autocommit must not return to its pool.
+            self._must_close = True
+            self._send(statements)
+            dbapi.autocommit = False
+        self._must_close = False
+
+    async def decide(self, statements: list[str]) -> None:
+        await self._run(partial(self._decide, statements))
+
+    def _decide(self, statements: list[str]) -> None:
+        # These two send a `COMMIT` of their own, for which the server warns if nothing is open.
+        commits_again = self._bind.dialect.driver in ("psycopg2", "asyncpg")
+        self.watch.refuse(_PREPARED)
+        self._send_together([*statements, "BEGIN"] if commits_again else statements)
+        self._must_close = False
+
+    async def release(self) -> None:
+        await self._run(self._release)
+
+    def _release(self) -> None:
+        connection = self._connection
+        if not connection or connection.closed or connection.invalidated:
+            return
+        if not self._must_close:
+            self._must_close = True
+            with contextlib.suppress(Exception):
+                dbapi: Any = connection.connection.dbapi_connection
+                dbapi.rollback()
+                self._must_close = False
         if self._must_close:
-            pooled: Any = self._connection.connection
-            pooled.detach()
-            driver, pooled.dbapi_connection = pooled.dbapi_connection, _Closed()
-            driver.close()
+            self._close_driver()
 
     async def commit(self) -> None:
         self._drop_guards()
