@@ -91,9 +91,10 @@ final class Callee implements Member {
   }
 
   @Override
-  public JsonObject addSession(String name, String resource) {
+  public SessionStatements addSession(String name, String resource) {
     String branch = call + ":" + name;
-    JsonObject session = Member.sessionIn(post(branch, Member.sessionBranch(branch, resource)));
+    SessionStatements session =
+        Member.sessionIn(post(branch, Member.sessionBranch(branch, resource)));
     if (session == null) {
       throw new UnknownOutcomeException(gid, "the response has no statements for the session");
     }

@@ -43,6 +43,7 @@ public final class Handfast {
   private static final Duration RETRIES_WITHIN = Duration.ofDays(1);
 
   final NodeCalls calls;
+  final SessionLeases leases;
   private final JsonCodec codec;
   private final BlockRunner runner;
 
@@ -53,6 +54,7 @@ public final class Handfast {
         new NodeCalls(
             new Transport(
                 settings.urls, settings.tokenSource(), settings.timeout, settings.http, trace));
+    leases = new SessionLeases(calls.transport);
     codec = settings.codec;
     runner = settings.runner;
   }

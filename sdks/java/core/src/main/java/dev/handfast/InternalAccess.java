@@ -6,6 +6,7 @@ import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Map;
 
@@ -26,10 +27,15 @@ final class InternalAccess extends Internals {
   }
 
   @Override
-  public void adopt(
+  public Connection adopt(
       Transaction transaction, String resource, BorrowedConnection connection, Guard guard)
       throws SQLException {
-    transaction.adopt(resource, connection, guard);
+    return transaction.adopt(resource, connection, guard);
+  }
+
+  @Override
+  public void openAtNode(OpenTransaction transaction) {
+    transaction.openAtNode();
   }
 
   @Override

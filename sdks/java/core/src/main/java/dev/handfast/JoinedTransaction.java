@@ -44,7 +44,9 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
         throw new IllegalStateException("this part of transaction " + gid() + " has ended");
       }
       try {
-        prepareSessions(List.of());
+        for (Session session : finishSessions(List.of())) {
+          session.prepare(false);
+        }
       } catch (Exception e) {
         abort(e);
         throw refusal().isPresent() ? callee.refusal() : AbortedException.unconfirmed(gid(), e);

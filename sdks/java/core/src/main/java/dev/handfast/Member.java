@@ -2,10 +2,16 @@ package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
+import java.sql.SQLException;
 import java.util.Map;
 
 /** Makes the requests of a block: as the opener of the transaction, or as a called service. */
 interface Member {
+  /** Begins a session with these statements. */
+  interface Begin {
+    Session with(SessionStatements statements) throws SQLException;
+  }
+
   Handfast client();
 
   String gid();
@@ -14,7 +20,24 @@ interface Member {
   String add(Branch branch, Map<String, Object> body);
 
   /** Returns the statements of the session. */
-  JsonObject addSession(String name, String resource);
+  SessionStatements addSession(String name, String resource);
+
+  /** Whether {@link #beginLeased} is worth a try. */
+  default boolean hasLeaseFor(String name, String resource) {
+    return false;
+  }
+
+  /**
+   * Begins a session without a request. After null or a failure, {@link #addSession} still works.
+   *
+   * @return null if nothing was sent, because the block has no lease for it
+   */
+  default Session beginLeased(String name, String resource, Begin begin) throws SQLException {
+    return null;
+  }
+
+  /** Is called when the statements of {@link #addSession} have begun a session. */
+  default void noteSession(String resource) {}
 
   /** The value of {@code Handfast-Join} for the block's call with this number, counted from 1. */
   String ticket(int call);
@@ -29,8 +52,10 @@ interface Member {
   }
 
   /** The statements in the response to a session's branch, or null. */
-  static JsonObject sessionIn(Response response) {
+  static SessionStatements sessionIn(Response response) {
     JsonObject session = response.status() == 200 ? JsonObject.parse(response.body()) : null;
-    return session == null || session.list("begin").isEmpty() ? null : session;
+    return session == null || session.list("begin").isEmpty()
+        ? null
+        : SessionStatements.of(session);
   }
 }

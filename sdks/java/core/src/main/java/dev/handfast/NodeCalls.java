@@ -15,6 +15,8 @@ import java.util.function.Predicate;
 /** The requests about transactions that more than one kind of run makes. */
 final class NodeCalls {
   static final String TRANSACTIONS = "/v1/transactions";
+  // The text of the block's exception may hold the application's secrets, so the node gets none.
+  static final String BLOCK_FAILED = "the application's block failed";
 
   // How long a request that tidies up is retried after the thread was interrupted.
   private static final Duration AFTER_INTERRUPT = Duration.ofSeconds(2);
@@ -105,12 +107,10 @@ final class NodeCalls {
 
   /** Returns the other outcome if the transaction is decided. */
   Outcome askForAbort(String gid, Map<String, String> ticket, boolean isRetryable) {
-    // The text of the block's exception may hold the application's secrets, so the node gets none.
-    return askForAbort(gid, ticket, "the application's block failed", isRetryable);
+    return askForAbort(gid, ticket, Map.of("reason", BLOCK_FAILED, "retryable", isRetryable));
   }
 
-  Outcome askForAbort(String gid, Map<String, String> ticket, String reason, boolean isRetryable) {
-    Object body = Map.of("reason", reason, "retryable", isRetryable);
+  Outcome askForAbort(String gid, Map<String, String> ticket, Map<String, Object> body) {
     Response response = postToTidyUp(pathOf(gid) + ":abort", body, ticket);
     Outcome seen = Outcome.of(gid, response);
     // The token of a called service may not read the transaction.

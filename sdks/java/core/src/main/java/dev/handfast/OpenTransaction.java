@@ -1,5 +1,7 @@
 package dev.handfast;
 
+import java.sql.SQLException;
+import java.util.List;
 import java.util.concurrent.locks.ReentrantLock;
 import org.jspecify.annotations.NullMarked;
 import org.jspecify.annotations.Nullable;
@@ -22,7 +24,7 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
   }
 
   /**
-   * Prepares the sessions, gives their connections back, and commits.
+   * Prepares the sessions, commits, and gives their connections back.
    *
    * @throws AbortedException if nothing of the transaction happens
    * @throws UnknownOutcomeException if that is not known yet
@@ -43,8 +45,10 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
   }
 
   private void prepareAndCommit() {
+    List<Session> sessions;
     try {
-      prepareSessions(opener.request().sessionNames());
+      sessions = finishSessions(opener.request().sessionNames());
+      opener.prepare(sessions);
     } catch (Exception e) {
       throw abort(e);
     } catch (Error e) {
@@ -52,7 +56,9 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
       throw e;
     }
     try {
-      result = opener.commit(reported());
+      result = opener.commit(sessions, reported());
+    } catch (SQLException refused) {
+      throw abort(refused);
     } catch (AbortedException e) {
       aborted = e;
     } catch (UnknownOutcomeException e) {
@@ -60,7 +66,14 @@ public final class OpenTransaction extends Transaction implements AutoCloseable 
     } catch (RuntimeException | Error e) {
       // The request may have been sent, so no later abort may claim to be certain.
       unknown = new UnknownOutcomeException(gid(), e.toString());
+    } finally {
+      sessions.forEach(Session::giveUp);
     }
+  }
+
+  /** See {@code Internals.openAtNode}. */
+  void openAtNode() {
+    opener.openLeased();
   }
 
   /**

@@ -2,13 +2,18 @@ package dev.handfast;
 
 import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
+import dev.handfast.internal.Transport;
 import java.io.IOException;
+import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
 
 /** Makes the requests of the one run that has opened a transaction. */
@@ -16,16 +21,22 @@ final class Opener implements Member {
   // How long the node holds back its response for `ack: applied`.
   private static final Duration APPLY_WAIT = Duration.ofSeconds(5);
   private static final String CALL_NOT_JOINED = "a call to another service has not joined";
+  // The kinds of branches for which `ack: applied` does not wait.
+  private static final Set<String> NOT_APPLIED = Set.of("step", "wait", "delivery");
 
   private final Handfast client;
   private final NodeCalls calls;
   private final Request request;
   // With its own owner, a retry of this run is the same request, and another run is refused.
-  private final String owner = Names.random();
+  private String owner;
   private String gid;
-  private JsonObject opened;
+  private volatile JsonObject opened;
+  // It is null unless the block has a leased gid, and was not opened.
+  private volatile LeasedBlock leased;
+  private final ReentrantLock opening = new ReentrantLock();
+  private volatile boolean mayBeOpen;
   private boolean isTaken;
-  // Whether the caller may want to read this run's writes in a database.
+  // Whether the caller may want to read the writes of this run's SQL branches.
   private volatile boolean hasWrites;
   private volatile boolean isAborted;
 
@@ -61,6 +72,12 @@ final class Opener implements Member {
 
   /** Returns null if the block must run, and else the result of an earlier run. */
   Result open() {
+    leased = client.leases.begin(request);
+    if (leased != null) {
+      gid = leased.gid;
+      return null;
+    }
+    owner = Names.random();
     Map<String, Object> body = client.encode(request);
     body.put("open", true);
     body.put("owner", owner);
@@ -84,6 +101,37 @@ final class Opener implements Member {
     return null;
   }
 
+  /** Gives a leased block its record at the node. It then goes on as any other block. */
+  void openLeased() {
+    opening.lock();
+    try {
+      LeasedBlock block = leased;
+      if (block == null) {
+        return;
+      }
+      owner = owner == null ? Names.random() : owner;
+      Object body = Map.of("owner", owner, "leased", block.work());
+      Response response = calls.post(NodeCalls.pathOf(gid) + ":open", body, Duration.ZERO);
+      mayBeOpen |= response.isSuccess() || response.mayHaveArrived();
+      Outcome seen = Outcome.of(gid, response);
+      dropLeaseAfter(seen);
+      if (!seen.unlessRefused().isRunning()) {
+        throw notOpen(seen);
+      }
+      opened = seen.view();
+      leased = null;
+    } finally {
+      opening.unlock();
+    }
+  }
+
+  /** Later blocks must not begin without a node that is away, or has refused their lease. */
+  private void dropLeaseAfter(Outcome seen) {
+    if (seen.view() == null && !Interrupts.isSet()) {
+      client.leases.drop(request);
+    }
+  }
+
   static InterruptedException interrupted() {
     return new InterruptedException("the thread was interrupted");
   }
@@ -95,6 +143,7 @@ final class Opener implements Member {
 
   @Override
   public String add(Branch branch, Map<String, Object> body) {
+    openLeased();
     if (branch.hasSql()) {
       hasWrites = true;
     }
@@ -139,19 +188,40 @@ final class Opener implements Member {
   }
 
   @Override
-  public JsonObject addSession(String name, String resource) {
-    hasWrites = true;
-    if (request.sessionNames().contains(name) && !name.equals(resource)) {
+  public boolean hasLeaseFor(String name, String resource) {
+    LeasedBlock block = leased;
+    return block != null && block.takes(name, resource) && !isNameTaken(name, resource);
+  }
+
+  @Override
+  public Session beginLeased(String name, String resource, Begin begin) throws SQLException {
+    LeasedBlock block = leased;
+    return block == null ? null : block.begin(name, resource, begin);
+  }
+
+  @Override
+  public void noteSession(String resource) {
+    client.leases.noteSession(request, resource);
+  }
+
+  private boolean isNameTaken(String name, String resource) {
+    return request.sessionNames().contains(name) && !name.equals(resource);
+  }
+
+  @Override
+  public SessionStatements addSession(String name, String resource) {
+    if (isNameTaken(name, resource)) {
       throw new IllegalArgumentException(
           "the request's sessions have `" + name + "`: give this branch another name");
     }
+    openLeased();
     JsonObject named = opened.object("sessions");
     if (named != null && named.object(name) != null) {
-      return named.object(name);
+      return SessionStatements.of(named.object(name));
     }
     Response response =
         calls.postBranch(gid, Member.sessionBranch(name, resource), Map.of(), request.votesTime());
-    JsonObject session = Member.sessionIn(response);
+    SessionStatements session = Member.sessionIn(response);
     if (session == null) {
       throw notOpen(Outcome.of(gid, response).unlessRefused());
     }
@@ -160,26 +230,111 @@ final class Opener implements Member {
 
   @Override
   public String ticket(int call) {
+    openLeased();
     if (opened.text("join").isEmpty()) {
       throw new IllegalStateException("other services cannot join an outbox");
     }
     return opened.text("join") + "/call" + call;
   }
 
-  /** Asks for the commit, when all sessions are prepared. */
-  Result commit(List<String> joined) {
-    Map<String, Object> body = new LinkedHashMap<>(Map.of("owner", owner, "joined", joined));
-    if (hasWrites || !joined.isEmpty() || request.fields.containsKey("ack")) {
+  private boolean isDecidedByDatabase() {
+    return leased != null && leased.isDecidedByDatabase();
+  }
+
+  /** Prepares the sessions, except one whose commit will be the decision. */
+  void prepare(List<Session> sessions) throws SQLException {
+    for (Session session : sessions.subList(isDecidedByDatabase() ? 1 : 0, sessions.size())) {
+      session.prepare(true);
+    }
+  }
+
+  /**
+   * Commits, after {@link #prepare}.
+   *
+   * @throws SQLException if the database that decides has refused, so that the caller must abort
+   */
+  Result commit(List<Session> sessions, List<String> joined) throws SQLException {
+    Duration nodeTime = request.votesTime().plus(APPLY_WAIT);
+    if (isDecidedByDatabase()) {
+      return leased.decide(client, nodeTime);
+    }
+    Map<String, Object> body = commitBody(!sessions.isEmpty(), joined);
+    List<Session> own = sessions.stream().filter(Session::canCommit).toList();
+    if (own.isEmpty()) {
+      return resultOfCommit(calls.post(commitPath(), body, nodeTime), joined);
+    }
+    Map<String, Object> first = new LinkedHashMap<>(body);
+    first.put("own_commits", own.stream().map(session -> session.name).toList());
+    long began = System.nanoTime();
+    // No connection is kept through a pause: the node may need it gone, or the pool need it back.
+    Response response =
+        calls.transport.send(
+            NodeRequest.of("POST", commitPath(), first)
+                .nodeTime(nodeTime)
+                .timeout(Transport.ONE_ROUND));
+    Outcome seen = Outcome.of(gid, response);
+    if (response.status() == 200 && seen.isCommitted()) {
+      body.remove("leased");
+      return commitOwn(own, seen, own.size() < sessions.size() || !joined.isEmpty(), body);
+    }
+    own.forEach(Session::giveUp);
+    dropLeaseAfter(seen);
+    int status = response.status();
+    boolean isTransient = status == 0 || status == 408 || status == 429 || status >= 500;
+    if (response.isSuccess() || (isTransient && !calls.transport.timeout().isZero())) {
+      boolean mayHaveArrived = response.isSuccess() || response.mayHaveArrived();
+      Duration left = nodeTime.minusNanos(System.nanoTime() - began);
+      response = calls.post(commitPath(), body, left.isNegative() ? Duration.ZERO : left);
+      response = mayHaveArrived ? response.afterLostAttempt() : response;
+    }
+    return resultOfCommit(response, joined);
+  }
+
+  private String commitPath() {
+    return NodeCalls.pathOf(gid) + ":commit";
+  }
+
+  private Map<String, Object> commitBody(boolean hasSessions, List<String> joined) {
+    Map<String, Object> body =
+        new LinkedHashMap<>(
+            leased == null
+                ? Map.of("owner", owner, "joined", joined)
+                : Map.of("leased", leased.work()));
+    boolean waits = hasSessions || hasWrites || !joined.isEmpty() || leased != null;
+    if (waits || request.fields.containsKey("ack")) {
       body.put("ack", request.fields.getOrDefault("ack", "applied"));
     }
-    Response response =
-        calls.post(NodeCalls.pathOf(gid) + ":commit", body, request.votesTime().plus(APPLY_WAIT));
+    return body;
+  }
+
+  /** The transaction has committed, whatever fails here. */
+  private Result commitOwn(
+      List<Session> own, Outcome decided, boolean hasOtherSessions, Map<String, Object> body) {
+    List<String> applied = new ArrayList<>();
+    for (Session session : own) {
+      if (session.commit()) {
+        applied.add(session.name);
+      }
+    }
+    boolean isLeft = hasOtherSessions || hasWrites || applied.size() < own.size();
+    for (JsonObject branch : decided.view().objects("branches")) {
+      isLeft |=
+          !applied.contains(branch.text("name")) && !NOT_APPLIED.contains(branch.text("kind"));
+    }
+    Outcome seen = decided;
+    if (isLeft && body.get("ack").equals("applied")) {
+      seen = Outcome.of(gid, calls.post(commitPath(), body, APPLY_WAIT));
+    }
+    return result(seen.isCommitted() ? seen : decided, false);
+  }
+
+  private Result resultOfCommit(Response response, List<String> joined) {
     Outcome seen = Outcome.of(gid, response);
+    dropLeaseAfter(seen);
     if (seen.refusal() != null) {
       // Without an abort, rows would stay locked until the deadline.
       throw abort(seen.refusal(), false, joined);
-    } else if (seen.isRunning() && seen.view().text("state").equals("committing")) {
-      // It is decided, and only a database is slow to apply it.
+    } else if (seen.isCommitting()) {
       return new Result(gid, false, seen.view(), client.codec());
     } else if (seen.isRunning()) {
       seen = calls.await(gid, Duration.ZERO);
@@ -188,15 +343,14 @@ final class Opener implements Member {
     }
     if (!seen.isKnown() && Interrupts.isSet()) {
       // The request may not have arrived. The node takes an abort only if it has not decided.
-      seen = calls.askForAbort(gid, Map.of(), false);
+      seen = askForAbort(NodeCalls.BLOCK_FAILED, false);
     }
     return result(seen, false);
   }
 
   /** Reports an outbox's local commit. If the node misses that, it asks at the deadline. */
   Outcome commitOutbox() {
-    return Outcome.of(
-        gid, calls.postToTidyUp(NodeCalls.pathOf(gid) + ":commit", Map.of(), Map.of()));
+    return Outcome.of(gid, calls.postToTidyUp(commitPath(), Map.of(), Map.of()));
   }
 
   /**
@@ -204,10 +358,8 @@ final class Opener implements Member {
    * it, so the abort is certain even if the node does not respond.
    */
   AbortedException abort(Throwable cause, boolean hasConflict, List<String> joined) {
-    Outcome seen =
-        cause instanceof JoinCall.NoReportException
-            ? calls.askForAbort(gid, Map.of(), CALL_NOT_JOINED, hasConflict)
-            : calls.askForAbort(gid, Map.of(), hasConflict);
+    boolean isForCall = cause instanceof JoinCall.NoReportException;
+    Outcome seen = askForAbort(isForCall ? CALL_NOT_JOINED : NodeCalls.BLOCK_FAILED, hasConflict);
     if (seen.isCommitted()) {
       throw new UnknownOutcomeException(
           gid, "somebody else committed it before its block was done");
@@ -228,6 +380,17 @@ final class Opener implements Member {
       known = Interrupts.isSet() ? interrupted() : new IOException(unknown.why);
     }
     return isAborted ? seen.abort(hasConflict, known) : AbortedException.unconfirmed(gid, known);
+  }
+
+  private Outcome askForAbort(String reason, boolean isRetryable) {
+    Map<String, Object> body =
+        new LinkedHashMap<>(Map.of("reason", reason, "retryable", isRetryable));
+    if (leased != null && !mayBeOpen) {
+      body.put("leased", leased.work());
+    }
+    Outcome seen = calls.askForAbort(gid, Map.of(), body);
+    dropLeaseAfter(seen);
+    return seen;
   }
 
   /** The branch for which a commit would have aborted, after the abort for a call; or null. */

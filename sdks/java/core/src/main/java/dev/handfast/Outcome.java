@@ -72,6 +72,11 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     return view != null && !isKnown();
   }
 
+  /** Whether it is decided, and only a database is slow to apply it. */
+  boolean isCommitting() {
+    return isRunning() && view.text("state").equals("committing");
+  }
+
   boolean isWaiting() {
     return view != null && !view.list("waiting").isEmpty();
   }

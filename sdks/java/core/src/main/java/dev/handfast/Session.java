@@ -1,26 +1,37 @@
 package dev.handfast;
 
-import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Interrupts;
+import dev.handfast.internal.barrier.LocalTransaction;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Dialect;
 import dev.handfast.internal.jdbc.Guard;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
 
 /** A branch that the application works on, and that is prepared in the same connection. */
 final class Session {
+  private static final String SAVEPOINT = "SAVEPOINT handfast_begin";
+
+  final String name;
   final String resource;
   final DataSource pool;
   final Guard guard;
   private final BorrowedConnection connection;
-  private final JsonObject statements;
+  private final SessionStatements statements;
   private volatile boolean isBeginFirst;
+  private boolean isPrepared;
 
   /** Begins the branch in a new transaction. After a failure, it has given the connection up. */
-  Session(String resource, BorrowedConnection connection, int isolation, JsonObject statements)
+  Session(
+      String name,
+      String resource,
+      BorrowedConnection connection,
+      int isolation,
+      SessionStatements statements)
       throws SQLException {
-    this(resource, connection, new Guard(connection), statements);
+    this(name, resource, connection, new Guard(connection), statements);
     boolean hasBegun = false;
     try {
       connection.begin(isolation);
@@ -36,7 +47,13 @@ final class Session {
   }
 
   /** For a transaction that is running already, and needs {@link #sendBegin}. */
-  Session(String resource, BorrowedConnection connection, Guard guard, JsonObject statements) {
+  Session(
+      String name,
+      String resource,
+      BorrowedConnection connection,
+      Guard guard,
+      SessionStatements statements) {
+    this.name = name;
     this.resource = resource;
     this.pool = connection.pool();
     this.statements = statements;
@@ -45,15 +62,34 @@ final class Session {
   }
 
   void sendBegin() throws SQLException {
+    sendBegin(statements.begin());
+  }
+
+  /** Sends {@code begin} on PostgreSQL so that {@link #undoBegin} can save the work before it. */
+  void sendUndoableBegin() throws SQLException {
+    List<String> all = new ArrayList<>(statements.begin());
+    all.add(0, SAVEPOINT);
+    all.add("RELEASE " + SAVEPOINT);
+    sendBegin(all);
+  }
+
+  /** Throws the failure unless the savepoint is there, which proves that the work before it is. */
+  static void undoBegin(BorrowedConnection connection, SQLException failure) throws SQLException {
     try {
-      String database = statements.text("database");
+      connection.send(List.of("ROLLBACK TO " + SAVEPOINT, "RELEASE " + SAVEPOINT));
+    } catch (SQLException e) {
+      throw failure;
+    }
+  }
+
+  private void sendBegin(List<String> begin) throws SQLException {
+    try {
+      String database = statements.database();
       if (!connection.dialect().name().equalsIgnoreCase(database)) {
         throw new SQLException(
             "the resource is a " + database + " database, and the DataSource is not");
       }
-      // With autocommit off, PostgreSQL's driver sends its own.
-      connection.send(
-          statements.texts("begin").stream().filter(sql -> !sql.equals("BEGIN")).toList());
+      connection.send(begin);
     } catch (SQLException e) {
       throw failure("begin", e);
     }
@@ -73,33 +109,97 @@ final class Session {
   /** To the node, this is the same as a branch that begins late. */
   private void beginAgain() throws SQLException {
     boolean isPostgres = connection.dialect() == Dialect.POSTGRES;
-    connection.send(isPostgres ? List.of("ROLLBACK AND CHAIN") : statements.texts("rollback"));
+    connection.send(isPostgres ? List.of("ROLLBACK AND CHAIN") : statements.rollback());
     sendBegin();
     guard.addOpening(this::sendBegin);
   }
 
-  void prepare() throws SQLException {
+  /**
+   * Prepares the branch.
+   *
+   * @param mayCommit whether to keep the connection, if there are statements for {@link #commit}
+   */
+  void prepare(boolean mayCommit) throws SQLException {
     try {
-      connection.send(statements.texts("prepare"));
+      connection.send(statements.prepare());
     } catch (SQLException e) {
-      if (statements.flag("close")) {
+      if (statements.close()) {
         connection.destroy();
       }
       throw failure("prepare", e);
     }
-    if (!statements.flag("close")) {
+    isPrepared = true;
+    if (!mayCommit || !canCommit()) {
+      giveUp();
+    }
+  }
+
+  boolean canCommit() {
+    return !statements.commit().isEmpty();
+  }
+
+  /** Commits the prepared branch after the decision. If it returns false, the node must do that. */
+  boolean commit() {
+    // PostgreSQL takes this statement only outside a transaction, which the driver would begin.
+    boolean needsAutoCommit = connection.dialect() == Dialect.POSTGRES;
+    if (canCommit() && end(statements.commit(), needsAutoCommit) == null) {
+      return true;
+    }
+    connection.destroy();
+    return false;
+  }
+
+  /** Commits without a prepare. Returns null, or a failure after which it may have committed. */
+  SQLException decide(List<String> decide) {
+    return end(decide, false);
+  }
+
+  /**
+   * Whether a failure of {@link #decide} shows that nothing has committed. MariaDB and MySQL check
+   * nothing at a commit, and their drivers can repeat a transaction on another connection.
+   */
+  boolean hasRefused(SQLException failure) {
+    return connection.dialect() == Dialect.POSTGRES && LocalTransaction.isRefusedCommit(failure);
+  }
+
+  /** Gives the connection back if the statements succeed, and else returns their failure. */
+  private SQLException end(List<String> last, boolean needsAutoCommit) {
+    return Interrupts.deferred(
+        () -> {
+          try {
+            if (needsAutoCommit) {
+              connection.raw().setAutoCommit(true);
+            }
+            connection.send(last);
+          } catch (SQLException e) {
+            return failure("commit", e);
+          } catch (RuntimeException e) {
+            return failure("commit", new SQLException(e));
+          }
+          connection.release();
+          return null;
+        });
+  }
+
+  /** Leaves the branch to the node, if this still has its connection. */
+  void giveUp() {
+    if (isPrepared && !statements.close()) {
       connection.release();
-    } else if (statements.list("reset").isEmpty()) {
+    } else if (isPrepared && !statements.reset().isEmpty()) {
+      connection.releaseAfter(statements.reset());
+    } else {
       // MariaDB lets nobody else finish the branch while this connection lives.
       connection.destroy();
-    } else {
-      connection.releaseAfter(statements.texts("reset"));
     }
   }
 
   /** Leaves a prepared branch to the node. */
   void rollBack() {
-    connection.releaseAfter(statements.texts("rollback"));
+    if (isPrepared) {
+      giveUp();
+    } else {
+      connection.releaseAfter(statements.rollback());
+    }
   }
 
   private SQLException failure(String verb, SQLException e) {

@@ -1,8 +1,8 @@
 package dev.handfast;
 
 import dev.handfast.internal.Interrupts;
-import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Dialect;
 import dev.handfast.internal.jdbc.Guard;
 import dev.handfast.internal.jdbc.SqlErrors;
 import java.io.IOException;
@@ -109,9 +109,8 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
             Session session = sessions.get(name);
             if (session == null) {
               Objects.requireNonNull(pool, "the DataSource is null");
-              JsonObject statements = member.addSession(name, resource);
-              session = new Session(resource, BorrowedConnection.take(pool), isolation, statements);
-              register(name, session);
+              session = begin(name, resource, pool, isolation);
+              register(session);
             } else if (session.pool != pool || !session.resource.equals(resource)) {
               throw new IllegalArgumentException(
                   "`"
@@ -128,10 +127,34 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
         });
   }
 
-  private void register(String name, Session session) {
+  private Session begin(String name, String resource, DataSource pool, int isolation)
+      throws SQLException {
+    if (member.hasLeaseFor(name, resource)) {
+      // First, so that no other call of the block waits for the pool.
+      BorrowedConnection connection = BorrowedConnection.take(pool);
+      try {
+        Session leased =
+            member.beginLeased(
+                name, resource, sql -> new Session(name, resource, connection, isolation, sql));
+        if (leased != null) {
+          return leased;
+        }
+        connection.release();
+      } catch (SQLException e) {
+        // The lease may be older than the database's start. Any other fault comes again.
+      }
+    }
+    SessionStatements statements = member.addSession(name, resource);
+    Session session =
+        new Session(name, resource, BorrowedConnection.take(pool), isolation, statements);
+    member.noteSession(resource);
+    return session;
+  }
+
+  private void register(Session session) {
     sessionsLock.lock();
     try {
-      sessions.put(name, session);
+      sessions.put(session.name, session);
     } finally {
       sessionsLock.unlock();
     }
@@ -140,27 +163,62 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   }
 
   /** See {@code Internals.adopt}. */
-  final void adopt(String resource, BorrowedConnection connection, Guard guard)
+  final Connection adopt(String resource, BorrowedConnection connection, Guard guard)
       throws SQLException {
-    track(
+    return track(
         () -> {
-          Session session =
-              new Session(resource, connection, guard, member.addSession(resource, resource));
-          register(resource, session);
-          beginLate(session);
+          boolean mayHaveWork = connection.dialect() == Dialect.POSTGRES;
+          Session session = null;
+          try {
+            session = adoptLeased(resource, connection, guard, mayHaveWork);
+          } catch (SQLException e) {
+            if (!mayHaveWork) {
+              connection.destroy();
+              return join(resource, resource, connection.pool(), connection.isolation());
+            }
+            Session.undoBegin(connection, e);
+          }
+          if (session == null) {
+            SessionStatements statements = member.addSession(resource, resource);
+            session = new Session(resource, resource, connection, guard, statements);
+            register(session);
+            session.sendBegin();
+            member.noteSession(resource);
+          }
+          beginAgainAfterRollback(session);
           guard.addOpening(session::sendBeginFirst);
-          return null;
+          return guard.handle();
         });
   }
 
+  private Session adoptLeased(
+      String resource, BorrowedConnection connection, Guard guard, boolean mayHaveWork)
+      throws SQLException {
+    Member.Begin begin =
+        statements -> {
+          Session session = new Session(resource, resource, connection, guard, statements);
+          if (mayHaveWork) {
+            session.sendUndoableBegin();
+          } else {
+            session.sendBegin();
+          }
+          return session;
+        };
+    Session leased = member.beginLeased(resource, resource, begin);
+    if (leased != null) {
+      register(leased);
+    }
+    return leased;
+  }
+
   /** The rollback of an open savepoint takes the branch's mark away, so that is written again. */
-  private void beginLate(Session session) throws SQLException {
-    session.sendBegin();
+  private void beginAgainAfterRollback(Session session) {
     session.guard.onRollback(
         maker -> {
           try {
             if (!session.isBeginFirst()) {
-              beginLate(session);
+              session.sendBegin();
+              beginAgainAfterRollback(session);
             }
           } catch (SQLException e) {
             fail(e);
@@ -370,8 +428,8 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     sendHeld();
   }
 
-  /** Finishes, and prepares all sessions, which must include the named ones. */
-  final void prepareSessions(Collection<String> named) throws Exception {
+  /** Finishes, and returns all sessions in their order. They must include the named ones. */
+  final List<Session> finishSessions(Collection<String> named) throws Exception {
     finish();
     for (String name : named) {
       if (!sessions.containsKey(name)) {
@@ -379,9 +437,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
             "the request's sessions have `" + name + "`, but the block has not joined it");
       }
     }
-    for (Session session : sessions.values()) {
-      session.prepare();
-    }
+    return List.copyOf(sessions.values());
   }
 
   /** Rolls back what is not prepared. Returns whether the same work may succeed in another try. */

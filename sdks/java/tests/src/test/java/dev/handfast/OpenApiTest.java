@@ -97,6 +97,8 @@ class OpenApiTest {
                 "Waiting",
                 "ResultSet",
                 "Session",
+                "SessionLease",
+                "SessionTemplate",
                 "Problem",
                 "Receipt")
             .map(name -> schemas.object(name).object("properties"))
@@ -105,7 +107,7 @@ class OpenApiTest {
         Pattern.compile("\\.(" + String.join("|", READ_AS.keySet()) + ")\\(\"(\\w+)\"\\)");
     for (String file :
         ("AbortedException Callee Handfast Member NodeCalls Opener Outcome ProblemException "
-                + "Result Session")
+                + "Result SessionLease SessionStatements SessionTemplate")
             .split(" ")) {
       String code = Files.readString(Path.of("../core/src/main/java/dev/handfast", file + ".java"));
       read.matcher(code)

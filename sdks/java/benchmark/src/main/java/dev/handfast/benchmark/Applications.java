@@ -11,6 +11,7 @@ import java.nio.file.Path;
 import java.util.Map;
 import java.util.function.BiFunction;
 import javax.sql.DataSource;
+import org.mariadb.jdbc.MariaDbDataSource;
 import org.postgresql.xa.PGXADataSource;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
@@ -80,7 +81,8 @@ final class Applications {
   private static DataSource agroal(ApplicationContext beans, Bank bank) {
     var jta = beans.getBean(JtaTransactionManager.class);
     var pool = new AgroalDataSource();
-    pool.setDriverClassName(PGXADataSource.class.getName());
+    Class<?> driver = bank.isPostgres() ? PGXADataSource.class : MariaDbDataSource.class;
+    pool.setDriverClassName(driver.getName());
     pool.setUrl(bank.jdbcUrl());
     pool.setMinSize(CONNECTIONS);
     pool.setMaxSize(CONNECTIONS);

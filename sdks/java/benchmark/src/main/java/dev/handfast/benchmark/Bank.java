@@ -2,6 +2,8 @@ package dev.handfast.benchmark;
 
 import java.net.URI;
 import java.util.UUID;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 
@@ -16,7 +18,15 @@ final class Bank implements AutoCloseable {
     server = URI.create(address);
     at(server.getPath()).execute("CREATE DATABASE " + name());
     at(path).execute("CREATE TABLE account (id int PRIMARY KEY, balance bigint NOT NULL)");
-    at(path).update("INSERT INTO account SELECT generate_series(0, ? - 1), 0", ACCOUNTS);
+    String rows =
+        IntStream.range(0, ACCOUNTS)
+            .mapToObj(id -> "(" + id + ", 0)")
+            .collect(Collectors.joining(", "));
+    at(path).execute("INSERT INTO account VALUES " + rows);
+  }
+
+  boolean isPostgres() {
+    return server.getScheme().startsWith("postgres");
   }
 
   String name() {
@@ -33,8 +43,13 @@ final class Bank implements AutoCloseable {
 
   private String jdbcUrl(String database) {
     String login = server.getRawUserInfo().replaceFirst(":", "&password=");
-    return "jdbc:postgresql://%s:%d%s?user=%s"
-        .formatted(server.getHost(), server.getPort(), database, login);
+    return "jdbc:%s://%s:%d%s?user=%s"
+        .formatted(
+            isPostgres() ? "postgresql" : "mariadb",
+            server.getHost(),
+            server.getPort(),
+            database,
+            login);
   }
 
   private JdbcTemplate at(String database) {
@@ -45,13 +60,18 @@ final class Bank implements AutoCloseable {
     return at(path).queryForObject("SELECT sum(balance) FROM account", Long.class);
   }
 
+  /** MariaDB does not tell the database of a prepared branch, so this counts the locked rows. */
   long prepared() {
+    if (!isPostgres()) {
+      String free = "SELECT id FROM account FOR UPDATE SKIP LOCKED";
+      return ACCOUNTS - at(path).queryForList(free, Integer.class).size();
+    }
     String query = "SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()";
     return at(path).queryForObject(query, Long.class);
   }
 
   @Override
   public void close() {
-    at(server.getPath()).execute("DROP DATABASE " + name() + " WITH (FORCE)");
+    at(server.getPath()).execute("DROP DATABASE " + name() + (isPostgres() ? " WITH (FORCE)" : ""));
   }
 }

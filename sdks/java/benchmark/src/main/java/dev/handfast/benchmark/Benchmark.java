@@ -16,63 +16,76 @@ import java.util.concurrent.ThreadLocalRandom;
 import org.springframework.util.FileSystemUtils;
 
 /**
- * Measures transfers between two PostgreSQL databases, with Handfast and with Narayana; and before
- * that, {@link OneDatabase}.
+ * Measures transfers between two databases, with Handfast and with Narayana; and before that,
+ * {@link OneDatabase}.
  *
- * <p>{@code benchmark/run} starts it. It fails if the books are wrong, or below the floor.
+ * <p>{@code benchmark/run} starts it. It fails if the books are wrong, or below a floor.
  */
 public final class Benchmark {
-  private static final double FLOOR = 0.25;
+  private static final double FLOOR = 0.9;
+  private static final boolean IS_MARIADB = Boolean.getBoolean("mariadb");
+  private static final boolean MAY_DECIDE = !Boolean.getBoolean("nodeDecides");
   private static final int WARM_UP_SECONDS = Integer.getInteger("warmUp", 30);
   private static final int ROUND_SECONDS = Integer.getInteger("round", 4);
   private static final int ROUNDS = 5;
 
-  private final Transfers handfast;
+  private final Bank payers;
+  private final Bank payees;
   private final Transfers narayana;
   private long committed;
 
-  private Benchmark(Transfers handfast, Transfers narayana) {
-    this.handfast = handfast;
+  private Benchmark(Bank payers, Bank payees, Transfers narayana) {
+    this.payers = payers;
+    this.payees = payees;
     this.narayana = narayana;
   }
 
   public static void main(String[] arguments) throws Exception {
-    String variable = "HANDFAST_TEST_POSTGRES";
+    String variable = IS_MARIADB ? "HANDFAST_TEST_MYSQL" : "HANDFAST_TEST_POSTGRES";
     String[] servers = Objects.requireNonNull(System.getenv(variable), variable).split(",");
     Path log = Files.createTempDirectory("narayana-");
     boolean holdsFloors;
     try (var payers = new Bank(servers[0]);
-        var payees = new Bank(servers[1]);
+        var payees = new Bank(servers[Math.min(1, servers.length - 1)]);
+        var theirs = Applications.narayana(payers, payees, log);
         var node =
             HandfastNode.builder()
                 .resource("payers", payers.nodeAddress())
                 .resource("payees", payees.nodeAddress())
+                .setting("resources.payers.may_decide", String.valueOf(MAY_DECIDE))
                 .build();
-        var ours = Applications.handfast(payers, payees, node.url());
-        var plain = Applications.spring(payers, payees);
-        var theirs = Applications.narayana(payers, payees, log)) {
-      var benchmark = new Benchmark(ours.getBean(Transfers.class), theirs.getBean(Transfers.class));
-      double localRatio = OneDatabase.compare(benchmark.handfast, plain.getBean(Transfers.class));
-      holdsFloors = localRatio >= OneDatabase.FLOOR;
-      if (!Boolean.getBoolean("localOnly")) {
-        holdsFloors &= benchmark.run() >= FLOOR;
-      }
-      benchmark.checkBooks(payers, payees);
+        var ours = Applications.handfast(payers, payees, node.url())) {
+      var benchmark = new Benchmark(payers, payees, theirs.getBean(Transfers.class));
+      holdsFloors = benchmark.run(ours.getBean(Transfers.class)) || !MAY_DECIDE;
+      benchmark.checkBooks();
     } finally {
       FileSystemUtils.deleteRecursively(log);
     }
     System.exit(holdsFloors ? 0 : 1);
   }
 
-  /** Returns the ratio with the most callers. */
-  private double run() throws Exception {
+  /** Returns whether the floors hold. */
+  private boolean run(Transfers handfast) throws Exception {
+    System.out.println(
+        (IS_MARIADB ? "MariaDB, " : "PostgreSQL, ")
+            + (MAY_DECIDE ? "may_decide" : "the node decides"));
+    boolean holdsFloors = true;
+    if (MAY_DECIDE) {
+      try (var plain = Applications.spring(payers, payees)) {
+        double ratio = OneDatabase.compare(handfast, plain.getBean(Transfers.class));
+        holdsFloors = ratio >= (IS_MARIADB ? OneDatabase.MARIADB_FLOOR : OneDatabase.FLOOR);
+      }
+    }
+    if (Boolean.getBoolean("localOnly")) {
+      return holdsFloors;
+    }
     rate(handfast, Applications.CONNECTIONS, WARM_UP_SECONDS);
     rate(narayana, Applications.CONNECTIONS, WARM_UP_SECONDS);
-    compare(1);
-    return compare(Applications.CONNECTIONS);
+    double lowest = Math.min(compare(handfast, 1), compare(handfast, Applications.CONNECTIONS));
+    return holdsFloors && lowest >= FLOOR;
   }
 
-  private double compare(int callers) throws Exception {
+  private double compare(Transfers handfast, int callers) throws Exception {
     double[] ours = new double[ROUNDS];
     double[] theirs = new double[ROUNDS];
     for (int round = 0; round < ROUNDS; round++) {
@@ -122,7 +135,7 @@ public final class Benchmark {
     return count * 1e9 / (System.nanoTime() - began);
   }
 
-  private void checkBooks(Bank payers, Bank payees) {
+  private void checkBooks() {
     List<Long> found =
         List.of(-payers.total(), payees.total(), payers.prepared() + payees.prepared());
     if (!found.equals(List.of(committed, committed, 0L))) {

@@ -8,6 +8,8 @@ import java.util.concurrent.ThreadLocalRandom;
 /** Measures transfers inside one database, with Handfast's manager and with Spring's own. */
 final class OneDatabase {
   static final double FLOOR = 0.9;
+  // There it is a session from the start, since a transaction cannot become one later.
+  static final double MARIADB_FLOOR = 0.3;
 
   // Rounds are short and alternate, so that other load on the machine meets both sides alike.
   private static final int ROUNDS = Integer.getInteger("localRounds", 200);

@@ -3,11 +3,13 @@ package dev.handfast.internal;
 import dev.handfast.Handfast;
 import dev.handfast.HandfastException;
 import dev.handfast.JsonCodec;
+import dev.handfast.OpenTransaction;
 import dev.handfast.SagaRun;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Map;
 
@@ -50,10 +52,15 @@ public abstract class Internals {
   /**
    * Makes a guarded connection with autocommit off a session. Only on PostgreSQL may it have done
    * work already. After a failure, the caller must still destroy it.
+   *
+   * @return the session's connection, which can be another one only on MariaDB and MySQL
    */
-  public abstract void adopt(
+  public abstract Connection adopt(
       Transaction transaction, String resource, BorrowedConnection connection, Guard guard)
       throws SQLException;
+
+  /** Makes sure that the node has the transaction, which may have begun under a lease. */
+  public abstract void openAtNode(OpenTransaction transaction);
 
   /** A copy of the run, whose request to the node has these headers. */
   public abstract SagaRun withHeaders(SagaRun run, Map<String, String> headers);

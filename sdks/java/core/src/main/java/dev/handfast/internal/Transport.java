@@ -55,7 +55,7 @@ public final class Transport {
   }
 
   private final List<NodeAddress> addresses;
-  private final AtomicInteger current = new AtomicInteger();
+  private final AtomicInteger current;
   private final Supplier<String> token;
   private final Duration timeout;
   private final HttpClient http;
@@ -80,6 +80,26 @@ public final class Transport {
     this.timeout = timeout;
     this.http = http == null ? newHttpClient(urls.contains("https:")) : http;
     this.trace = trace;
+    this.current = new AtomicInteger();
+  }
+
+  private Transport(Transport shared, String token) {
+    this.addresses = shared.addresses;
+    this.current = shared.current;
+    this.token = () -> token;
+    this.timeout = shared.timeout;
+    this.http = shared.http;
+    this.trace = Map::of;
+  }
+
+  /** For requests from any thread, which must not call the application's suppliers. */
+  public Transport withToken(String fixed) {
+    return new Transport(this, fixed);
+  }
+
+  /** The token that a request of this thread would have: empty for none. */
+  public String token() {
+    return checkToken(token.get());
   }
 
   private static HttpClient newHttpClient(boolean needsTls) {
@@ -201,7 +221,7 @@ public final class Transport {
     if (!request.headers().containsKey("traceparent")) {
       trace().forEach(builder::setHeader);
     }
-    String bearer = checkToken(token.get());
+    String bearer = token();
     if (!bearer.isEmpty()) {
       builder.setHeader("Authorization", "Bearer " + bearer);
     }

@@ -109,7 +109,11 @@ final class Branches {
   /** Returns the node's transaction for the application to add branches. */
   Transaction giveOut(Duration timeLeft) {
     isGivenOut.set(true);
-    return global(null, timeLeft);
+    Transaction given = global(null, timeLeft);
+    if (node != null && given instanceof OpenTransaction own) {
+      node.openAtNode(own);
+    }
+    return given;
   }
 
   boolean hasSessions() {

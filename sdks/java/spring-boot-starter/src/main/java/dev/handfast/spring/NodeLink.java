@@ -37,10 +37,23 @@ final class NodeLink {
       wasAway = false;
       return opened;
     } catch (RuntimeException e) {
-      wasAway = e instanceof UnreachableException || e instanceof UnknownOutcomeException;
-      // Even if it has opened unseen, it has no work, and nobody will commit it.
-      throw new CannotCreateTransactionException("The node has not opened a transaction", e);
+      throw notOpened(e);
     }
+  }
+
+  /** Makes sure that the node has a transaction, which may have begun under a lease. */
+  void openAtNode(OpenTransaction transaction) {
+    try {
+      Internals.get().openAtNode(transaction);
+    } catch (RuntimeException e) {
+      throw notOpened(e);
+    }
+  }
+
+  private RuntimeException notOpened(RuntimeException cause) {
+    wasAway = cause instanceof UnreachableException || cause instanceof UnknownOutcomeException;
+    // Even if it has opened unseen, nobody will commit it.
+    return new CannotCreateTransactionException("The node has not opened a transaction", cause);
   }
 
   /** Returns null if the node is away. Only the first such call waits for the client's timeout. */

@@ -82,8 +82,7 @@ final class PooledTransaction {
   /** Makes it a session, which the node's transaction then ends. */
   Connection handOver(Transaction global, String resource) throws SQLException {
     try {
-      Internals.get().adopt(global, resource, borrowed, guard);
-      return guard.handle();
+      return Internals.get().adopt(global, resource, borrowed, guard);
     } catch (SQLException | RuntimeException e) {
       guard.seal();
       borrowed.destroy();

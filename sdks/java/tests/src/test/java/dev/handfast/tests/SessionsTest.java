@@ -297,8 +297,7 @@ class SessionsTest {
 
   @ParameterizedTest
   @MethodSource(EACH_DRIVER)
-  void aConnectionIsKeptUnlessTheDatabaseOrAnUnwrapForbidsIt(TestDatabase database)
-      throws Exception {
+  void aConnectionIsKeptUnlessItWasUnwrapped(TestDatabase database) throws Exception {
     String id = database.isPostgres() ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()";
     Map<String, Class<?>> own =
         Map.of(
@@ -324,9 +323,7 @@ class SessionsTest {
       }
       assertTrue(unwrapped.get(0).isClosed());
     }
-    boolean isMariaDb =
-        !database.isPostgres() && database.number("SELECT version() LIKE '%MariaDB%'") == 1;
-    assertEquals(!isMariaDb, ids.get(0).equals(ids.get(1)));
+    assertEquals(ids.get(0), ids.get(1));
     assertNotEquals(ids.get(1), ids.get(2));
   }
 

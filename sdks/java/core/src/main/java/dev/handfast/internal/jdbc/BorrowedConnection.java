@@ -18,6 +18,7 @@ public final class BorrowedConnection {
   private final Connection raw;
   private Dialect dialect;
   private boolean hadAutoCommit;
+  private int isolation = Connection.TRANSACTION_NONE;
   private int isolationToRestore = Connection.TRANSACTION_NONE;
   private volatile boolean isExposed;
   private boolean isReadOnly;
@@ -80,6 +81,11 @@ public final class BorrowedConnection {
     return dialect;
   }
 
+  /** The level that {@link #begin} was given. */
+  public int isolation() {
+    return isolation;
+  }
+
   /**
    * Turns autocommit off, so that nothing commits by itself if the database ends the transaction.
    * Drivers and pools track only what their setters change, so this sends no SQL of its own.
@@ -87,6 +93,7 @@ public final class BorrowedConnection {
    * @param isolation {@link Connection#TRANSACTION_NONE} keeps the pool's level
    */
   public void begin(int isolation) throws SQLException {
+    this.isolation = isolation;
     if (isolation != Connection.TRANSACTION_NONE) {
       isolationToRestore = raw.getTransactionIsolation();
       raw.setTransactionIsolation(isolation);

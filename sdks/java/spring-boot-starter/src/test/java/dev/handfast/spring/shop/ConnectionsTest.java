@@ -171,6 +171,7 @@ class ConnectionsTest extends ShopTestBase {
               in.async(
                   () -> {
                     take();
+                    transactions.current();
                     hasItem.countDown();
                     debit();
                   }));

@@ -1,0 +1,145 @@
+package dev.handfast;
+
+import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Interrupts;
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Response;
+import dev.handfast.internal.jdbc.SqlErrors;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.regex.Pattern;
+
+/** What a block has done under a leased gid, without the node's knowledge. */
+final class LeasedBlock {
+  private static final int SESSIONS_MAX = 10;
+  // The node judges any other name at the join. At the commit, its branch would be prepared.
+  private static final Pattern PLAIN_NAME = Pattern.compile("[A-Za-z0-9][\\w.-]{0,63}");
+
+  final String gid;
+  private final SessionLeases.Slot slot;
+  private final SessionLease lease;
+  private final int number;
+  private final long deadline;
+  // Sessions begin one at a time, and none after the node has been told which there are.
+  private final ReentrantLock turn = new ReentrantLock();
+  private final List<Session> sessions = new ArrayList<>();
+  private volatile boolean takesSessions = true;
+
+  LeasedBlock(SessionLeases.Slot slot, SessionLease lease, int number, long deadline) {
+    this.gid = lease.gidPrefix + number;
+    this.slot = slot;
+    this.lease = lease;
+    this.number = number;
+    this.deadline = deadline;
+  }
+
+  boolean takes(String name, String resource) {
+    return takesSessions
+        && lease.templates.containsKey(resource)
+        && PLAIN_NAME.matcher(name).matches();
+  }
+
+  /** See {@link Member#beginLeased}. */
+  Session begin(String name, String resource, Member.Begin begin) throws SQLException {
+    turn.lock();
+    try {
+      if (!takes(name, resource)) {
+        return null;
+      }
+      SessionTemplate template = lease.templates.get(resource);
+      String first = (sessions.isEmpty() ? template : templateOf(0)).letter;
+      var values = new SessionTemplate.Values(number, deadline, first, sessions.size(), "");
+      Session session = begin.with(template.statements(values));
+      sessions.add(session);
+      takesSessions = sessions.size() < SESSIONS_MAX;
+      slot.noteSession(resource);
+      return session;
+    } catch (SQLException e) {
+      takesSessions = false;
+      slot.drop();
+      throw e;
+    } finally {
+      turn.unlock();
+    }
+  }
+
+  private SessionTemplate templateOf(int index) {
+    return lease.templates.get(sessions.get(index).resource);
+  }
+
+  /** The field {@code leased} of a request. No session begins under the lease afterwards. */
+  Map<String, Object> work() {
+    turn.lock();
+    try {
+      takesSessions = false;
+      return Map.of("secret", lease.secret, "deadline", deadline, "sessions", branches());
+    } finally {
+      turn.unlock();
+    }
+  }
+
+  private List<Map<String, Object>> branches() {
+    List<Map<String, Object>> branches = new ArrayList<>();
+    sessions.forEach(session -> branches.add(Member.sessionBranch(session.name, session.resource)));
+    return branches;
+  }
+
+  /** For a block that has ended, and was not opened. */
+  boolean isDecidedByDatabase() {
+    return !sessions.isEmpty() && sessions.size() <= 2 && templateOf(0).mayDecide();
+  }
+
+  /**
+   * Commits by the commit of the first session, when the second has prepared.
+   *
+   * @throws SQLException only if the database has certainly refused
+   */
+  Result decide(Handfast client, Duration nodeTime) throws SQLException {
+    Session first = sessions.get(0);
+    Session second = sessions.size() == 2 ? sessions.get(1) : null;
+    SessionTemplate template = templateOf(0);
+    String with = second == null ? "" : templateOf(1).letter;
+    var values = new SessionTemplate.Values(number, deadline, template.letter, 0, with);
+    SQLException failure = first.decide(template.decide(values));
+    if (failure != null && first.hasRefused(failure)) {
+      throw failure;
+    } else if (failure == null && (second == null || second.commit())) {
+      lease.reports.add(first.resource, number);
+      return new Result(gid, false, new JsonObject(Map.of("branches", branches())), client.codec());
+    }
+    slot.drop();
+    sessions.forEach(Session::giveUp);
+    Outcome seen = askForDecision(client.calls, nodeTime);
+    if (seen.isAborted()) {
+      throw seen.abort(SqlErrors.isConflict(failure), failure);
+    }
+    return seen.isCommitting()
+        ? new Result(gid, false, seen.view(), client.codec())
+        : seen.result(false, client.codec());
+  }
+
+  /** A refusal of this request says nothing about the transaction. */
+  private Outcome askForDecision(NodeCalls calls, Duration nodeTime) {
+    Map<String, Object> work = new HashMap<>(work());
+    work.put("is_decide_sent", true);
+    Object body = Map.of("ack", "applied", "leased", work);
+    String path = NodeCalls.pathOf(gid) + ":commit";
+    Backoff backoff = new Backoff(Duration.ofMillis(50), calls.transport.timeout());
+    while (true) {
+      Response response =
+          Interrupts.isSet()
+              ? calls.postToTidyUp(path, body, Map.of())
+              : calls.post(path, body, nodeTime);
+      Outcome seen = Outcome.of(gid, response.afterLostAttempt());
+      // Each request makes the node ask the database again.
+      if (!seen.isRunning() || seen.isCommitting() || !backoff.pause()) {
+        return seen;
+      }
+    }
+  }
+}

@@ -1,0 +1,93 @@
+package dev.handfast;
+
+import dev.handfast.internal.JsonObject;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The statements of a lease for one resource, split at their placeholders. */
+final class SessionTemplate {
+  private static final Pattern PLACEHOLDER =
+      Pattern.compile("\\{\\{(number|deadline|first|index|second)}}");
+
+  /** What stands for the placeholders. */
+  record Values(int number, long deadline, String first, int index, String second) {
+    private Object of(String placeholder) {
+      return switch (placeholder) {
+        case "number" -> number;
+        case "deadline" -> deadline;
+        case "first" -> first;
+        case "index" -> index;
+        default -> second;
+      };
+    }
+  }
+
+  final String letter;
+  private final SessionStatements whole;
+  // Each statement is text, the name of a placeholder, text, and so on.
+  private final List<String[]> begin;
+  private final List<String[]> prepare;
+  private final List<String[]> commit;
+  private final List<String[]> rollback;
+  private final List<String[]> reset;
+  private final List<String[]> decide;
+
+  SessionTemplate(JsonObject template) {
+    letter = template.text("letter");
+    whole = SessionStatements.of(template.object("session"));
+    begin = split(whole.begin());
+    prepare = split(whole.prepare());
+    commit = split(whole.commit());
+    rollback = split(whole.rollback());
+    reset = split(whole.reset());
+    decide = split(template.texts("decide"));
+  }
+
+  boolean mayDecide() {
+    return !decide.isEmpty();
+  }
+
+  SessionStatements statements(Values values) {
+    return new SessionStatements(
+        whole.database(),
+        fill(begin, values),
+        fill(prepare, values),
+        fill(commit, values),
+        fill(rollback, values),
+        fill(reset, values),
+        whole.close());
+  }
+
+  List<String> decide(Values values) {
+    return fill(decide, values);
+  }
+
+  private static List<String[]> split(List<String> statements) {
+    List<String[]> all = new ArrayList<>();
+    for (String sql : statements) {
+      List<String> parts = new ArrayList<>();
+      int from = 0;
+      for (Matcher found = PLACEHOLDER.matcher(sql); found.find(); from = found.end()) {
+        parts.add(sql.substring(from, found.start()));
+        parts.add(found.group(1));
+      }
+      parts.add(sql.substring(from));
+      all.add(parts.toArray(String[]::new));
+    }
+    return all;
+  }
+
+  private static List<String> fill(List<String[]> statements, Values values) {
+    List<String> all = new ArrayList<>(statements.size());
+    for (String[] parts : statements) {
+      StringBuilder sql = new StringBuilder(256).append(parts[0]);
+      for (int at = 1; at < parts.length; at += 2) {
+        sql.append(values.of(parts[at])).append(parts[at + 1]);
+      }
+      all.add(sql.toString());
+    }
+    return all;
+  }
+}

@@ -1,0 +1,185 @@
+package dev.handfast.tests;
+
+import static dev.handfast.tests.Bank.execute;
+import static dev.handfast.tests.Bank.insert;
+import static dev.handfast.tests.Bank.name;
+import static dev.handfast.tests.Bank.number;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import com.zaxxer.hikari.HikariDataSource;
+import dev.handfast.AbortedException;
+import dev.handfast.Handfast;
+import dev.handfast.OpenTransaction;
+import dev.handfast.Request;
+import dev.handfast.UnknownOutcomeException;
+import dev.handfast.test.HandfastNode;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
+
+/** What depends on the drivers when a block has a leased gid. */
+class LeasesTest {
+  private static final TestDatabase POSTGRES = TestDatabase.postgres(0);
+  private static final TestDatabase MYSQL = TestDatabase.mysql();
+  private static final TestDatabase OTHER = TestDatabase.postgres(1);
+
+  @RegisterExtension
+  static HandfastNode node =
+      HandfastNode.builder()
+          .resource("ledger", POSTGRES.address())
+          .resource("stock", MYSQL.address())
+          .resource("other", OTHER.address())
+          .setting("resources.ledger.may_decide", "true")
+          .setting("resources.stock.may_decide", "true")
+          .build();
+
+  static {
+    for (TestDatabase database : List.of(POSTGRES, MYSQL, OTHER)) {
+      database.execute("CREATE TABLE account (id varchar(64) PRIMARY KEY, balance int)");
+    }
+    POSTGRES.execute("CREATE TABLE note (id int UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+  }
+
+  private final String id = name();
+
+  private static String resource(TestDatabase database) {
+    return database.isPostgres() ? "ledger" : "stock";
+  }
+
+  static List<TestDatabase> databases() {
+    return List.of(POSTGRES, MYSQL, MYSQL.through("mariadb"));
+  }
+
+  /** A new client for each try, because one whose request for a lease was slow asks no more. */
+  private static OpenTransaction leased(TestDatabase database, Handfast.Builder builder) {
+    for (int tries = 0; tries < 20; tries++) {
+      Handfast hf = builder.build();
+      hf.transaction(Request.create(), tx -> tx.join("other", OTHER.pool()));
+      OpenTransaction tx = hf.open(Request.create().sessions("other", resource(database)));
+      if (tx.gid().contains("-8f45-")) {
+        return tx;
+      }
+      tx.close();
+    }
+    throw new AssertionError("no block has got a lease");
+  }
+
+  private static OpenTransaction leased(TestDatabase database) {
+    return leased(database, Handfast.builder(node.url()).token(""));
+  }
+
+  /** The lock makes it wait for the node's end of a branch. */
+  private List<Long> accounts(TestDatabase database) {
+    return Stream.of(database, OTHER)
+        .map(
+            one -> {
+              String row = "INSERT INTO account VALUES ('" + id + "', 0) ";
+              one.execute(
+                  row
+                      + (one.isPostgres()
+                          ? "ON CONFLICT DO NOTHING"
+                          : "ON DUPLICATE KEY UPDATE id = id"));
+              return one.number("SELECT balance / 100 FROM account WHERE id = '" + id + "'");
+            })
+        .toList();
+  }
+
+  private static List<Object> state(TestDatabase database, HikariDataSource pool)
+      throws SQLException {
+    String timeout =
+        database.isPostgres()
+            ? "SELECT setting::int FROM pg_settings WHERE name = 'statement_timeout'"
+            : "SELECT @@wait_timeout";
+    try (Connection connection = pool.getConnection()) {
+      return List.of(
+          connection.getAutoCommit(),
+          number(connection, timeout),
+          connectionId(database, connection));
+    }
+  }
+
+  private static long connectionId(TestDatabase database, Connection connection)
+      throws SQLException {
+    return number(
+        connection, database.isPostgres() ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()");
+  }
+
+  @ParameterizedTest
+  @MethodSource("databases")
+  void thePoolGetsItsConnectionBackWhoeverDecides(TestDatabase database) throws SQLException {
+    for (boolean decides : List.of(true, false)) {
+      for (boolean autoCommit : List.of(true, false)) {
+        String own = id + decides + autoCommit;
+        try (HikariDataSource pool = database.newPool(1);
+            OpenTransaction tx = leased(database)) {
+          pool.setAutoCommit(autoCommit);
+          List<Object> before = state(database, pool);
+          if (!decides) {
+            tx.join("other", OTHER.pool());
+          }
+          execute(tx.join(resource(database), pool), insert(own));
+          execute(tx.join("other", OTHER.pool()), insert(own));
+          assertNull(tx.commit().output("other", Object.class));
+          for (TestDatabase one : List.of(database, OTHER)) {
+            assertEquals(1, one.number("SELECT count(*) FROM account WHERE id = '" + own + "'"));
+          }
+          assertEquals(before, state(database, pool));
+        }
+      }
+    }
+  }
+
+  @Test
+  void aRefusedDecisionAbortsWithTheDatabasesError() throws SQLException {
+    try (OpenTransaction tx = leased(POSTGRES)) {
+      execute(
+          tx.join("ledger", POSTGRES.pool()), insert(id) + "; INSERT INTO note VALUES (1), (1)");
+      execute(tx.join("other", OTHER.pool()), insert(id));
+      Throwable cause = assertThrows(AbortedException.class, tx::commit).getCause();
+      assertEquals("23505", assertInstanceOf(SQLException.class, cause).getSQLState());
+    }
+    assertEquals(List.of(0L, 0L), accounts(POSTGRES));
+  }
+
+  private void workAndLoseTheConnection(OpenTransaction tx, TestDatabase database)
+      throws SQLException {
+    Connection first = tx.join(resource(database), database.pool());
+    execute(first, insert(id));
+    execute(tx.join("other", OTHER.pool()), insert(id));
+    String end = database.isPostgres() ? "SELECT pg_terminate_backend(%d, 60000)" : "KILL %d";
+    database.execute(end.formatted(connectionId(database, first)));
+  }
+
+  @ParameterizedTest
+  @MethodSource("databases")
+  void theNodeTellsWhatADecisionWithoutAResponseHasDone(TestDatabase database) throws SQLException {
+    try (OpenTransaction tx = leased(database)) {
+      workAndLoseTheConnection(tx, database);
+      assertInstanceOf(
+          SQLException.class, assertThrows(AbortedException.class, tx::commit).getCause());
+    }
+    assertEquals(List.of(0L, 0L), accounts(database));
+  }
+
+  @Test
+  void withoutTheNodeThatIsUnknown() throws SQLException {
+    var token = new AtomicReference<>("");
+    try (OpenTransaction tx =
+        leased(POSTGRES, Handfast.builder(node.url()).tokenSupplier(token::get))) {
+      workAndLoseTheConnection(tx, POSTGRES);
+      token.set("\0");
+      assertThrows(UnknownOutcomeException.class, tx::commit);
+      node.client().cancel(tx.gid(), "the test is over");
+    }
+    assertEquals(List.of(0L, 0L), accounts(POSTGRES));
+  }
+}
