@@ -192,11 +192,11 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 	for _, s := range others {
 		s.leaveToNode(ctx)
 	}
-	o.client.leases.pause()
 	if isRefused {
 		err = mistake("the session at `%s` did not commit: %w", first.resource, err)
 		return Result{GID: o.gid}, o.abort(ctx, err, conn.IsConflict(err), nil)
 	}
+	o.client.leases.pause()
 	return o.askForDecision(ctx, err)
 }
 
