@@ -113,6 +113,8 @@ async fn the_transfer_commits_with_the_documented_rights() {
 
     let freeze = "ALTER DATABASE bank SET default_transaction_read_only = on";
     checking.batch_execute(freeze).await.unwrap();
+    // The manual gives the node so long to notice it.
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     transfer["gid"] = "frozen".into();
     let answer = node.post(transfer);
     assert_eq!((&answer["code"], &answer["retryable"]), (&json!("permission"), &json!(true)));

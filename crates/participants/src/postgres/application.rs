@@ -26,7 +26,9 @@ pub(super) use self::{
     script::ServerFacts,
     votes::{Preparers, VoteQueue},
 };
-use super::{Postgres, errors::Fault, marker::rows, pool::Shared, session::Session};
+use super::{
+    Postgres, errors::Fault, marker::rows, pool::Shared, role::FACTS_LAST, session::Session,
+};
 use crate::{
     Branch, Finding, Prepared, Preparer, SessionSql,
     refusal::{self, refusal},
@@ -48,10 +50,6 @@ const NAMED_MAX: usize = 10;
 /// What `pg_has_role` calls the right to `SET ROLE`.
 const MAY_SET: &str = "CASE WHEN CAST(current_setting('server_version_num') AS int) >= 160000 \
                        THEN 'SET' ELSE 'MEMBER' END";
-
-/// For how long a connection answers from what it last read about its server. A server that has
-/// ended closes the connection, so this only delays the news of a switch-over or of a set clock.
-const FACTS_LAST: Duration = Duration::from_millis(100);
 
 impl Postgres {
     /// See [`crate::Participant::session`].

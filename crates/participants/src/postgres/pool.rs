@@ -66,6 +66,8 @@ pub(super) struct Shared {
     pub(super) procedures_tried: LastTry,
     /// Whether the server had standbys and could prepare when it was last asked.
     pub(super) needs_two_phases: AtomicBool,
+    /// When the server was last asked, if it took writes then.
+    pub(super) took_writes_at: Mutex<Option<Instant>>,
     /// When the server of the newest session was started. Sessions on other servers are not used
     /// again, and the claim follows it.
     pub(super) newest_server: Mutex<Option<String>>,
@@ -120,6 +122,7 @@ impl Pool {
                 preparers: Mutex::default(),
                 procedures_tried: LastTry::default(),
                 needs_two_phases: AtomicBool::new(false),
+                took_writes_at: Mutex::default(),
                 newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,

@@ -3,13 +3,20 @@
 //! A switch-over often leaves the old primary running with `default_transaction_read_only = on`.
 //! That is only a default, which our sessions override, so the server would not refuse their
 //! writes. And `ALTER DATABASE` does not change sessions that are open. So the setting is read
-//! again with every branch, in the same round trip.
+//! again with a branch, in the same round trip, unless it was read less than [`FACTS_LAST`] ago.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
 
-use tokio_postgres::{Client, Row, Statement};
+use tokio_postgres::{Client, Statement};
 
 use super::{errors::Fault, session::Session};
+
+/// For how long what was read about a server is believed. A server that has ended closes the
+/// connection, so this only delays the news of a switch-over or of a set clock.
+pub(super) const FACTS_LAST: Duration = Duration::from_millis(100);
 
 /// The setting that makes a database read-only.
 pub(super) const READ_ONLY: &str = "default_transaction_read_only";
@@ -34,6 +41,8 @@ pub(super) struct Role {
     pub(super) is_synchronous: bool,
     /// Without prepared transactions, one phase is the only way to commit, also with standbys.
     can_prepare: bool,
+    /// When the question was sent. The answer may be long on its way.
+    asked_at: Instant,
 }
 
 impl Role {
@@ -41,7 +50,7 @@ impl Role {
     pub(super) async fn prepare(client: &Client) -> Result<(Statement, Self), Fault> {
         let run = async |text: &str| {
             let query = client.prepare(text).await?;
-            let role = Self::read(&client.query_one(&query, &[]).await?)?;
+            let role = Self::ask(client, &query).await?;
             Ok::<_, Fault>((query, role))
         };
         match run(&format!("{SETTINGS} OR {CATALOG}")).await {
@@ -51,9 +60,11 @@ impl Role {
         }
     }
 
-    fn read(row: &Row) -> Result<Self, Fault> {
+    async fn ask(client: &Client, query: &Statement) -> Result<Self, Fault> {
+        let asked_at = Instant::now();
+        let row = client.query_one(query, &[]).await?;
         let (is_synchronous, can_prepare) = (row.try_get(0)?, row.try_get(1)?);
-        Ok(Self { is_synchronous, can_prepare, is_read_only: row.try_get(2)? })
+        Ok(Self { is_synchronous, can_prepare, is_read_only: row.try_get(2)?, asked_at })
     }
 }
 
@@ -62,7 +73,13 @@ impl Session {
     /// session, so that it can run together with a branch.
     pub(super) fn ask_role(&self) -> impl Future<Output = Result<Role, Fault>> + use<> {
         let (client, query) = (self.shared_client(), self.role_query.clone());
-        async move { Role::read(&client.query_one(&query, &[]).await?) }
+        async move { Role::ask(&client, &query).await }
+    }
+
+    /// Whether this session or another has lately seen that the server takes writes.
+    pub(super) fn lately_took_writes(&self) -> bool {
+        let seen_at = *self.shared.took_writes_at.lock();
+        !self.is_read_only && seen_at.is_some_and(|at| at.elapsed() < FACTS_LAST)
     }
 
     /// Notes the role, and returns whether the server takes writes. If not, the session is not
@@ -74,6 +91,9 @@ impl Session {
         let takes_writes = !role.is_read_only && !self.is_read_only;
         if !takes_writes {
             self.retire();
+        }
+        if !self.has_moved() {
+            *self.shared.took_writes_at.lock() = takes_writes.then_some(role.asked_at);
         }
         takes_writes
     }

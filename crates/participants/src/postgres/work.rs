@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::{
     TryStreamExt,
-    future::{join, join_all, join3},
+    future::{OptionFuture, join, join_all, join3},
 };
 use handfast_core::{
     vote::{
@@ -141,8 +141,9 @@ impl Session {
         if way.is_held() && !texts(sql).all(text::is_bare_read) {
             self.refresh_witness().await?;
         }
-        let (role, worked) = join(self.ask_role(), self.attempts(branch, sql, way)).await;
-        let refusal = match role.map(|role| self.note_role(role)) {
+        let role = OptionFuture::from((!self.lately_took_writes()).then(|| self.ask_role()));
+        let (role, worked) = join(role, self.attempts(branch, sql, way)).await;
+        let refusal = match role.map_or(Ok(true), |role| Ok(self.note_role(role?))) {
             Ok(true) => return worked,
             Ok(false) => match &worked {
                 Ok(Worked { wrote: Wrote::Nothing, .. }) => return worked,

@@ -18,6 +18,9 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::conformance::{Bed, KEYS, START};
 
+/// For how long the manual lets an adapter believe that a database takes writes.
+pub const ROLE_LASTS: Duration = Duration::from_millis(100);
+
 /// A table of its own, with a connection of its own to look past the adapter.
 pub struct Postgres {
     pub url: String,

@@ -7,7 +7,7 @@ use handfast_participants::{Claim, Level, try_branch};
 use handfast_testkit::{Relay, host_and_port};
 
 use super::{
-    bed::{Postgres, connect},
+    bed::{Postgres, ROLE_LASTS, connect},
     server::Server,
 };
 use crate::conformance::{AMPLE, Bed, START, ask, branch, commit_work, no, own, plain, work, yes};
@@ -16,7 +16,7 @@ async fn bed_on(server: &Server) -> Postgres {
     Postgres::new(server.url()).await.with_user().await
 }
 
-/// Changes the setting, and waits until new sessions of the bed's user have it.
+/// Changes the setting, and waits until all sessions of the bed's user must know it.
 async fn set_read_only(bed: &Postgres, scope: &str, on: bool) {
     let setting = "default_transaction_read_only";
     let change = if on { format!("SET {setting} = on") } else { format!("RESET {setting}") };
@@ -28,6 +28,7 @@ async fn set_read_only(bed: &Postgres, scope: &str, on: bool) {
     while connect(&url).await.query_one_scalar::<bool, _>(&show, &[]).await.unwrap() != on {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    tokio::time::sleep(ROLE_LASTS).await;
 }
 
 const RELOAD: &str = "SELECT pg_reload_conf()";

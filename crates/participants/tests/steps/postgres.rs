@@ -7,7 +7,7 @@ use super::{StepBed, act, allow_steps, code, done, undo};
 use crate::{
     conformance::{Bed, START, branch, plain},
     postgres::{
-        bed::{Postgres, documented},
+        bed::{Postgres, ROLE_LASTS, documented},
         server::Server,
     },
 };
@@ -104,6 +104,7 @@ async fn a_missing_right_and_a_read_only_database_refuse_no_step() {
     let Reply::Broken(why) = reply else { panic!("{reply:?}") };
     bed.admin(&why[why.find("GRANT").expect(&why)..]).await;
     bed.admin(&format!("ALTER ROLE {user} SET default_transaction_read_only = on")).await;
+    tokio::time::sleep(ROLE_LASTS).await;
     for step in [take.clone(), undo(&id, [bed.add(1, 30)])] {
         let reply = db.run_step(step).await;
         let is_later = matches!(&reply, Reply::RetryAfter(why) if why.detail.contains("read-only"));
