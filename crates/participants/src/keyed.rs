@@ -146,6 +146,12 @@ pub(crate) fn shapes(dialect: Dialect, sql: &Sql) -> Option<Vec<(Shape, Vec<Para
     sql.statements.iter().map(shape).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
 }
 
+/// The table of a statement for PostgreSQL that has the grammar of keyed ones, and all that it
+/// names as columns.
+pub(crate) fn postgres_names(text: &str) -> Option<(TableName, Vec<String>)> {
+    grammar::read(Dialect::Postgres, text).map(|shape| (shape.table, shape.names))
+}
+
 impl Table {
     fn covers(&self, dialect: Dialect, shape: &Shape, params: &[Param]) -> bool {
         // Another name may be a function: PostgreSQL reads `t.f` as `f(t)`.

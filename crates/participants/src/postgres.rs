@@ -2,8 +2,7 @@
 //!
 //! `work` and `session` are the first phase on one connection, `finish` is the second and the proof
 //! of what became of a branch, `pool` the bounded connections, `marker` the marker table.
-//! `application` is for session branches, `step` for statements that commit at once, `reader` for
-//! snapshots.
+//! `application` is for sessions, `step` for what commits at once, `reader` for snapshots.
 
 mod application;
 mod catalog;
@@ -21,6 +20,7 @@ mod reader;
 mod recheck;
 mod role;
 mod session;
+mod stateless;
 mod statements;
 mod step;
 pub(crate) mod table;

@@ -8,6 +8,7 @@ mod marks;
 mod migrations;
 mod reach;
 pub mod server;
+mod stateless;
 mod switch;
 mod tls;
 mod traps;

@@ -41,15 +41,20 @@ const KEYS: &str = "SELECT i.indexrelid, a.attname::text, \
 impl Postgres {
     /// None if no statement is keyed at this table, or if that is not known.
     pub(super) async fn describe(&self, name: TableName) -> Option<Table> {
+        let name = quoted(&name);
         self.ask(async move |session: &Session| session.describe(&name).await).await.ok()?
     }
 }
 
+/// The name as SQL. A name of the grammar holds no double quote.
+pub(super) fn quoted(name: &TableName) -> String {
+    let schema = name.schema.as_ref().map(|schema| format!("\"{schema}\"."));
+    format!("{}\"{}\"", schema.unwrap_or_default(), name.name)
+}
+
 impl Session {
-    async fn describe(&self, name: &TableName) -> Result<Option<Table>, Fault> {
-        // A name of the grammar holds no double quote.
-        let schema = name.schema.as_ref().map(|schema| format!("\"{schema}\"."));
-        let name = format!("{}\"{}\"", schema.unwrap_or_default(), name.name);
+    /// None if a statement at the table of this quoted name may run anything else.
+    pub(super) async fn describe(&self, name: &str) -> Result<Option<Table>, Fault> {
         let ask = async |text| self.client().query_typed(text, &[(&name, Type::TEXT)]).await;
         let (columns, parts) = try_join(ask(COLUMNS), ask(KEYS)).await?;
         let mut table = Table::default();

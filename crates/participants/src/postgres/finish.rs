@@ -50,12 +50,13 @@ impl Session {
         branch: &BranchId,
         proof: &Proof,
     ) -> Result<Ack, Fault> {
+        // The other paths are boxed: every commit's future would carry and copy their state.
         let was_prepared = match proof.0.starts_with(OF_SESSION) {
-            true => self.commit_session(branch).await?,
+            true => Box::pin(self.commit_session(branch)).await?,
             false => self.end_prepared("COMMIT", branch).await?,
         };
         if !was_prepared {
-            return self.committed(branch, proof, false).await;
+            return Box::pin(self.committed(branch, proof, false)).await;
         }
         self.confirm_warned().await?;
         self.note_commit(branch, proof);
@@ -120,7 +121,9 @@ impl Session {
     /// Commits or rolls back; false if there is no such prepared transaction.
     pub(super) async fn end_prepared(&self, verb: &str, branch: &BranchId) -> Result<bool, Fault> {
         match self.end_as_is(verb, branch).await {
-            Err(fault) if fault.state() == "42501" => self.end_as_owner(verb, branch).await,
+            Err(fault) if fault.state() == "42501" => {
+                Box::pin(self.end_as_owner(verb, branch)).await
+            }
             ended => ended,
         }
     }

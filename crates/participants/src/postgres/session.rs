@@ -29,6 +29,7 @@ use super::{
     marker::{self, Table},
     pool::Shared,
     role::Role,
+    stateless::Watches,
     statements::Statements,
     work::PROBE,
 };
@@ -105,6 +106,7 @@ pub(super) struct Session {
     _open: Arc<()>,
     /// What is prepared on it for callers.
     pub(super) statements: Statements,
+    pub(super) watches: Watches,
     /// The prepared form of [`PROBE`].
     pub(super) probe: Statement,
     /// The prepared query for the server's role.
@@ -226,6 +228,7 @@ impl Session {
             table,
             probe: client.prepare(PROBE).await?,
             statements: Statements::default(),
+            watches: Watches::default(),
             connection,
             shared,
             _open: open,
@@ -291,8 +294,13 @@ impl Session {
             Ok(table) => &marker::insert(table, branch, false),
             Err(_) => IDENTIFY,
         };
-        let message = format!("{}{identify}; PREPARE TRANSACTION '{}'", self.reset(), branch.id);
-        let ended = self.end(&message).await;
+        let watches = if self.has_prepared { self.watches.commands.as_str() } else { "" };
+        let message =
+            format!("{}{identify}; {watches}PREPARE TRANSACTION '{}'", self.reset(), branch.id);
+        let ended = match watches {
+            "" => self.end(&message).await,
+            _ => self.end_watched(&message).await,
+        };
         let (answers, cleaning) = ended.map_err(|error| self.unmarked(error))?;
         let row = marker::rows(&answers).next();
         let row = row.and_then(|row| Some((row.get(0)?, row.get(1)?, row.get(2)?)));
@@ -405,7 +413,7 @@ impl Session {
     /// As [`Session::confirm`], if the server warned of a commit since it was last asked.
     pub(super) async fn confirm_warned(&self) -> Result<(), Fault> {
         match self.connection.warned.load(Relaxed) {
-            true => self.confirm().await,
+            true => Box::pin(self.confirm()).await,
             false => Ok(()),
         }
     }
@@ -424,73 +432,22 @@ impl Session {
         };
         Ok((answers?, cleaning))
     }
+
+    /// As [`Session::end`] for a message with a mark and watches, but cleans only if it must.
+    async fn end_watched(
+        &self,
+        message: &str,
+    ) -> Result<(Vec<SimpleQueryMessage>, Cleaning), Error> {
+        let answers = self.client().simple_query(message).await;
+        let is_clean = answers.as_ref().is_ok_and(|answers| {
+            // The server's configuration may have lowered it, and the cleaning raises it again.
+            let synchronous = marker::rows(answers).next().and_then(|mark| mark.get(2));
+            self.watches.are_unchanged(answers) && synchronous == Some(&self.synchronous)
+        });
+        let cleaning = if is_clean { ready(Ok(())).boxed() } else { self.clean(false) };
+        Ok((answers?, cleaning))
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use handfast_core::id::{BranchId, Cluster, RunId};
-
-    use super::*;
-    use crate::{
-        Settings, TlsMode,
-        postgres::pool::{Lease, Pool},
-    };
-
-    async fn session(case: &str) -> Option<Lease> {
-        let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-            let required =
-                ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-            assert!(!required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-            eprintln!("NOT RUN: {case}: HANDFAST_TEST_POSTGRES is not set");
-            return None;
-        };
-        let settings = Settings {
-            name: "test".into(),
-            url: urls.split(',').next().expect("one at least").into(),
-            secret: None,
-            ca_file: None,
-            tls: TlsMode::Off,
-            connections_max: 2,
-            connect_timeout: Duration::from_secs(5),
-            statement_timeout: Duration::from_secs(5),
-            lock_timeout: Duration::from_secs(5),
-            marker_table: "handfast_marker".into(),
-            service: Default::default(),
-            cluster: Cluster::new("session").expect("a name"),
-            start: crate::Start::default(),
-        };
-        let pool = Pool::new(&settings).expect("good settings");
-        Some(pool.work().await.expect("the server is there"))
-    }
-
-    /// The server answers a bare PREPARE TRANSACTION there with success, and means ROLLBACK.
-    #[tokio::test]
-    async fn a_failed_block_is_not_prepared() {
-        let Some(Lease { session, .. }) = session("a_failed_block_is_not_prepared").await else {
-            return;
-        };
-        let cluster = Cluster::new("session").expect("a name");
-        let run = RunId { epoch: 1, number: std::process::id().into() };
-        let branch = Branch { id: BranchId { cluster, run, index: 0 }, gid: "a".into() };
-        let begin = format!("BEGIN; SET LOCAL application_name = '{}'", branch.id);
-        for end in ["SELECT 1 / 0", "ROLLBACK"] {
-            session.client().batch_execute(&begin).await.expect("a block");
-            let _ = session.client().batch_execute(end).await;
-            let why = session.prepare(&branch).await.err().expect("it must not be prepared");
-            // Without a block the message is one by itself, which may not write a mark.
-            assert_eq!(why.state(), if end == "ROLLBACK" { "25006" } else { "25P02" });
-            let _ = session.client().batch_execute("ROLLBACK").await;
-            assert!(matches!(session.end_prepared("ROLLBACK", &branch.id).await, Ok(false)));
-        }
-    }
-
-    /// Statements are sent along with their BEGIN; should that fail, they must not count.
-    #[tokio::test]
-    async fn nothing_is_written_outside_of_a_block() {
-        let Some(Lease { session, .. }) = session("nothing_is_written_outside").await else {
-            return;
-        };
-        let stray = session.client().batch_execute("CREATE TABLE hf_stray (a int)").await;
-        assert_eq!(Fault::from(stray.expect_err("a fence")).state(), "25006");
-    }
-}
+mod tests;

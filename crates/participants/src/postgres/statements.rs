@@ -40,6 +40,8 @@ struct Known {
     /// When the types of its parameters were last checked.
     checked: Instant,
     used: u64,
+    /// How often it has run.
+    runs: u32,
     /// Whether its last run did not meet an expectation, such as a count of rows.
     missed: bool,
     /// Whether it calls a function that may do more than read.
@@ -79,8 +81,18 @@ impl Statements {
     /// Remembers whether a run did not meet an expectation.
     pub(super) fn note_run(&mut self, text: &str, missed: bool) {
         if let Some(known) = self.known.get_mut(text) {
-            known.missed = missed;
+            (known.missed, known.runs) = (missed, known.runs.saturating_add(1));
         }
+    }
+
+    /// How often it has run since it was parsed.
+    pub(super) fn runs(&self, text: &str) -> u32 {
+        self.known.get(text).map_or(0, |known| known.runs)
+    }
+
+    /// Has it parsed again at its next use.
+    pub(super) fn forget(&mut self, text: &str) {
+        self.known.remove(text);
     }
 
     /// Keeps a statement; dropping the one that gives way closes it on the server.
@@ -92,7 +104,7 @@ impl Statements {
         }
         self.clock += 1;
         let (checked, used) = (Instant::now(), self.clock);
-        let known = Known { statement, checked, used, missed: false, has_effects };
+        let known = Known { statement, checked, used, runs: 0, missed: false, has_effects };
         self.known.insert(text.into(), known);
     }
 }

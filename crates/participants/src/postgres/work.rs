@@ -141,6 +141,7 @@ impl Session {
         if way.is_held() && !texts(sql).all(text::is_bare_read) {
             self.refresh_witness().await?;
         }
+        self.choose_watches(sql, way.prepares()).await?;
         let role = OptionFuture::from((!self.lately_took_writes()).then(|| self.ask_role()));
         let (role, worked) = join(role, self.attempts(branch, sql, way)).await;
         let refusal = match role.map_or(Ok(true), |role| Ok(self.note_role(role?))) {
