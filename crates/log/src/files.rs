@@ -5,10 +5,13 @@
 //! them are lost when the process ends. So a write counts only after [`Files::check`].
 
 use std::{
-    ffi::OsString,
+    ffi::{CString, OsString},
     fs::{self, File, OpenOptions, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
+    },
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
 };
@@ -17,25 +20,37 @@ use crate::log::LogError;
 
 /// Files, each with its device and inode number.
 #[derive(Clone, Debug)]
-pub struct Files(Vec<(PathBuf, (u64, u64))>);
+pub struct Files(Vec<(Place, (u64, u64))>);
+
+/// A path, also as the system takes it: it is looked up after every sync.
+#[derive(Clone, Debug)]
+struct Place {
+    path: PathBuf,
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only `statx` takes it"))]
+    for_system: CString,
+}
+
+impl Place {
+    fn new(path: &Path) -> io::Result<Self> {
+        Ok(Self { path: path.into(), for_system: CString::new(path.as_os_str().as_bytes())? })
+    }
+}
 
 impl Files {
     /// The files with these names in `dir`, which are open now.
     pub(crate) fn of(dir: &Path, names: &[&str]) -> Result<Self, LogError> {
         let files = names.iter().map(|name| {
             let path = dir.join(name);
-            match identity(&path) {
-                Ok(identity) => Ok((path, identity)),
-                Err(error) => Err(LogError::from_io(error, "find", path)),
-            }
+            let found = Place::new(&path).and_then(|it| identity(&it).map(|found| (it, found)));
+            found.map_err(|error| LogError::from_io(error, "find", path))
         });
         files.collect::<Result<_, _>>().map(Self)
     }
 
     /// One file, which was opened at this path.
     pub(crate) fn opened(file: &File, path: PathBuf) -> Result<Self, LogError> {
-        match file.metadata() {
-            Ok(found) => Ok(Self(vec![(path, (found.dev(), found.ino()))])),
+        match Place::new(&path).and_then(|place| Ok((place, file.metadata()?))) {
+            Ok((place, found)) => Ok(Self(vec![(place, (found.dev(), found.ino()))])),
             Err(error) => Err(LogError::from_io(error, "find", path)),
         }
     }
@@ -47,10 +62,10 @@ impl Files {
             let is_there = match identity(file) {
                 Ok(found) => found == *opened,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                Err(error) => return Err(LogError::from_io(error, "find", file.clone())),
+                Err(error) => return Err(LogError::from_io(error, "find", file.path.clone())),
             };
             if !is_there {
-                return Err(LogError::Gone { file: file.clone(), saved: None });
+                return Err(LogError::Gone { file: file.path.clone(), saved: None });
             }
         }
         Ok(())
@@ -60,18 +75,18 @@ impl Files {
 /// Only the inode is asked for. After a question about a file's times, Linux 6.13 and later change
 /// them with the next write, and the next sync has to write the inode, too.
 #[cfg(target_os = "linux")]
-fn identity(file: &Path) -> io::Result<(u64, u64)> {
+fn identity(file: &Place) -> io::Result<(u64, u64)> {
     use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
-    match statx(CWD, file, AtFlags::empty(), StatxFlags::INO) {
+    match statx(CWD, file.for_system.as_c_str(), AtFlags::empty(), StatxFlags::INO) {
         Ok(found) => Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino)),
         // Old kernels and some sandboxes do not have the call.
-        Err(_) => fs::metadata(file).map(|found| (found.dev(), found.ino())),
+        Err(_) => fs::metadata(&file.path).map(|found| (found.dev(), found.ino())),
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn identity(file: &Path) -> io::Result<(u64, u64)> {
-    fs::metadata(file).map(|found| (found.dev(), found.ino()))
+fn identity(file: &Place) -> io::Result<(u64, u64)> {
+    fs::metadata(&file.path).map(|found| (found.dev(), found.ino()))
 }
 
 /// Options for creating files that only their owner can read. The log contains requests with their

@@ -53,8 +53,8 @@ pub(super) const INSERT_RECORDS: &str =
     "INSERT OR FAIL INTO record (position, stream, version, at_ms, format, body, crc)";
 /// The format version that wrote a record.
 pub(super) const FORMAT: i64 = 2;
-/// How many rows one statement inserts.
-const ROWS: usize = 32;
+/// How many rows one statement inserts: the first of these numbers for which enough are left.
+const ROWS: [usize; 3] = [32, 4, 1];
 
 const LAST_ID: &str = "SELECT ifnull(max(id), 0) FROM stream";
 const FIND_STREAM: &str = "SELECT id, last_version FROM stream WHERE name = ?1";
@@ -170,15 +170,20 @@ impl<'a> Stream<'a> {
     }
 }
 
-/// Inserts rows of `N` values each: [`ROWS`] at a time, and the rest one by one.
+/// Inserts rows of `N` values each, [`ROWS`] at a time.
 fn insert<T, const N: usize>(
     connection: &Connection,
     into: &str,
     rows: &[T],
     values: impl Fn(&T) -> [&dyn ToSql; N],
 ) -> rusqlite::Result<()> {
-    let (many, rest) = rows.split_at(rows.len() / ROWS * ROWS);
-    for (rows, count) in [(many, ROWS), (rest, 1)].into_iter().filter(|(it, _)| !it.is_empty()) {
+    let mut left = rows;
+    for count in ROWS {
+        let (rows, rest) = left.split_at(left.len() / count * count);
+        left = rest;
+        if rows.is_empty() {
+            continue;
+        }
         let row = format!("({})", ["?"; N].join(","));
         let sql = format!("{into} VALUES {}", vec![row; count].join(","));
         let mut statement = connection.prepare_cached(&sql)?;

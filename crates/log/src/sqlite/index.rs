@@ -33,6 +33,10 @@ use crate::{
 const LAG_MAX: u64 = 8 << 20;
 /// How long batches are gathered for one transaction.
 const GATHER: Duration = Duration::from_millis(100);
+/// While they have fewer bytes than this, they are gathered up to [`GATHER_TIMES`] as long. A small
+/// transaction writes nearly as many pages as a larger one.
+const GATHER_BYTES: u64 = 128 << 10;
+const GATHER_TIMES: usize = 3;
 /// How long the thread waits after a failure. An append or a check tries again at once.
 const RETRY: Duration = Duration::from_secs(1);
 /// The write-ahead file is moved into the database after this many bytes of the journal, or after
@@ -169,6 +173,16 @@ impl Index {
         self.tables.lock()
     }
 
+    /// Waits for more batches.
+    fn gather(&self) {
+        for _ in 0..GATHER_TIMES {
+            thread::park_timeout(GATHER);
+            if self.lag() >= GATHER_BYTES || self.is_closing.load(SeqCst) {
+                return;
+            }
+        }
+    }
+
     /// The work of the thread. If the database cannot be written, it tries again, and so does the
     /// next append, which fails then.
     ///
@@ -205,7 +219,7 @@ impl Index {
             } else {
                 match self.has_failed.load(SeqCst) {
                     true => thread::park_timeout(RETRY),
-                    false if lag < SLICE => thread::park_timeout(GATHER),
+                    false if lag < SLICE => self.gather(),
                     false => {}
                 }
                 if let Some(tables) = &mut *self.lock() {

@@ -289,7 +289,7 @@ pub(super) fn set_meta(
     value: impl rusqlite::ToSql,
 ) -> rusqlite::Result<()> {
     let sql = "INSERT OR REPLACE INTO meta (key, value) VALUES (?1, ?2)";
-    connection.execute(sql, rusqlite::params![key, value]).map(drop)
+    connection.prepare_cached(sql)?.execute(rusqlite::params![key, value]).map(drop)
 }
 
 #[cfg(test)]
