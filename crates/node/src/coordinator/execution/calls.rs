@@ -205,7 +205,7 @@ impl ReplyOnce<'_> {
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
         // Before the look at the decision, so that an abort either stops the call or sees it.
-        let _running = is_act.then(|| self.execution.isolation.running_steps().begin_call(gid));
+        let _running = is_act.then(|| self.execution.isolation.begin_step_call(gid));
         if is_act && self.execution.runs.table().is_decided(*run) {
             return Some(Reply::Unsent("it was decided while the call waited".into()));
         }

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::running_steps::RunningSteps;
 use self::{
-    running_steps::Origin,
+    running_steps::{Origin, StepCall},
     table::{OwnersLocks, PendingLocks},
 };
 use super::Isolation;
@@ -145,6 +145,14 @@ impl Isolation {
             let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
             known.is_some_and(|known| self.keeps_locks(gid, &known, Origin::EndedElsewhere))
         });
+    }
+
+    /// Counts a call of a step as under way, unless its transaction is known to have no locks. It
+    /// takes them before it begins, but a share may not know yet of those at the owner.
+    pub(crate) fn begin_step_call<'a>(&'a self, gid: &'a Arc<str>) -> Option<StepCall<'a>> {
+        let has_none =
+            matches!(&self.locks, NamedLocks::Here(locks) if locks.held_by(gid).is_empty());
+        (!has_none).then(|| self.steps.begin_call(gid))
     }
 
     /// Whether the locks of an ended transaction wait for its steps, or a sweep may yet find so.

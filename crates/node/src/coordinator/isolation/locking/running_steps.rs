@@ -69,7 +69,7 @@ impl RunningSteps {
         })
     }
 
-    pub(crate) fn begin_call<'a>(&'a self, gid: &'a Arc<str>) -> StepCall<'a> {
+    pub(super) fn begin_call<'a>(&'a self, gid: &'a Arc<str>) -> StepCall<'a> {
         *self.calls.lock().entry(Arc::clone(gid)).or_default() += 1;
         StepCall { steps: self, gid }
     }
