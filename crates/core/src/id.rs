@@ -113,12 +113,17 @@ impl BranchId {
 
 impl fmt::Display for BranchId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}_", Self::PREFIX, self.cluster)?;
-        write_base36(f, self.run.epoch.into())?;
-        f.write_str("_")?;
-        write_base36(f, self.run.number)?;
-        f.write_str("_")?;
-        write_base36(f, self.index.into())
+        // From its end, and in one piece: every call writes one, and each piece may grow a string.
+        let mut text = [b'_'; 64];
+        let mut at = text.len();
+        for number in [self.index.into(), self.run.number, self.run.epoch.into()] {
+            at = write_base36(&mut text[..at], number) - 1;
+        }
+        for name in [self.cluster.as_str(), Self::PREFIX] {
+            at -= name.len();
+            text[at..at + name.len()].copy_from_slice(name.as_bytes());
+        }
+        f.write_str(core::str::from_utf8(&text[at..]).expect("all of it is ASCII"))
     }
 }
 
@@ -233,17 +238,15 @@ fn base36(text: &str) -> Option<u64> {
     if is_canonical { u64::from_str_radix(text, 36).ok() } else { None }
 }
 
-fn write_base36(f: &mut fmt::Formatter<'_>, mut number: u64) -> fmt::Result {
-    // 13 digits hold every u64.
-    let mut digits = [0u8; 13];
+/// Writes a number at the end of `digits`, and returns where it begins.
+fn write_base36(digits: &mut [u8], mut number: u64) -> usize {
     let mut at = digits.len();
     loop {
         at -= 1;
         digits[at] = b"0123456789abcdefghijklmnopqrstuvwxyz"[(number % 36) as usize];
         number /= 36;
         if number == 0 {
-            break;
+            return at;
         }
     }
-    f.write_str(core::str::from_utf8(&digits[at..]).expect("base 36 is ASCII"))
 }

@@ -165,6 +165,7 @@ pub(crate) fn check_meaning_of_parameters(
 
 fn may_use_amounts(call: &Call) -> bool {
     let texts = call.headers.iter().map(|(_, text)| text).chain([&call.path, &call.body]);
+    let texts = texts.filter(|text| has_template(text));
     let starts = texts.flat_map(|text| text.split("{{").skip(1));
     let in_texts = starts.filter_map(|rest| rest.split("}}").next());
     let statements = call.sql.iter().flat_map(|sql| &sql.statements);
@@ -186,6 +187,13 @@ pub(crate) fn has_operator_for_amounts(text: &str) -> bool {
 /// # Errors
 /// Says why the call could never be made.
 pub(crate) fn check(call: &Call, input: &str, outputs: &[(String, Proof)]) -> Result<(), String> {
+    let has_nothing_to_fill = (call.body.is_empty() || content_type_in(&call.headers).is_none())
+        && !has_template(&call.body)
+        && !has_template(&call.path)
+        && !call.headers.iter().any(|(_, text)| has_template(text));
+    if has_nothing_to_fill && call.method != PUBLISH {
+        return check_rendered_call(call);
+    }
     let call = foresee(call, input, outputs)?;
     if call.method == PUBLISH { Ok(()) } else { check_rendered_call(&call) }
 }
@@ -294,7 +302,7 @@ pub(crate) fn text(text: &str, input: &str, outputs: &[(String, Proof)]) -> Resu
 /// A path with a digit in place of each name, to check it before there are values. An invalid
 /// template is returned as it is.
 pub(crate) fn example_path(path: &str) -> String {
-    let Ok(segments) = segments(path) else { return path.into() };
+    let Some(Ok(segments)) = has_template(path).then(|| segments(path)) else { return path.into() };
     let text = |(at, segment)| match segment {
         Segment::Text(text) => text,
         Segment::Value(first) if at == 0 && first.is_location() => "/0",
@@ -304,7 +312,8 @@ pub(crate) fn example_path(path: &str) -> String {
 }
 
 fn has_template(text: &str) -> bool {
-    text.contains("{{")
+    // In a short text, to look for one byte is several times as quick.
+    text.contains('{') && text.contains("{{")
 }
 
 impl Values<'_> {

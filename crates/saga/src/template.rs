@@ -82,7 +82,7 @@ pub fn uses_among<'a>(
     is_branch: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Use<'a>>, (&'static str, String)> {
     let mut all = Vec::new();
-    for (field, text) in texts(branch).into_iter().filter(|(_, text)| text.contains("{{")) {
+    for (field, text) in texts(branch).into_iter().filter(|(_, text)| has_template(text)) {
         segments(text).map_err(|why| (field, why))?;
         all.extend(placeholders(text).map(|placeholder| (field, placeholder)));
     }
@@ -115,7 +115,7 @@ pub fn uses_among<'a>(
 /// The expressions in the conditions and templates of a branch, with their fields.
 #[doc(hidden)]
 pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
-    let texts = texts(branch).into_iter().filter(|(_, text)| text.contains("{{"));
+    let texts = texts(branch).into_iter().filter(|(_, text)| has_template(text));
     let in_texts = texts.flat_map(|(field, text)| placeholders(text).map(move |it| (field, it)));
     let in_params = parameters(branch).filter_map(|(field, param)| {
         let named = || param.get("output")?.as_str().map(Placeholder);
@@ -125,6 +125,11 @@ pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
     let all = all.take(EXPRESSIONS_MAX);
     let all = all.filter_map(|(field, it)| Some((field, it.expression().ok()??)));
     conditions::of(branch).flatten().map(|it| (it.field, it.expression)).chain(all).collect()
+}
+
+fn has_template(text: &str) -> bool {
+    // In a short text, to look for one byte is several times as quick.
+    text.contains('{') && text.contains("{{")
 }
 
 /// Whether a branch has a value of this name that is neither the input nor an output.

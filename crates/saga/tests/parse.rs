@@ -86,6 +86,17 @@ fn of_two_equal_keys_none_wins_in_silence() {
 }
 
 #[test]
+fn a_key_is_found_again_among_many() {
+    let keys: Vec<_> = (0..40).map(|number| format!(r#""k{number}": {{"k0": 1}}"#)).collect();
+    let with = |last: &str| format!(r#"{{"input": {{{}, "{last}": 1}}}}"#, keys.join(", "));
+    assert!(json::<BeginTransaction>(&with("input")).is_ok());
+    for last in ["k0", "k15", "k16", "k39"] {
+        let error = json::<BeginTransaction>(&with(last)).unwrap_err();
+        assert_eq!(error.why, format!("the key `{last}` is there twice"));
+    }
+}
+
+#[test]
 fn a_number_that_would_be_rounded_is_refused() {
     for number in [
         "12345678901234567890123",

@@ -128,7 +128,10 @@ pub fn idempotency_key(branch_id: &str, verb: Verb, edits: u32) -> String {
 /// # Errors
 /// What is wrong with it; it can never be sent.
 pub fn check_call(call: &Call) -> Result<(), String> {
-    checked(call, &filled_in(&call.path)).map(drop)
+    match call.path.contains('{') {
+        true => checked(call, &filled_in(&call.path)).map(drop),
+        false => check_rendered_call(call),
+    }
 }
 
 /// Checks a call whose templates are filled in, so that braces in it are text.

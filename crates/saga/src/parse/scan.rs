@@ -6,6 +6,8 @@ use granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
 /// The number of digits that every number keeps.
 const DIGITS_KEPT: usize = 15;
+/// How many keys of an object are compared one by one.
+const FEW_KEYS: usize = 16;
 
 /// Finds an object with the same key twice, of which the last would win, or a number that would be
 /// rounded. `text` must be well-formed JSON. Returns the position in bytes, and a description.
@@ -29,23 +31,19 @@ pub fn key_twice(text: &str) -> Option<(usize, String)> {
 
 fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
     let bytes = text.as_bytes();
-    // The keys of each open object.
-    let mut open = Vec::new();
+    let mut open = OpenObjects::new();
     let mut at = 0;
     while let Some(byte) = bytes.get(at) {
         let begin = at;
         at += 1;
         match byte {
-            b'{' => open.push(BTreeSet::new()),
-            b'}' => drop(open.pop()),
+            b'{' => open.begin(),
+            b'}' => open.end(),
             b'"' => {
                 at = end_of_text(bytes, at);
                 let is_key = text[at..].trim_start().starts_with(':');
-                if is_key && let Some(keys) = open.last_mut() {
-                    let key = unquoted(&text[begin..at]);
-                    if let Some(key) = keys.replace(key) {
-                        return Some((begin, format!("the key `{key}` is there twice")));
-                    }
+                if is_key && let Some(key) = open.add(unquoted(&text[begin..at])) {
+                    return Some((begin, format!("the key `{key}` is there twice")));
                 }
             }
             b'-' | b'0'..=b'9' => {
@@ -64,6 +62,41 @@ fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
     None
 }
 
+/// The keys of the objects that are open. Most objects are small, and so allocate nothing.
+struct OpenObjects<'a> {
+    /// The first [`FEW_KEYS`] of each.
+    few: Vec<Cow<'a, str>>,
+    /// For each: where its keys begin in `few`, and its further keys.
+    objects: Vec<(usize, BTreeSet<Cow<'a, str>>)>,
+}
+
+impl<'a> OpenObjects<'a> {
+    fn new() -> Self {
+        Self { few: Vec::with_capacity(FEW_KEYS), objects: Vec::new() }
+    }
+
+    fn begin(&mut self) {
+        self.objects.push((self.few.len(), BTreeSet::new()));
+    }
+
+    fn end(&mut self) {
+        self.few.truncate(self.objects.pop().map_or(0, |(first, _)| first));
+    }
+
+    /// Adds a key to the innermost object. Returns it if it is there already.
+    fn add(&mut self, key: Cow<'a, str>) -> Option<Cow<'a, str>> {
+        let (first, further) = self.objects.last_mut()?;
+        match &self.few[*first..] {
+            few if few.contains(&key) => Some(key),
+            few if few.len() == FEW_KEYS => further.replace(key),
+            _ => {
+                self.few.push(key);
+                None
+            }
+        }
+    }
+}
+
 /// The end of a string that began before `at`: the position after its closing quote.
 fn end_of_text(bytes: &[u8], mut at: usize) -> usize {
     while let Some(byte) = bytes.get(at) {
@@ -79,7 +112,7 @@ fn end_of_text(bytes: &[u8], mut at: usize) -> usize {
 fn unquoted(quoted: &str) -> Cow<'_, str> {
     match quoted.contains('\\') {
         true => serde_json::from_str(quoted).unwrap_or_default(),
-        false => Cow::Borrowed(quoted.trim_matches('"')),
+        false => Cow::Borrowed(&quoted[1..quoted.len() - 1]),
     }
 }
 

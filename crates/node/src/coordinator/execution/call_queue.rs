@@ -68,7 +68,8 @@ impl CallQueue {
         tasks.spawn_unboxed(async move {
             let mut next = Some(request);
             while let Some(request) = next {
-                let call = request.run(&execution, &resource);
+                // Boxed, because its state is large, and a spawn copies the task ten times.
+                let call = Box::pin(request.run(&execution, &resource));
                 // A panic is a bug, but it must not also reduce the number of calls that may run.
                 let _ = std::panic::AssertUnwindSafe(call).catch_unwind().await;
                 next = execution.queues(&resource).calls.leave();

@@ -18,7 +18,18 @@ use handfast_core::{
 /// and would otherwise record nothing of the trace.
 pub(crate) fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -> String {
     let (trace, parent) = made(cluster.as_str(), *run, gid);
-    format!("00-{trace:032x}-{parent:016x}-01")
+    // By hand, because `format!` takes four times as long.
+    let mut text = *b"00-00000000000000000000000000000000-0000000000000000-01";
+    write_hex(&mut text[3..35], &trace.to_be_bytes());
+    write_hex(&mut text[36..52], &parent.to_be_bytes());
+    String::from_utf8(text.into()).expect("it is ASCII")
+}
+
+fn write_hex(field: &mut [u8], bytes: &[u8]) {
+    for (pair, byte) in field.chunks_exact_mut(2).zip(bytes) {
+        let digits = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
+        pair.copy_from_slice(&digits);
+    }
 }
 
 /// The trace id that is made for a run, and the id of its transaction's span.
@@ -70,5 +81,7 @@ mod tests {
         assert_ne!(made[3..35], of("a", 2, 0)[3..35]);
         assert_ne!(made[3..35], of("b", 1, 0)[3..35]);
         assert_ne!(made[3..19], made[19..35]);
+        let (trace, parent) = super::made("test", RunId { epoch: 1, number: 1 }, "a");
+        assert_eq!(made, format!("00-{trace:032x}-{parent:016x}-01"));
     }
 }

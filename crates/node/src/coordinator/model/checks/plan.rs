@@ -293,8 +293,8 @@ fn check_call(
     input: &str,
     outputs: &[(String, Proof)],
 ) -> Result<(), Problem> {
-    let line = format!("{} {}", call.method, call.path);
-    check(call, input, outputs).map_err(|why| unfit(field, &line, why))
+    let line = || format!("{} {}", call.method, call.path);
+    check(call, input, outputs).map_err(|why| unfit(field, &line(), why))
 }
 
 fn unfit(field: &str, text: &str, why: String) -> Problem {
