@@ -1,0 +1,277 @@
+"""A block that begins under a leased gid where it can, as session-leases.md has it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import re
+from concurrent.futures import Future
+from typing import Any, cast
+
+from .. import wire
+from .._db.driver_errors import is_conflict, is_of_a_database, is_refusal
+from .._fields.durations import parsed_ms
+from .._io import AsyncIo, ReceivedResponse, block
+from .._link.node_calls import Call, Link, present
+from .._link.session_leases import DEADLINES_MS, LeasedGid, Leases
+from .._local.interface import Local
+from .._local.libraries import local_of
+from ..errors import Aborted, HandfastError, Unknown
+from ..outcome import Committed, seen_in
+from .open_transaction import Open
+from .service_calls import Calls
+
+_OPTIONS = frozenset(["deadline", "deadline_ms", "ack"])
+_DEFAULT_DEADLINE_MS = 60_000
+_SESSIONS_MAX = 10
+# The node judges any other name, before the work and not after it.
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}")
+
+
+class Leasable(Open):
+    """No begin waits for another, or for `:open`.
+
+    A session gets its index before it begins, and the first `:open` fixes the list. So the node may
+    hear of a session that then fails to begin, and gives it new statements as for a declared one.
+    """
+
+    def __init__(self, leases: Leases, link: Link, *arguments: Any, **fields: Any) -> None:
+        super().__init__(link, *arguments, **fields)
+        self._leases = leases
+        self._deadline_ms = _deadline_ms(self._fields)
+        # Only while the node may have no record of the transaction.
+        self._leased: LeasedGid | None = None
+        self._leased_sessions: list[wire.SessionBranch] = []
+        self._opening: Future[None] | None = None
+        self._was_leased = self._must_open = self._is_decide_sent = False
+
+    async def enter(self) -> None:
+        if self._is_eligible() and self._deadline_ms:
+            leased = await self._leases.here().next(self._deadline_ms, self._declared.values())
+            if leased and not self.is_gid_known:
+                self._begin()
+                self.gid = f"{leased.lease.gid_prefix}{leased.number}"
+                self._leased, self._was_leased, self._is_open = leased, True, True
+                return
+        await super().enter()
+
+    def _is_eligible(self) -> bool:
+        fields, declared = self._fields, self._declared
+        return (
+            self._is_made
+            and not (self.is_gid_known or self._was_entered)
+            and _OPTIONS.issuperset(fields)
+            and fields.get("ack") in (None, "applied", "decided")
+            and len(declared) <= _SESSIONS_MAX
+            and all(map(_is_plain, [*declared, *declared.values()]))
+            and not int(self._trace().get("traceparent", "0")[-1], 16) & 1
+        )
+
+    def _values(self, leased: LeasedGid, index: int) -> dict[str, object]:
+        first = leased.lease.templates[self._leased_sessions[0]["resource"]].letter
+        number, deadline = leased.number, leased.deadline
+        return {"number": number, "deadline": deadline, "first": first, "index": index}
+
+    async def _new_session(self, branch: wire.SessionBranch, own: float) -> wire.Session:
+        leased = self._leased
+        if leased and (template := leased.lease.templates.get(branch["resource"])):
+            with self._lock:
+                index = len(self._leased_sessions)
+                if not self._must_open and index < _SESSIONS_MAX and _is_plain(branch["name"]):
+                    self._leased_sessions.append(branch)
+                    return template.session(self._values(leased, index))
+        return await super()._new_session(branch, own)
+
+    async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
+        try:
+            await super()._begin_branch(name, resource, local)
+        except Exception as error:
+            is_leased = any(one["name"] == name for one in self._leased_sessions)
+            if not (is_leased and is_of_a_database(error) and self._is_open):
+                raise
+            local = await self._begin_again(name, resource, local.db)
+        if self._deadline_ms:
+            self._leases.here().note_session(self._deadline_ms, resource)
+        return local
+
+    async def _begin_again(self, name: str, resource: str, db: Any) -> Local:
+        """The lease's statements fail after a restart of the database, and the node's do not."""
+        self._leases.here().pause()
+        with self._lock:
+            if not self._must_open and self._leased_sessions[-1]["name"] == name:
+                self._leased_sessions.pop()
+            self._must_open = True
+        if is_async := isinstance(self.link.io, AsyncIo):
+            self._seal_until_joined(name, db)
+        return await super()._begin_branch(name, resource, local_of(db, is_async))
+
+    async def _post(self, branch: Any, own: float = 0) -> Call:
+        await self._open()
+        return await super()._post(branch, own)
+
+    def _require_calls(self) -> Calls:
+        if self._leased and isinstance(self.link.io, AsyncIo):
+            self._open_in_thread()
+        elif self._leased:
+            block(self._open())
+        return super()._require_calls()
+
+    def _open_in_thread(self) -> None:
+        """Headers are made without `await`, and their call may block the loop.
+
+        The node keeps a called service waiting whose request overtakes `:open`.
+        """
+
+        async def open_unattended() -> None:
+            # The end of the block repeats it.
+            with contextlib.suppress(Exception):
+                await self._send_open(link, headers)
+
+        link, headers = self._leases.here().link_for_threads, self._trace()
+        secret = hashlib.sha256(f"{self.gid}/{self._owner}".encode()).hexdigest()[:32]
+        with self._lock:
+            if self._calls is None:
+                self._calls, self._must_open = Calls(f"{self.gid}/{secret}", "call"), True
+                self._opening = cast("Future[None]", link.io.spawn(open_unattended()))
+
+    async def _open(self) -> None:
+        if self._opening and not self._opening.done():
+            await asyncio.wrap_future(self._opening)
+        if self._leased:
+            await self._send_open(self.link, self._trace())
+
+    async def _send_open(self, link: Link, headers: dict[str, str]) -> None:
+        """Tasks that come together send the same request, which is safe to repeat."""
+        with self._lock:
+            if (leased := self._leased) is None:
+                return
+            self._must_open = True
+        body = {"owner": self._owner, "leased": self._work(leased)}
+        call = await link.call("POST", f"{self._path}:open", body, headers=headers, lean=True)
+        self._judge_lease(leased, call)
+        seen = seen_in(link, self.gid, call)
+        # Errors keep the transaction, and must not show its ticket.
+        ticket = seen.pop("join", None)
+        seen.pop("sessions", None)
+        with self._lock:
+            if ticket and self._calls is None:
+                self._calls = Calls(ticket, "call")
+            self._leased = None
+        # A late response must not take an outcome back.
+        if seen["outcome"] != "unknown":
+            self._note(seen)
+
+    def _work(self, leased: LeasedGid) -> dict[str, Any]:
+        secret, sessions = leased.lease.secret, self._leased_sessions
+        work = {"secret": secret, "deadline": leased.deadline, "sessions": sessions}
+        return {**work, "is_decide_sent": True} if self._is_decide_sent else work
+
+    def _judge_lease(self, leased: LeasedGid, call: Call) -> None:
+        if call.may_have_acted or not isinstance(call.last, ReceivedResponse):
+            self._leases.here().pause()
+        elif call.last.status >= 300:
+            # It may have ended at the node, and would then fail the next blocks too.
+            self._leases.here().drop(leased.lease)
+
+    async def _command(self, action: str, body: dict[str, Any], **options: Any) -> Call:
+        options["lean"] = self._was_leased
+        # No request has told the node the block's options.
+        if self._was_leased and action == "commit" and "own_commits" not in body:
+            body = {**present(ack=self._fields.get("ack")), **body}
+        # After an `:open` without a response, an abort finds the transaction in either state.
+        if (leased := self._leased) is None or self._must_open:
+            return await super()._command(action, body, **options)
+        body = {name: value for name, value in body.items() if name != "owner"}
+        if self.outcome == "unknown":
+            body["leased"] = self._work(leased)
+        call = await super()._command(action, body, **options)
+        self._judge_lease(leased, call)
+        return call
+
+    async def _complete(self) -> None:
+        await super()._complete()
+        if self._must_open:
+            await self._open()
+            self._check_complete()
+
+    async def finish(self) -> None:
+        leased, sessions = self._leased, self._leased_sessions
+        if not (leased and 1 <= len(sessions) <= 2):
+            return await super().finish()
+        first, *others = (leased.lease.templates[one["resource"]] for one in sessions)
+        if not first.may_decide:
+            return await super().finish()
+        if others:
+            await self._prepare([sessions[1]["name"]])
+        values = self._values(leased, 0)
+        values["second"] = others[0].letter if others else ""
+        await self.link.io.shielded(self._let_database_decide(leased, first.decide(values)))
+
+    async def _let_database_decide(self, leased: LeasedGid, statements: list[str]) -> None:
+        first, *others = self._leased_sessions
+        has_decided = False
+        try:
+            await self._locals[first["name"]].decide(statements)
+            has_decided = True
+            for other in others:
+                await self._locals[other["name"]].commit_prepared()
+        except BaseException as error:
+            if not has_decided and isinstance(error, Exception) and is_refusal(error):
+                await self._give_up(error, f"`{first['name']}` could not commit")
+                raise
+            try:
+                await self._ask_for_decision(error)
+            finally:
+                await self._end_locals()
+            return
+        self.outcome, self.result = "committed", Committed(self._committed_view())
+        lease, reports = leased.lease, self._leases.here().reports
+        reports.add(lease.gid_prefix, lease.secret, first["resource"], leased.number)
+        await self._end_locals()
+
+    async def _ask_for_decision(self, error: BaseException) -> None:
+        """Only the database knows whether it has committed. Returns if it has."""
+        self._is_decide_sent = True
+        self._leases.here().pause()
+        await self._let_go(self._locals)
+        if not isinstance(error, Exception):
+            # One request frees the rows of the second session.
+            with contextlib.suppress(HandfastError, Unknown):
+                call = await self._command("commit", {"ack": "applied"}, patience=0)
+                self.outcome = seen_in(self.link, self.gid, call)["outcome"]
+            raise error
+        try:
+            self.result = await self._commit()
+        except Aborted as aborted:
+            aborted.retryable |= is_conflict(error)
+            self.aborted = aborted
+            raise aborted from error
+        except Unknown as unsure:
+            raise unsure from error
+
+    def _committed_view(self) -> wire.Transaction:
+        branches: list[wire.BranchView] = [
+            {
+                "id": self._sessions[one["name"]]["id"],
+                "name": one["name"],
+                "resource": one["resource"],
+                "state": "finished",
+                "session": True,
+            }
+            for one in self._leased_sessions
+        ]
+        return {"gid": self.gid, "outcome": "committed", "state": "committed", "branches": branches}
+
+
+def _is_plain(name: object) -> bool:
+    return isinstance(name, str) and bool(_PLAIN_NAME.fullmatch(name))
+
+
+def _deadline_ms(fields: dict[str, Any]) -> int | None:
+    """`None` if no lease has such a deadline."""
+    ms = fields.get("deadline_ms", _DEFAULT_DEADLINE_MS)
+    if (text := fields.get("deadline")) is not None:
+        is_readable = isinstance(text, str) and "deadline_ms" not in fields
+        ms = round(parsed_ms(text.strip()) or 0) if is_readable else None
+    return ms if isinstance(ms, int) and ms in DEADLINES_MS else None
