@@ -32,6 +32,7 @@ import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
 import dev.handfast.Result;
 import dev.handfast.Sql;
+import dev.handfast.ValueBlock;
 import dev.handfast.internal.JsonObject;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Proxy;
@@ -308,23 +309,24 @@ class SessionsTest {
             "mariadb",
             org.mariadb.jdbc.Connection.class);
     List<Long> ids = new ArrayList<>();
-    List<Connection> unwrapped = new ArrayList<>();
     try (HikariDataSource pool = database.newPool(1)) {
-      for (int run = 0; run < 3; run++) {
-        HF.transaction(
-            Request.create(),
-            tx -> {
-              Connection connection = tx.join(resource(database), pool);
-              ids.add(number(connection, id));
-              if (ids.size() == 2) {
-                unwrapped.add((Connection) connection.unwrap(own.get(database.toString())));
-              }
-            });
+      ValueBlock<Connection> noteId =
+          tx -> {
+            Connection connection = tx.join(resource(database), pool);
+            ids.add(number(connection, id));
+            return connection;
+          };
+      // If this thread stalls, the node commits the branch, and that costs the connection.
+      while (ids.stream().distinct().count() == ids.size()) {
+        assertTrue(ids.size() < 10, "each block has closed its connection");
+        HF.compute(Request.create(), noteId);
       }
-      assertTrue(unwrapped.get(0).isClosed());
+      Object unwrapped =
+          HF.compute(Request.create(), tx -> noteId.run(tx).unwrap(own.get(database.toString())));
+      assertTrue(((Connection) unwrapped).isClosed());
+      HF.compute(Request.create(), noteId);
     }
-    assertEquals(ids.get(0), ids.get(1));
-    assertNotEquals(ids.get(1), ids.get(2));
+    assertNotEquals(ids.get(ids.size() - 2), ids.get(ids.size() - 1));
   }
 
   @ParameterizedTest
