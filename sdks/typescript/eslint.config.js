@@ -7,7 +7,13 @@ export default ts.config(
   ts.configs.strict,
   {
     languageOptions: {
-      globals: { console: "readonly", process: "readonly", URL: "readonly", fetch: "readonly" },
+      globals: {
+        console: "readonly",
+        process: "readonly",
+        URL: "readonly",
+        fetch: "readonly",
+        Response: "readonly",
+      },
     },
   },
   {

@@ -103,6 +103,7 @@ export interface Command {
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const pools = new Map<string, Pool>();
+const sessionClients = new Map<string, Handfast>();
 
 export async function readLine(): Promise<string> {
   const line = await lines.next();
@@ -119,7 +120,17 @@ export async function stop(command: Command, at: string): Promise<void> {
   await readLine();
 }
 
-export function client({ timeout_ms, traceparent, literal, token, token_file }: Command): Handfast {
+/** Blocks with equal options share a client, so that they can use its lease. */
+export function client(command: Command): Handfast {
+  if (command.op !== "session") return newClient(command);
+  const { timeout_ms, traceparent, literal, token, token_file } = command;
+  const key = JSON.stringify([timeout_ms, traceparent, literal, token, token_file]);
+  const found = sessionClients.get(key) ?? newClient(command);
+  sessionClients.set(key, found);
+  return found;
+}
+
+function newClient({ timeout_ms, traceparent, literal, token, token_file }: Command): Handfast {
   const { HANDFAST_URL = "", HANDFAST_TOKEN } = process.env;
   return new Handfast(HANDFAST_URL, {
     ...(token_file ? { tokenFile: token_file } : { token: token ?? HANDFAST_TOKEN }),

@@ -26,7 +26,7 @@ const require = createRequire(import.meta.url);
 const mariadb = createRequire(require.resolve("@prisma/adapter-mariadb"))("mariadb");
 
 /** Declares a suite for each database. Its `stage` is filled before the tests run. */
-export function onEachDatabase(suite) {
+export function onEachDatabase(suite, settings) {
   for (const [dialect, needs, create] of [
     ["postgres", needsPostgres, newPostgres],
     ["mysql", needsMysql, newMysql],
@@ -43,7 +43,7 @@ export function onEachDatabase(suite) {
         await stage.db.rows("CREATE TABLE part (id integer PRIMARY KEY, item_id integer NOT NULL)");
         await barrier.createTable(stage.db.pool);
         const resources = { db: stage.db.url, shop: stage.service.resource };
-        stage.node = await startNode({ resources, literalStrings: true });
+        stage.node = await startNode({ resources, settings, literalStrings: true });
       });
       beforeEach(async () => {
         for (const table of ["part", "item"]) await stage.db.rows(`DELETE FROM ${table}`);

@@ -22,7 +22,7 @@ export interface BlockConnection {
   /** Told of each statement that it refuses after `seal`. */
   onLateWork: ((error: Error) => void) | undefined;
   /** Ends the application's use of it. Statements that it has sent run first. */
-  seal(): Promise<void>;
+  seal(): Promise<unknown>;
 }
 
 /** The calls of one block. If any of them fails, the transaction must abort. */

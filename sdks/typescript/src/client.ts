@@ -30,10 +30,10 @@ import {
   type TransactionRequest,
 } from "./strings.js";
 import {
-  Attempt,
   type CalledTransaction,
   type Transaction,
   type TransactionOptions,
+  runTransaction,
 } from "./transaction.js";
 import { type ClientOptions, Transport, escape } from "./transport.js";
 import { type RetryOptions, runTries } from "./tries.js";
@@ -106,7 +106,7 @@ export class Handfast {
     block: (tx: Transaction) => T | Promise<T>,
     options: TransactionOptions = {},
   ): Promise<Finished<T>> {
-    return new Attempt(this.transport, gid, options).run(block);
+    return runTransaction(this.transport, gid, block, options);
   }
 
   /**

@@ -4,7 +4,8 @@ import { Backoff } from "./backoff.js";
 import { type UnknownError, messageOf } from "./errors.js";
 import { type Outcome, outcomeOf, pathOf, unknown } from "./outcome.js";
 import type { RunOptions } from "./request.js";
-import type { Call, Trace, Transport } from "./transport.js";
+import type { LeasedBegin } from "./session/session.js";
+import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 /** A command that decides a transaction. */
@@ -16,6 +17,8 @@ export abstract class Member {
   gid = "";
   /** The branches that this run or the services it has called may have added with the ticket. */
   readonly joinedBranches = new Set<string>();
+  /** Whether its sessions keep their connections until the decision, and commit there. */
+  abstract readonly commitsItself: boolean;
 
   constructor(
     readonly transport: Transport,
@@ -27,6 +30,17 @@ export abstract class Member {
 
   /** Adds a session branch, and returns its statements. */
   abstract addSession(name: string, resource: string): Promise<wire.Session>;
+
+  /** How a session begins without a request, if it can. */
+  leasedBegin?(name: string, resource: string, dialect: string): LeasedBegin | undefined;
+
+  /** The name of the session that is not prepared, because its commit is the decision. */
+  get decider(): string | undefined {
+    return undefined;
+  }
+
+  /** Has the node record a transaction that has begun without it. */
+  open?(): Promise<void>;
 
   /** Asks for the abort. If the transaction is decided, returns that outcome. Never throws. */
   abstract abort(reason: string, retryable?: boolean): Promise<Outcome>;
@@ -49,14 +63,9 @@ export abstract class Member {
     return unknown(this.transport, this.gid, why, { cause });
   }
 
-  protected post(
-    path: string,
-    body: unknown,
-    ownMs: number,
-    headers?: Record<string, string>,
-  ): Promise<Call> {
+  protected post(path: string, body: unknown, ownMs: number, more?: CallOptions): Promise<Call> {
     const { timeoutMs, traceparent, tracestate } = this.options;
-    const options = { body, headers, ownMs, timeoutMs, traceparent, tracestate };
+    const options = { body, ownMs, timeoutMs, traceparent, tracestate, direct: true, ...more };
     return this.transport.call("POST", path, options);
   }
 

@@ -21,12 +21,16 @@ import {
   votesMs,
 } from "./request.js";
 import { hasCode } from "./retry.js";
+import { SessionLeases } from "./session/lease.js";
+import type { Session } from "./session/session.js";
 import type { TransactionRequest } from "./strings.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 /** How long the node holds back its response to a commit with `ack: applied`. */
 const APPLY_MS = 5000;
+/** The states of a branch for which a committed transaction does not wait. */
+const ENDED: wire.BranchState[] = ["finished", "done", "skipped", "read-only", "refused"];
 
 /** Whether the branch is as far as its caller waits for: a step is done, another one is added. */
 function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | undefined {
@@ -39,13 +43,26 @@ function reached(seen: Outcome, { name, kind }: wire.Branch): wire.BranchView | 
   return (kind !== "step" && kind !== "wait") || isLater || isDone ? view : undefined;
 }
 
+/** The node's view from before the commits of these sessions, as it is after them. */
+function withFinished(decided: wire.Transaction, names: string[]): wire.Transaction {
+  const branches = decided.branches?.map((branch) =>
+    names.includes(branch.name) ? { ...branch, state: "finished" as const } : branch,
+  );
+  const isOver = branches?.every(({ state }) => ENDED.includes(state));
+  return { ...decided, branches, state: isOver ? "committed" : decided.state };
+}
+
 /** An open transaction that only this run works on. */
 export class Open extends Member {
   /** Whether another run had opened the gid before. */
   isTaken = false;
   /** The abort, once the node has confirmed it. */
   aborted: AbortedError | undefined;
-  readonly #request: wire.BeginTransaction;
+  commitsItself = true;
+  protected readonly owner = crypto.randomUUID();
+  readonly #given: TransactionRequest;
+  /** What {@link begin} has sent; under a lease, only what matters later. */
+  #request: wire.BeginTransaction;
   #ticket: string | undefined;
   #sessions = new Map<string, wire.Session>();
   /** Whether the caller may want to read this run's writes in a database. */
@@ -53,13 +70,15 @@ export class Open extends Member {
 
   constructor(transport: Transport, request: TransactionRequest, options: RunOptions) {
     super(transport, options);
-    // With its own owner, a retry of this run is the same request, and another run is refused.
-    const owned = { ...request, open: true, owner: crypto.randomUUID() };
-    this.#request = exactRequest(owned, transport.strings);
+    this.#given = request;
+    this.#request = { ack: request.ack, deadline_ms: request.deadline_ms };
   }
 
   /** Opens the transaction. If another run has, waits for that run, and returns its commit. */
   async begin(): Promise<Finished<never> | undefined> {
+    // With its own owner, a retry of this run is the same request, and another run is refused.
+    const owned = { ...this.#given, open: true, owner: this.owner };
+    this.#request = exactRequest(owned, this.transport.strings);
     const { gid, call } = await sendNamed(this.transport, this.#request.gid, (named) =>
       this.post("/v1/transactions", { ...this.#request, gid: named }, decisionMs(this.#request)),
     );
@@ -77,6 +96,9 @@ export class Open extends Member {
   async add(branch: wire.Branch): Promise<unknown> {
     const ownMs = stepMs(branch);
     this.#hasWrites ||= branch.sql !== undefined;
+    // A service that is called before the decision may be this process, and need the connections.
+    const isCalledLater = branch.try !== undefined || (branch.kind === "step" && !!branch.after);
+    if (isCalledLater) this.commitsItself = false;
     const call = await this.post(`${pathOf(this.gid)}/branches`, branch, ownMs);
     let seen = outcomeOf(this.transport, this.gid, call);
     const isEnough = (one: Outcome) => one.outcome !== "unknown" || !!reached(one, branch);
@@ -87,42 +109,49 @@ export class Open extends Member {
     }
     const view = seen.outcome === "unknown" && reached(seen, branch);
     if (view) return outputOf(view);
-    throw this.#notOpen(seen);
+    throw this.notOpen(seen);
   }
 
   async addSession(name: string, resource: string): Promise<wire.Session> {
-    this.#hasWrites = true;
-    const named = this.#sessions.get(name);
-    if (named) return named;
-    const body: wire.SessionBranch = { name, resource, kind: "session" };
-    const call = await this.postBranch(body, votesMs(this.#request));
-    const statements = statementsIn(call);
-    if (statements) return statements;
-    throw this.#notOpen(outcomeOf(this.transport, this.gid, call));
+    let statements = this.#sessions.get(name);
+    if (!statements) {
+      const body: wire.SessionBranch = { name, resource, kind: "session" };
+      const call = await this.postBranch(body, votesMs(this.#request));
+      statements = statementsIn(call);
+      if (!statements) throw this.notOpen(outcomeOf(this.transport, this.gid, call));
+    }
+    this.noteSession(resource);
+    return statements;
   }
 
-  /** Asks for the commit, and waits for the outcome. Never throws. */
-  async commit(): Promise<Outcome> {
-    const joined = [...this.joinedBranches];
-    const { owner, ack = this.#hasWrites || joined.length > 0 ? "applied" : undefined } =
-      this.#request;
-    const ownMs = votesMs(this.#request) + (ack === "applied" ? APPLY_MS : 0);
-    const body: wire.CommitTransaction = { owner, joined, ack };
-    const seen = await this.decide("commit", body, ownMs);
-    if (seen.outcome !== "unknown") return seen;
-    // It is decided, and only a database is slow to apply it.
-    if (seen.transaction?.state === "committing") return new Committed(this.gid, seen.transaction);
-    if (seen.transaction) return this.#note(await this.poll());
-    if (!(seen.cause instanceof ProblemError)) return seen;
-    // The node refused the request. Without an abort, rows would stay locked until the deadline.
-    const aborted = await this.abort(`the commit was refused: ${seen.cause.code}`);
-    return aborted.outcome === "committed"
-      ? aborted
-      : Object.assign(aborted, { cause: seen.cause });
+  /** Asks for the commit, commits or gives up these sessions, and waits. Never throws. */
+  async commit(sessions: readonly Session[]): Promise<Outcome> {
+    const kept = sessions.filter(({ isKept }) => isKept);
+    if (kept.length === 0) return this.commitAtNode({});
+    const names = kept.map(({ name }) => name);
+    const { seen, isGranted, mayHaveCommitted } = await this.#askToCommit(names);
+    if (!isGranted || !seen?.transaction) {
+      await Promise.all(kept.map((session) => session.giveUp()));
+      return seen?.outcome === "aborted"
+        ? this.#note(seen)
+        : this.commitAtNode({ mayHaveCommitted });
+    }
+    const commits = await Promise.allSettled(kept.map((session) => session.commit()));
+    const finished = names.filter((_, at) => commits[at]?.status === "fulfilled");
+    const committed = new Committed(this.gid, withFinished(seen.transaction, finished));
+    const isApplied = committed.transaction?.branches?.every(
+      ({ kind = "prepare", state }) => kind !== "prepare" || ENDED.includes(state),
+    );
+    const isAlone = this.joinedBranches.size === 0;
+    if ((isApplied && isAlone) || this.#request.ack === "decided") return committed;
+    const body = { ...this.#commitBody(), leased: undefined, ack: "applied" };
+    const applied = await super.decide("commit", body, APPLY_MS);
+    return applied.outcome === "committed" ? applied : committed;
   }
 
   async abort(reason: string, retryable = false): Promise<Outcome> {
-    return this.decide("abort", { reason, retryable } satisfies wire.AbortTransaction, 0);
+    const body: wire.AbortTransaction = { reason, retryable, leased: this.leasedWork() };
+    return this.decide("abort", body, 0);
   }
 
   /** If a service has added a branch without a report, the code is that of a commit. */
@@ -157,12 +186,65 @@ export class Open extends Member {
     return this.#note(read.outcome === "unknown" ? seen : read);
   }
 
+  /** What the node does not know yet. */
+  protected leasedWork(): wire.LeasedWork | undefined {
+    return undefined;
+  }
+
+  protected noteSession(resource: string): void {
+    this.#hasWrites = true;
+    SessionLeases.of(this.transport).noteSession(resource, this.#request.deadline_ms ?? undefined);
+  }
+
+  /** Has the node commit all branches, and waits for the outcome. Never throws. */
+  protected async commitAtNode(given: {
+    ack?: wire.AckWhen;
+    mayHaveCommitted?: boolean;
+  }): Promise<Outcome> {
+    const hasWrites = this.#hasWrites || this.joinedBranches.size > 0;
+    const { ack = this.#request.ack ?? (hasWrites ? "applied" : undefined) } = given;
+    const ownMs = votesMs(this.#request) + (ack === "applied" ? APPLY_MS : 0);
+    const seen = await this.decide("commit", { ...this.#commitBody(), ack }, ownMs);
+    if (seen.outcome !== "unknown") return seen;
+    // It is decided, and only a database is slow to apply it.
+    if (seen.transaction?.state === "committing") return new Committed(this.gid, seen.transaction);
+    if (seen.transaction) return this.#note(await this.poll());
+    if (!(seen.cause instanceof ProblemError) || given.mayHaveCommitted) return seen;
+    // The node refused the request. Without an abort, rows would stay locked until the deadline.
+    const aborted = await this.abort(`the commit was refused: ${seen.cause.code}`);
+    return aborted.outcome === "committed"
+      ? aborted
+      : Object.assign(aborted, { cause: seen.cause });
+  }
+
+  /** Only one attempt: while these sessions keep their connections, the node may not finish them. */
+  async #askToCommit(
+    names: string[],
+  ): Promise<{ seen?: Outcome; isGranted?: boolean; mayHaveCommitted?: boolean }> {
+    const [path, once] = [`${pathOf(this.gid)}:commit`, { once: true, timeoutMs: 0 }];
+    const body: wire.CommitTransaction = { ...this.#commitBody(), own_commits: names };
+    try {
+      const call = await this.post(path, body, votesMs(this.#request), once);
+      const seen = outcomeOf(this.transport, this.gid, call);
+      const isGranted = call.answer?.status === 200 && seen.outcome === "committed";
+      return { seen, isGranted, mayHaveCommitted: true };
+    } catch {
+      // The request had no effect.
+      return {};
+    }
+  }
+
+  #commitBody(): wire.CommitTransaction {
+    const leased = this.leasedWork();
+    return leased ? { leased } : { owner: this.owner, joined: [...this.joinedBranches] };
+  }
+
   #note(seen: Outcome): Outcome {
     if (seen.outcome === "aborted") this.aborted = seen;
     return seen;
   }
 
-  #notOpen(seen: Outcome): Error {
+  protected notOpen(seen: Outcome): Error {
     if (seen.outcome !== "committed") return seen;
     return this.unknown("somebody else committed it before all its branches were added");
   }

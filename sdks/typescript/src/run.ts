@@ -34,6 +34,11 @@ export class Run {
     return member.joinedBranches.size === 0 && !additions.hasFailed && !this.#calls.failure();
   }
 
+  /** In the order of their joins. */
+  get sessions(): Session[] {
+    return [...this.#sessions.values()];
+  }
+
   /** The methods that every block has. */
   calledTransaction(): CalledTransaction {
     return {
@@ -61,7 +66,12 @@ export class Run {
     }
     const unaccounted = this.#calls.failure();
     if (unaccounted) throw await this.#abort(unaccounted.message, unaccounted, true);
-    const prepares = await Promise.allSettled([...this.#sessions.values()].map((s) => s.prepare()));
+    const { decider, commitsItself } = this.member;
+    const prepares = await Promise.allSettled(
+      this.sessions.map((one) =>
+        one.name === decider ? one.finish() : one.prepare(commitsItself),
+      ),
+    );
     const refused = prepares.find((prepare) => prepare.status === "rejected");
     if (refused) throw await this.#abort("a session failed to prepare", refused.reason, false);
     const { lateWork } = this.additions;
@@ -79,7 +89,7 @@ export class Run {
   async #abort(reason: string, error: unknown, isOwn: boolean): Promise<unknown> {
     const { member } = this;
     await this.additions.seal();
-    const sessions = [...this.#sessions.values()];
+    const { sessions } = this;
     await Promise.all(sessions.map((session) => session.giveUp()));
     const hasConflict = isConflict(error) || sessions.some((session) => session.hasConflict);
     const isOfCall = error instanceof UnaccountedCall;
@@ -135,7 +145,11 @@ export class Run {
   #begin(name: string, resource: string, { pool, level }: JoinTarget): Session {
     // First, so that the pool refuses the block's writes if the branch is refused.
     this.#block.capture(pool, async () => (await session.begun).shared);
-    const session: Session = new Session(resource, pool, level, () => this.#add(name, resource));
+    const isAsNamed = (this.named.get(name) ?? resource) === resource;
+    const session: Session = new Session(name, resource, pool, level, {
+      leased: isAsNamed ? this.member.leasedBegin?.(name, resource, pool.dialect) : undefined,
+      add: () => this.#add(name, resource),
+    });
     this.#sessions.set(name, session);
     this.additions.addConnection(session);
     return session;

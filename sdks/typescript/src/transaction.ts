@@ -2,14 +2,19 @@
 
 import type { ConnectionOf, Pool } from "./database.js";
 import type { CallResponse } from "./joining/calls.js";
+import { Leased } from "./leased.js";
 import { Open } from "./open.js";
 import { type Finished, orThrow } from "./outcome.js";
 import type { RunOptions } from "./request.js";
 import { Run } from "./run.js";
 import type { Joinable, Joined } from "./session/joinable.js";
+import { type LeasedName, SessionLeases } from "./session/lease.js";
 import type { Branch } from "./strings.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
+
+/** A `traceparent` whose flags lack the lowest bit. */
+const NOT_SAMPLED = /^\w{2}-\w{32}-\w{16}-\w[02468ace]\b/;
 
 /** The settings of a block. */
 export interface TransactionOptions extends RunOptions {
@@ -130,33 +135,70 @@ export class Attempt {
   readonly open: Open;
   readonly #sessions: Record<string, string>;
 
-  constructor(transport: Transport, gid: string | undefined, options: TransactionOptions) {
+  /** @param name It takes the place of `gid`. */
+  constructor(
+    transport: Transport,
+    gid: string | undefined,
+    options: TransactionOptions,
+    name?: LeasedName,
+  ) {
     const { input, locks, ack, isolation, sessions: named = {} } = options;
     const sessions = isList(named) ? Object.fromEntries(named.map((one) => [one, one])) : named;
-    const times = {
+    const request = {
+      gid,
+      input,
+      locks,
+      ack,
+      isolation,
+      sessions,
+      joinable: true,
       deadline_ms: options.deadlineMs,
       timeout_ms: options.voteMs,
       lock_wait_ms: options.lockWaitMs,
     };
-    const request = { gid, input, locks, ack, isolation, sessions, joinable: true, ...times };
-    this.open = new Open(transport, request, options);
+    this.open = name
+      ? new Leased(transport, request, options, name)
+      : new Open(transport, request, options);
     this.#sessions = sessions;
   }
 
-  /** See `Handfast.transaction`. */
+  /** Returns only if the transaction has committed. */
   async run<T>(block: (tx: Transaction) => T | Promise<T>): Promise<Finished<T>> {
     const earlier = await this.open.begin();
     if (earlier) return earlier;
     const run = new Run(this.open, new Map(Object.entries(this.#sessions)));
     try {
       const value = await run.prepare(() => block(transactionOf(run)));
-      const seen = await this.open.commit();
+      const seen = await this.open.commit(run.sessions);
       run.ending = seen.outcome;
       return Object.assign(orThrow(seen), { ran: true as const, value });
     } finally {
       await run.end();
     }
   }
+}
+
+/** See `Handfast.transaction`. */
+export async function runTransaction<T>(
+  transport: Transport,
+  gid: string | undefined,
+  block: (tx: Transaction) => T | Promise<T>,
+  options: TransactionOptions,
+): Promise<Finished<T>> {
+  const { sessions = [], deadlineMs } = options;
+  const name =
+    gid === undefined && fitsLease(transport, options)
+      ? await SessionLeases.of(transport).take(Object.values(sessions), deadlineMs)
+      : undefined;
+  return new Attempt(transport, gid, options, name).run(block);
+}
+
+/** Whether the node needs to know none of these options before the block runs. */
+function fitsLease(transport: Transport, options: TransactionOptions): boolean {
+  const { voteMs, input, locks, isolation, lockWaitMs, ack = "applied" } = options;
+  if ((voteMs ?? input ?? locks ?? isolation ?? lockWaitMs) !== undefined) return false;
+  const { traceparent } = transport.trace(options) ?? {};
+  return ["applied", "decided"].includes(ack) && (!traceparent || NOT_SAMPLED.test(traceparent));
 }
 
 function isList(sessions: TransactionOptions["sessions"]): sessions is readonly string[] {
@@ -166,8 +208,14 @@ function isList(sessions: TransactionOptions["sessions"]): sessions is readonly 
 function transactionOf(run: Run): Transaction {
   const add = (branch: Branch) => run.additions.add(branch);
   const put = (branch: Branch) => add(branch) as Promise<void>;
+  // Spreading it would take longer than all the rest.
+  const { gid, join, deliver, headers, joined } = run.calledTransaction();
   return {
-    ...run.calledTransaction(),
+    gid,
+    join,
+    deliver,
+    headers,
+    joined,
     step: <T>(name: string, resource: string, step: object) =>
       add({ ...step, name, resource, kind: "step" }) as Promise<T>,
     wait: <T>(name: string, wait: Wait) => add({ ...wait, name, kind: "wait" }) as Promise<T>,

@@ -21,6 +21,8 @@ export type AbortReason = {
 
 /** The body of an `:abort`. */
 export type AbortTransaction = {
+  /** For a leased gid that was not opened. */
+  leased?: LeasedWork;
   /** Why the command is given. It is kept with the transaction. */
   reason?: string;
   /**
@@ -780,6 +782,13 @@ export type CommitTransaction = {
    * unless these are exactly the branches that were added with its ticket.
    */
   joined?: Array<string>;
+  /** For a leased gid that was not opened. All of its sessions must be prepared. */
+  leased?: LeasedWork;
+  /**
+   * The sessions that the caller commits itself, with their `commit` statements. The request is
+   * then answered as soon as it may, whatever `ack` says. The node commits what is left.
+   */
+  own_commits?: Array<string>;
   /** The `owner` with which the transaction was opened. A joinable transaction needs it. */
   owner?: string;
   /** Why the command is given. */
@@ -1683,6 +1692,18 @@ export type Lease = {
   waited_ms?: number;
 };
 
+/** What an application has done under a leased gid, and the node does not know yet. */
+export type LeasedWork = {
+  /** The value of `{{deadline}}`. */
+  deadline: number;
+  /** Whether `decide` may have reached the first session's database. The node then asks that. */
+  is_decide_sent?: boolean;
+  /** The lease's `secret`. */
+  secret: string;
+  /** The sessions that have begun, in their order: at most 10. */
+  sessions?: Array<SessionBranch>;
+};
+
 /** Filters of a list. */
 export type ListFilter = {
   /** The `next` of the previous page. */
@@ -1982,6 +2003,14 @@ export type OnRefusal = "abort" | "continue";
 
 /** What happens if a signal does not come in time. */
 export type OnTimeout = "abort" | "continue";
+
+/** The body of an `:open`. */
+export type OpenLeased = {
+  /** What has been done so far. */
+  leased: LeasedWork;
+  /** As for a joinable transaction: random, and of at least 16 characters. */
+  owner: string;
+};
 
 /** How many runs of a flow have not ended. */
 export type OpenRuns = {
@@ -2338,6 +2367,19 @@ export type ReplyOp = "do" | "undo";
 
 /** How a call ended that a service had accepted. */
 export type ReplyResult = "done" | "refused";
+
+/**
+ * The transactions that a database has decided, and whose callers were told so. If the database
+ * loses one before the node has read its mark, only this shows the loss.
+ */
+export type ReportDecided = {
+  /** Their numbers, by the resource that has decided them. */
+  decided: Record<string, Array<number>>;
+  /** The lease's `gid_prefix`. */
+  gid_prefix: string;
+  /** The lease's `secret`. */
+  secret: string;
+};
 
 /** What must be true when a branch's turn comes: an expression, or an object with the expression and a reason. */
 export type Require = string | {
@@ -2810,6 +2852,12 @@ export type Session = {
    * return to a pool, unless `reset` allows it.
    */
   close: boolean;
+  /**
+   * If there are any, the application can keep the connection after `prepare`, name the branch
+   * in `own_commits` of its `:commit`, and send these when that has succeeded. If they succeed
+   * too, the connection may return to its pool.
+   */
+  commit?: Array<string>;
   /** The database's dialect: `postgres` or `mysql`. */
   database: string;
   /** The id under which the branch is prepared. */
@@ -2837,6 +2885,44 @@ export type SessionBranch = {
 
 /** The `kind` of a session branch. */
 export type SessionKind = "session";
+
+/** Names under which an application begins transactions with sessions, without a request. */
+export type SessionLease = {
+  /** The deadline of each transaction, from its begin. */
+  deadline_ms: number;
+  /** The lowest number. Each number may be used once. */
+  first_number: number;
+  /** The gid of a transaction is this, followed by its number. */
+  gid_prefix: string;
+  /** The highest number. */
+  last_number: number;
+  /** Shows later requests to be those of the lease's holder. */
+  secret: string;
+  /** By resource. A resource that is missing takes sessions only in open transactions. */
+  sessions: Record<string, SessionTemplate>;
+  /** For how long, from now on, transactions may begin. */
+  usable_ms: number;
+};
+
+/**
+ * The statements of the sessions at one resource of a lease.
+ *
+ * Replace `{{number}}` with the transaction's number, `{{first}}` with the `letter` of its first
+ * session, `{{index}}` with the count of its earlier sessions, and `{{deadline}}` with its
+ * deadline, in ms after the lease arrived.
+ */
+export type SessionTemplate = {
+  /**
+   * If there are any, the resource has `may_decide`. A transaction's first session sends them
+   * instead of `prepare` and `commit`, when the second, if any, has prepared. They commit the
+   * transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
+   */
+  decide?: Array<string>;
+  /** Stands for the resource in the statements. */
+  letter: string;
+  /** The id and the statements. */
+  session: Session;
+};
 
 /** An operation at a shard: on one key, or a scan. */
 export type ShardOp = KeyOp | Scan;
@@ -3156,6 +3242,14 @@ export type TakeLock = {
   reason?: string;
   /** Only if the holder with this fencing token still has the lock. */
   token?: number;
+};
+
+/** Asks for a lease. */
+export type TakeSessionLease = {
+  /** The deadline of each of its transactions: 4,000 to 3,600,000. Default 60,000. */
+  deadline_ms?: number;
+  /** The databases at which its transactions may have sessions: 1 to 26. */
+  resources: Array<string>;
 };
 
 /** How many messages were taken. */

@@ -377,7 +377,7 @@ test("a MySQL connection is kept only after a successful `reset`", needsMysql, a
         if (!String(url).endsWith("/branches")) return response;
         const session = (await response.json()) as { reset?: string[] };
         hasReset = session.reset !== undefined;
-        return Response.json({ ...session, reset: broken ?? session.reset });
+        return Response.json({ ...session, commit: undefined, reset: broken ?? session.reset });
       },
     });
     const { value: used } = await hf.transaction(undefined, async (tx) => {

@@ -46,6 +46,7 @@ function refusalOf(problem: wire.Problem | undefined): JoinRefused | undefined {
 export class Callee extends Member {
   /** The node's refusal of the call. It is the response, whatever the handler makes of it. */
   refusal: JoinRefused | undefined;
+  readonly commitsItself = false;
   readonly #call: string;
   readonly #headers: { [JOIN]: string; [OWNER]: string };
 
@@ -93,7 +94,7 @@ export class Callee extends Member {
   }
 
   protected override post(path: string, body: unknown, ownMs: number): Promise<Call> {
-    return super.post(path, body, ownMs, this.#headers);
+    return super.post(path, body, ownMs, { headers: this.#headers });
   }
 
   async #add<B extends { name: string }>(branch: B): Promise<Call> {

@@ -97,6 +97,9 @@ export class Calls {
   headers(): Record<string, string> {
     return this.additions.trackNow(() => {
       this.additions.forbidRollback("a call to another service");
+      const opening = this.member.open?.();
+      // The node holds back a called service that overtakes this request.
+      if (opening) void this.additions.track(() => opening);
       const value = this.member.joinHeader(this.#calls.length + 1);
       const call = value.slice(value.lastIndexOf("/") + 1);
       this.#calls.push(call);

@@ -7,7 +7,19 @@ import type { Savepoint } from "./savepoints.js";
 import type { Scope } from "./scope.js";
 import type { SharedConnection } from "./shared.js";
 
-/** Begins when it is made. Each one must end with `prepare` or `giveUp`. */
+/**
+ * Calls `begin` with the statements of a lease, unless the node must add the session by now.
+ * Returns whether the session has begun. Never throws.
+ */
+export type LeasedBegin = (begin: (statements: wire.Session) => Promise<void>) => Promise<boolean>;
+
+/** Where a session gets its statements. */
+export interface SessionSource {
+  leased: LeasedBegin | undefined;
+  add(): Promise<wire.Session>;
+}
+
+/** Begins when it is made. Each one must end with `commit`, `giveUp`, or `prepare` unless kept. */
 export class Session {
   /** The connection, once the branch has begun on it. */
   readonly begun: Promise<Borrowed>;
@@ -17,14 +29,21 @@ export class Session {
   onLateWork: ((error: Error) => void) | undefined;
   #shared: SharedConnection | undefined;
   #active: { borrowed: Borrowed; statements: wire.Session } | undefined;
+  #isPrepared = false;
 
   constructor(
+    readonly name: string,
     readonly resource: string,
     readonly pool: DriverPool,
     level: string | undefined,
-    add: () => Promise<wire.Session>,
+    source: SessionSource,
   ) {
-    this.begun = this.#begin(level, add);
+    this.begun = this.#begin(level, source);
+  }
+
+  /** Whether it is prepared, and has kept its connection for {@link commit}. */
+  get isKept(): boolean {
+    return this.#isPrepared && this.#active !== undefined;
   }
 
   /** Whether the application's work has met a deadlock or a serialization failure. */
@@ -38,50 +57,87 @@ export class Session {
   }
 
   /** Waits for the statements that were not awaited. */
-  async idle(): Promise<void> {
-    await this.#shared?.idle();
+  idle(): Promise<void> {
+    return this.#shared?.idle() ?? Promise.resolve();
   }
 
   /** Ends the application's use of the connection. Statements that it has sent run first. */
-  async seal(): Promise<void> {
-    await this.#active?.borrowed.shared.seal();
+  seal(): Promise<unknown> {
+    return this.#active?.borrowed.shared.seal() ?? Promise.resolve();
   }
 
-  /** Prepares the branch, and gives up the connection. */
-  async prepare(): Promise<void> {
-    if (!this.#active) throw new Error(`the session at \`${this.resource}\` has not begun`);
-    const { borrowed, statements } = this.#active;
+  /** Seals the connection. Throws if its work must not be committed. */
+  async finish(): Promise<void> {
+    await this.#requireActive().borrowed.shared.finish();
+  }
+
+  /** Prepares the branch. It keeps the connection only if it can commit there, and `mayKeep`. */
+  async prepare(mayKeep: boolean): Promise<void> {
+    const { borrowed, statements } = this.#requireActive();
     await borrowed.shared.finish();
     await this.#closeOnError(borrowed, borrowed.send(statements.prepare));
+    this.#isPrepared = true;
+    if (!mayKeep || !statements.commit?.length) await this.giveUp();
+  }
+
+  /** Commits the prepared branch, or with `decide` the unprepared one, and ends the session. */
+  async commit(decide?: string[]): Promise<void> {
+    const { borrowed, statements } = this.#requireActive();
+    await this.#closeOnError(borrowed, borrowed.send(decide ?? statements.commit ?? []));
     this.#active = undefined;
+    borrowed.release();
+  }
+
+  /** Rolls back, or leaves a prepared branch to the node. Never throws. */
+  async giveUp(): Promise<void> {
+    if (!this.#active) return;
+    const { borrowed, statements } = this.#active;
+    this.#active = undefined;
+    if (!this.#isPrepared) return borrowed.releaseAfter(statements.rollback);
     if (!statements.close) return borrowed.release();
     // MariaDB lets nobody else finish the branch while this connection lives, so it has no `reset`.
     await (statements.reset?.length ? borrowed.releaseAfter(statements.reset) : borrowed.close());
   }
 
-  /** Rolls back, unless the branch is prepared. Never throws. */
-  async giveUp(): Promise<void> {
-    if (!this.#active) return;
-    const { borrowed, statements } = this.#active;
-    this.#active = undefined;
-    await borrowed.releaseAfter(statements.rollback);
+  #requireActive(): { borrowed: Borrowed; statements: wire.Session } {
+    if (!this.#active) throw new Error(`the session at \`${this.resource}\` has not begun`);
+    return this.#active;
   }
 
-  async #begin(level: string | undefined, add: () => Promise<wire.Session>): Promise<Borrowed> {
+  async #begin(level: string | undefined, source: SessionSource): Promise<Borrowed> {
+    if (source.leased) {
+      // Before its turn, so that the block's other work does not wait for this pool.
+      const borrowed = await Borrowed.from(this.pool);
+      let isUsed = false;
+      const hasBegun = await source.leased((statements) => {
+        isUsed = true;
+        return this.#beginOn(borrowed, statements, level);
+      });
+      if (hasBegun) return borrowed;
+      if (!isUsed) borrowed.release();
+    }
     const { dialect } = this.pool;
-    const statements = await add();
+    const statements = await source.add();
     if (statements.database !== dialect) {
       const is = `\`${this.resource}\` is a ${statements.database} database`;
       throw new TypeError(`${is}, but the pool is for ${dialect}: join with that database's pool`);
     }
     const borrowed = await Borrowed.from(this.pool);
+    await this.#beginOn(borrowed, statements, level);
+    return borrowed;
+  }
+
+  async #beginOn(
+    borrowed: Borrowed,
+    statements: wire.Session,
+    level: string | undefined,
+  ): Promise<void> {
     this.#shared = borrowed.shared;
     borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
     await this.#closeOnError(borrowed, borrowed.begin(statements.begin, level));
     // The first statement is BEGIN.
     borrowed.shared.openedBy(() => borrowed.send(statements.begin.slice(1)));
-    return borrowed;
   }
 
   async #closeOnError(borrowed: Borrowed, sending: Promise<void>): Promise<void> {

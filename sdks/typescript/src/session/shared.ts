@@ -57,7 +57,8 @@ export class SharedConnection {
   #queue: Promise<unknown> = Promise.resolve();
   #unfinishedStatements = 0;
   #acceptedStatements = 0;
-  /** Why no more statements are accepted. */
+  #isSealed = false;
+  /** Why no more statements are accepted. The usual error is made late, because a stack is dear. */
   #refusal: Error | undefined;
   /** Why the transaction must not commit. */
   #failure: Error | undefined;
@@ -98,11 +99,13 @@ export class SharedConnection {
   }
 
   /** Refuses all further statements, and waits for those that were accepted. Never throws. */
-  async seal(refusal?: Error): Promise<void> {
-    if (refusal && this.#turns.hasWaiter) this.#refusal ??= new Error(STALLED, { cause: refusal });
-    this.#refusal ??= refusal ?? new UsageError(ENDED);
+  seal(refusal?: Error): Promise<unknown> {
+    if (refusal && !this.#isSealed) {
+      this.#refusal = this.#turns.hasWaiter ? new Error(STALLED, { cause: refusal }) : refusal;
+    }
+    this.#isSealed = true;
     this.#turns.endAll();
-    await this.#queue;
+    return this.#queue;
   }
 
   /** Seals the connection. Throws if its work must not be committed. */
@@ -142,7 +145,7 @@ export class SharedConnection {
 
   /** A single operation of an ORM does not wait, because an open transaction may be awaiting it. */
   #needsTurn([first]: Statement[], { scope }: Sender): boolean {
-    if (!first || this.#refusal || scope?.kind === "operation") return false;
+    if (!first || this.#isSealed || scope?.kind === "operation") return false;
     return controlOf(first.code, this.driver.dialect)?.kind === "begin";
   }
 
@@ -152,7 +155,8 @@ export class SharedConnection {
   }
 
   #accept<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
-    if (this.#refusal) {
+    if (this.#isSealed) {
+      this.#refusal ??= new UsageError(ENDED);
       this.onLateWork?.(this.#refusal);
       return Promise.reject(this.#refusal);
     }
@@ -165,7 +169,7 @@ export class SharedConnection {
 
   /** As a real pool would, this rolls back a transaction that the borrower has left open. */
   async #takeBack(sender: Sender): Promise<void> {
-    if (this.#refusal) return;
+    if (this.#isSealed) return;
     await this.#enqueue(async () => {
       const open = this.#savepoints.find(undefined, sender.borrower);
       if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));

@@ -36,8 +36,8 @@ function union(first = NONE, second = NONE): Trail {
 }
 
 const HOOKS: v8.HookCallbacks = {
-  init(promise, awaited: Promise<unknown> | undefined) {
-    if (awaited) Reflect.set(promise, AWAITED, awaited);
+  init(promise: Continuation, awaited: Promise<unknown> | undefined) {
+    if (awaited) promise[AWAITED] = awaited;
     if (current.length === 0) return;
     trailsAtCreation.set(promise, current);
     // The code goes on, so it has woken other tasks, and has not returned to its caller.

@@ -1,0 +1,219 @@
+// The drivers and ORMs in blocks under a lease. The rules of leases are in the conformance suite.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { describe, test } from "node:test";
+import { promisify } from "node:util";
+
+import { AbortedError, Handfast, UnknownError } from "handfast";
+import mysql2 from "mysql2/promise";
+import pg from "pg";
+
+import { serve } from "../dist/test/support/http.js";
+import { onEachDatabase, openDrizzle, openPrisma, openTypeorm } from "./support.js";
+
+const put = (on, id) => on.query(`INSERT INTO item VALUES (${id})`);
+
+function openPool({ dialect, db }) {
+  const pool =
+    dialect === "mysql"
+      ? mysql2.createPool({ uri: db.url, connectionLimit: 1 })
+      : new pg.Pool({ connectionString: db.url, max: 1 }).on("error", () => undefined);
+  return { orm: pool, put, close: () => pool.end() };
+}
+
+/** A client whose next block is leased. `rewrite` can change the text of the node's responses. */
+async function leasingClient({ node, db }, rewrite = (text) => text) {
+  const requests = [];
+  const hf = new Handfast(node.url, {
+    async fetch(url, init) {
+      const [verb] = /\w+$/.exec(url);
+      if (verb !== "report") requests.push(verb);
+      // On a stalled machine, a request must not miss its time limit.
+      const response = await fetch(url, { ...init, signal: undefined });
+      return new Response(rewrite(await response.text(), verb) || null, response);
+    },
+  });
+  await hf.transaction(undefined, (tx) => tx.join("db", db.pool));
+  const run = (block) => {
+    requests.length = 0;
+    return hf.transaction(undefined, block);
+  };
+  return { hf, run, requests: () => requests.filter((verb) => verb !== "leases") };
+}
+
+/** Changes the statements of the lease. */
+const inLease = (change) => (text, verb) => {
+  if (verb !== "leases") return text;
+  const lease = JSON.parse(text);
+  if (lease.sessions) change(lease.sessions.db);
+  return JSON.stringify(lease);
+};
+
+function sharedTests(stage, requestsOfCommit) {
+  for (const open of [openPool, openTypeorm, openPrisma, openDrizzle]) {
+    test(`${open.name.slice(4)} commits and aborts`, async (t) => {
+      const { orm, put, close } = await open(stage);
+      t.after(close);
+      const { run, requests } = await leasingClient(stage);
+      const done = await run(async (tx) => put(await tx.join("db", orm), 1));
+      assert.deepEqual([requests(), await stage.ids()], [requestsOfCommit, [1]]);
+      const failing = run(async (tx) => {
+        await put(await tx.join("db", orm), 2);
+        assert.fail("no credit");
+      });
+      await assert.rejects(failing, /no credit/);
+      await put(orm, 3);
+      assert.deepEqual(await stage.ids(), [1, 3]);
+      const shown = ({ state, branches }) => [state, branches.map((b) => [b.id, b.name, b.state])];
+      assert.deepEqual(shown(done.transaction), shown(await stage.node.settle(done.gid)));
+    });
+  }
+
+  test("the connection returns to its pool as it was", async (t) => {
+    const { orm: pool, close } = openPool(stage);
+    t.after(close);
+    const state = async () =>
+      stage.dialect === "mysql"
+        ? (await pool.query("SELECT CONNECTION_ID(), @@wait_timeout, @@lock_wait_timeout"))[0]
+        : (await pool.query("SELECT pg_backend_pid(), current_setting('statement_timeout')")).rows;
+    const [before, { run }] = [await state(), await leasingClient(stage)];
+    await run(async (tx) => put(await tx.join("db", pool), 1));
+    await assert.rejects(run((tx) => tx.join("db", pool).then(() => assert.fail("no credit"))));
+    assert.deepEqual(await state(), before);
+  });
+
+  test("the ORM's isolation level holds", async (t) => {
+    const { orm, count, close } = openPrisma(stage, false, { isolationLevel: "ReadCommitted" });
+    t.after(close);
+    const { run } = await leasingClient(stage);
+    let next;
+    const written = new Promise((resolve) => (next = resolve)).then(() => put(stage.db.pool, 1));
+    const { value } = await run(async (tx) => {
+      const db = await tx.join("db", orm);
+      const before = await count(db);
+      next();
+      await written;
+      return [before, await count(db)];
+    });
+    assert.deepEqual(value, [0, 1]);
+  });
+}
+
+describe("the node decides", () => {
+  onEachDatabase((stage) => {
+    sharedTests(stage, ["commit"]);
+
+    test("concurrent joins and a delivery commit together", async () => {
+      const { run } = await leasingClient(stage);
+      const { transaction } = await run((tx) => {
+        const write = async (id) => put(await tx.join("db", stage.db.pool, `s${id}`), id);
+        const tell = () => tx.deliver("tell", "shop", { do: "POST /tell" });
+        return Promise.all([write(1).then(tell), write(2), write(3)]);
+      });
+      assert.deepEqual([transaction.branches.length, await stage.ids()], [4, [1, 2, 3]]);
+    });
+
+    test("a reservation's service can use the block's pool", async (t) => {
+      const { orm: pool, close } = openPool(stage);
+      t.after(close);
+      const hf = new Handfast(stage.node.url, {
+        async fetch(url, init) {
+          if (url.endsWith(":commit")) await pool.query("SELECT 1");
+          return fetch(url, init);
+        },
+      });
+      await hf.transaction(undefined, async (tx) => {
+        await put(await tx.join("db", pool), 1);
+        await tx.reserve("r", "shop", { try: "POST /a", confirm: "PUT /a", cancel: "PUT /b" });
+      });
+      assert.deepEqual(await stage.ids(), [1]);
+    });
+
+    test("a called service joins with headers that were taken before the node knew", async (t) => {
+      const { hf, run } = await leasingClient(stage);
+      const service = await serve((request, response) => {
+        hf.join(request.headers, async (tx) => put(await tx.join("db", stage.db.pool), 2)).then(
+          ({ headers }) => response.writeHead(200, headers).end(),
+          () => response.writeHead(500).end(),
+        );
+      });
+      t.after(service.close);
+      await run(async (tx) => {
+        await put(await tx.join("db", stage.db.pool), 1);
+        tx.joined(await fetch(service.url, { headers: tx.headers() }));
+      });
+      assert.deepEqual(await stage.ids(), [1, 2]);
+    });
+  });
+});
+
+describe("the database decides", () => {
+  const suite = (stage) => {
+    sharedTests(stage, []);
+    const both = async (tx) => {
+      await put(await tx.join("db", stage.db.pool), 1);
+      await put(await tx.join("db", stage.db.pool, "second"), 2);
+    };
+
+    test("a second session commits after the first", async () => {
+      const { run, requests } = await leasingClient(stage);
+      await run(both);
+      assert.deepEqual([requests(), await stage.ids()], [[], [1, 2]]);
+    });
+
+    test("after an error that may follow the commit, the node finds the outcome", async () => {
+      const failsLast = inLease(({ decide }) => decide.push("SELECT no_such_column"));
+      const { run } = await leasingClient(stage, failsLast);
+      await run(both);
+      assert.deepEqual(await stage.ids(), [1, 2]);
+    });
+
+    test("a failed decision is unknown, unless the node tells the abort", async () => {
+      const failsFirst = inLease(({ decide }) => decide.unshift("SELECT no_such_column"));
+      const told = await leasingClient(stage, failsFirst);
+      await assert.rejects(told.run(both), (error) => {
+        return error instanceof AbortedError && /no_such_column/.test(error.cause.message);
+      });
+      const untold = await leasingClient(stage, (text, verb) =>
+        verb === "commit" && text.includes("-8f45-") ? "{}" : failsFirst(text, verb),
+      );
+      await assert.rejects(untold.run(both), UnknownError);
+      // These wait for the rows of the aborted blocks.
+      for (const id of [1, 2]) await put(stage.db.pool, id);
+    });
+
+    if (stage.dialect === "postgres") {
+      test("a deferred constraint aborts", async () => {
+        await stage.db.rows("CREATE TABLE once (id integer UNIQUE DEFERRABLE INITIALLY DEFERRED)");
+        const { run, requests } = await leasingClient(stage);
+        const failing = run(async (tx) => {
+          await (await tx.join("db", stage.db.pool)).query("INSERT INTO once VALUES (1), (1)");
+        });
+        await assert.rejects(failing, (e) => e instanceof AbortedError && e.cause.code === "23505");
+        assert.deepEqual(requests(), ["abort"]);
+      });
+    }
+
+    test("a process reports its last commit before it ends", async () => {
+      const program = `
+        import { Handfast } from "handfast";
+        import mysql2 from "mysql2/promise";
+        import pg from "pg";
+        const [node, url] = process.argv.slice(1);
+        const pool = /^mysql/.test(url) ? mysql2.createPool(url) : new pg.Pool({ connectionString: url });
+        const hf = new Handfast(node, {
+          fetch: (to, init) => (/report$/.test(to) && console.log(init.body), fetch(to, init)),
+        });
+        for (let gid = ""; !gid.includes("-8f45-"); ) {
+          ({ gid } = await hf.transaction(undefined, (tx) => tx.join("db", pool)));
+        }
+        await pool.end();`;
+      const args = ["--input-type=module", "-e", program, stage.node.url, stage.db.url];
+      const cwd = new URL(".", import.meta.url);
+      const { stdout } = await promisify(execFile)(process.execPath, args, { cwd });
+      assert.deepEqual(JSON.parse(stdout.split("\n")[0]).decided, { db: [1000] });
+    });
+  };
+  onEachDatabase(suite, { "resources.db.may_decide": true });
+});
