@@ -184,7 +184,7 @@ describe("the database decides", () => {
     });
 
     if (stage.dialect === "postgres") {
-      test("a deferred constraint aborts", async () => {
+      test("a deferred constraint aborts, and the lease stays", async () => {
         await stage.db.rows("CREATE TABLE once (id integer UNIQUE DEFERRABLE INITIALLY DEFERRED)");
         const { run, requests } = await leasingClient(stage);
         const failing = run(async (tx) => {
@@ -192,6 +192,8 @@ describe("the database decides", () => {
         });
         await assert.rejects(failing, (e) => e instanceof AbortedError && e.cause.code === "23505");
         assert.deepEqual(requests(), ["abort"]);
+        await run(both);
+        assert.deepEqual(requests(), []);
       });
     }
 

@@ -154,9 +154,10 @@ export class Leased extends Open {
       isDecided = true;
       await second?.commit();
     } catch (error) {
-      this.#dropLease();
+      const isRefused = !isDecided && isRefusal(error);
+      if (!isRefused) this.#dropLease();
       await second?.giveUp();
-      return this.#afterFailure(error, !isDecided && isRefusal(error));
+      return this.#afterFailure(error, isRefused);
     }
     this.#name.lease.reports.add(resource, this.#name.number);
     const branches = this.#begun.map(({ name, resource, id }): wire.BranchView => {
