@@ -3,7 +3,11 @@
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use crate::{Error, Handfast, NotDone, Open, Outcome, wire::BeginTransaction};
+use crate::{
+    Error, Handfast, NotDone, Open, Outcome,
+    session::{kept::Keeper, lease},
+    wire::BeginTransaction,
+};
 
 /// The node's code for a gid that another request has.
 const REUSED: &str = "other_content";
@@ -49,7 +53,7 @@ pub(crate) async fn open(
         return Ok((gid, Opening::Taken(outcome)));
     }
     let opening = match Open::of(handfast.clone(), &begin, handfast.outcome_of(&gid, call)?) {
-        Ok(open) => Opening::Open(open),
+        Ok(open) => Opening::of(open, &begin),
         Err(NotDone::Aborted(abort)) => Opening::Skipped(Outcome::Aborted(*abort)),
         Err(NotDone::Committed(transaction)) => Opening::Skipped(Outcome::Committed(*transaction)),
         Err(NotDone::Unknown(unknown)) => Opening::Skipped(Outcome::Unknown(*unknown)),
@@ -59,6 +63,11 @@ pub(crate) async fn open(
 }
 
 impl Opening {
+    pub fn of(mut open: Open, begin: &BeginTransaction) -> Self {
+        open.keeper = Some(Keeper::new(lease::deadline_ms(begin)).into());
+        Self::Open(open)
+    }
+
     /// `on_error` sees the block's error before the abort is sent.
     pub async fn run<T, E>(
         self,
@@ -72,7 +81,11 @@ impl Opening {
             }
         };
         let abandoned = AbortOnDrop::new(&open);
-        let returned = block(&open).await.inspect_err(|error| on_error(&open, error));
+        let returned = tokio::select! {
+            biased;
+            returned = Box::pin(block(&open)) => returned.inspect_err(|e| on_error(&open, e)),
+            never = open.watch_pools() => match never {},
+        };
         let outcome = match returned.is_ok() {
             true => open.commit().await,
             // Not the error's text: it may hold what does not belong in the node's log.
@@ -84,7 +97,11 @@ impl Opening {
 }
 
 /// An error would say that nothing can happen, which is wrong once the transaction is open.
-fn or_unknown(handfast: &Handfast, gid: &str, outcome: Result<Outcome, Error>) -> Outcome {
+pub(crate) fn or_unknown(
+    handfast: &Handfast,
+    gid: &str,
+    outcome: Result<Outcome, Error>,
+) -> Outcome {
     outcome.unwrap_or_else(|error| Outcome::Unknown(handfast.unknown(gid, error.to_string())))
 }
 

@@ -21,7 +21,7 @@ pub(crate) use self::{
     carrier::{Body, Carrier, Pool},
     token::Token,
 };
-use crate::{backoff::Backoff, wire::Problem};
+use crate::{backoff::Backoff, session::lease::Leases, wire::Problem};
 
 const USER_AGENT: &str = concat!("handfast-rust/", env!("CARGO_PKG_VERSION"));
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -45,6 +45,7 @@ pub(crate) struct Transport {
     token: Option<Token>,
     /// How the token's gids must begin; empty until the node has refused one.
     pub gid_prefix: parking_lot::Mutex<String>,
+    pub leases: Leases,
 }
 
 /// A request.
@@ -126,7 +127,7 @@ enum Next {
 impl Transport {
     pub fn new(carrier: Carrier, bases: Vec<String>, token: Option<Token>) -> Arc<Self> {
         let (addresses, gid_prefix) = (Addresses::new(bases), parking_lot::Mutex::default());
-        Arc::new(Self { carrier, addresses, token, gid_prefix })
+        Arc::new(Self { carrier, addresses, token, gid_prefix, leases: Leases::default() })
     }
 
     pub async fn call(self: &Arc<Self>, ask: &Ask) -> Call {

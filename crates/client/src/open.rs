@@ -5,12 +5,16 @@ pub(crate) mod progress;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 pub use self::adding::Adding;
 use self::progress::Progress;
 use crate::{
-    Abort, Error, Handfast, Outcome, Unknown, Value,
+    Abort, Error, Handfast, Outcome, Unknown, Value, http,
+    link::json,
+    operate::word,
+    session::{kept::Keeper, leased::Leased},
     wire::{
         self, AbortTransaction, AckWhen, BeginTransaction, Branch, Call, CommitTransaction, KeyOp,
         Message,
@@ -39,6 +43,9 @@ pub struct Open {
     /// Whether it is a two-phase message, which the caller's local transaction decides.
     has_ask: bool,
     pub(crate) progress: Arc<Mutex<Progress>>,
+    /// Only a block has one.
+    pub(crate) keeper: Option<Arc<Keeper>>,
+    pub(crate) leased: Option<Arc<Leased>>,
 }
 
 /// What this process is to the transaction.
@@ -77,7 +84,8 @@ impl Handfast {
 impl Open {
     pub(crate) fn new(handfast: Handfast, gid: String, role: Role) -> Self {
         let (timeout_ms, role) = (crate::client::TRANSACTION_TIMEOUT_MS, Arc::new(role));
-        Self { handfast, gid, role, timeout_ms, has_ask: false, progress: Arc::default() }
+        let (progress, keeper, leased) = Default::default();
+        Self { handfast, gid, role, timeout_ms, has_ask: false, progress, keeper, leased }
     }
 
     pub(crate) async fn begin(
@@ -201,10 +209,14 @@ impl Open {
             commit.joined = progress.reported.iter().cloned().collect();
             commit.ack = ack.or(writes.then_some(AckWhen::Applied));
         }
+        self.commit_sessions(commit).boxed().await
+    }
+
+    /// How long the node may need for this commit.
+    pub(crate) fn commit_time(&self, commit: &CommitTransaction) -> Duration {
         let votes = Duration::from_millis(self.timeout_ms);
         let waits = commit.ack == Some(AckWhen::Applied);
-        let within = if waits { votes.saturating_add(APPLIED_WITHIN) } else { votes };
-        self.decide("commit", &commit, within).await
+        if waits { votes.saturating_add(APPLIED_WITHIN) } else { votes }
     }
 
     /// Commits the local transaction of a two-phase message, and then the message:
@@ -235,7 +247,13 @@ impl Open {
     /// # Errors
     /// As [`commit`](Self::commit).
     pub async fn abort(&self, reason: &str) -> Result<Outcome, Error> {
+        let _turn = self.turn().await;
+        if let Some(outcome) = self.decision_of_database().await {
+            return Ok(outcome);
+        }
+        self.leave_kept().boxed().await;
         let mut abort = AbortTransaction::default();
+        abort.leased = self.leased.as_ref().and_then(|leased| leased.end());
         (abort.reason, abort.retryable) = (reason.into(), self.progress.lock().has_conflict);
         self.decide("abort", &abort, Duration::ZERO).await
     }
@@ -268,23 +286,48 @@ impl Open {
         format!("{}/{}", self.gid, self.full_name(""))
     }
 
-    async fn decide(
+    /// Keeps leased sessions from beginning, and others from telling the node about them.
+    pub(crate) async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        Some(self.leased.as_ref()?.turn.lock().await)
+    }
+
+    pub(crate) async fn decide(
         &self,
         verb: &str,
         body: &(impl serde::Serialize + Sync),
         within: Duration,
     ) -> Result<Outcome, Error> {
-        let mut outcome = self.handfast.decide(&self.gid, verb, body, within).await?;
+        self.outcome_of(self.tell(verb, body, within).boxed().await)
+    }
+
+    pub(crate) async fn tell(
+        &self,
+        verb: &str,
+        body: &(impl serde::Serialize + Sync),
+        within: Duration,
+    ) -> http::Call {
+        let call = self.handfast.tell(word(&self.gid, verb), json(body), within).await;
+        let is_served = call.last.as_ref().is_ok_and(|answer| !matches!(answer.status, 401 | 404));
+        if let Some(leased) = self.leased.as_ref().filter(|_| !is_served) {
+            leased.pause(&self.handfast);
+        }
+        call
+    }
+
+    pub(crate) fn outcome_of(&self, call: http::Call) -> Result<Outcome, Error> {
+        let mut outcome = self.handfast.outcome_of(&self.gid, call)?;
         if let Outcome::Aborted(abort) = &mut outcome {
             // The node does not see why a session failed to prepare.
-            abort.retryable |= self.progress.lock().has_conflict;
+            let progress = self.progress.lock();
+            abort.retryable |= progress.has_conflict;
+            abort.message.extend(progress.failure.iter().flat_map(|failure| [": ", failure]));
         }
         Ok(outcome)
     }
 }
 
 impl NotDone {
-    fn of(outcome: Outcome) -> Self {
+    pub(crate) fn of(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Committed(transaction) => Self::Committed(transaction.into()),
             Outcome::Aborted(abort) => Self::Aborted(abort.into()),

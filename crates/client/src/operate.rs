@@ -324,11 +324,11 @@ impl Handfast {
             .parsed(self.link.call_once(Method::POST, path, Some(body), self.link.timeout).await)
     }
 
-    async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {
+    pub(crate) async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {
         self.link.call_within(Method::POST, path, Some(body), own).await
     }
 }
 
-fn word(gid: &str, verb: &str) -> String {
+pub(crate) fn word(gid: &str, verb: &str) -> String {
     format!("/v1/transactions/{}:{verb}", escape(gid))
 }

@@ -18,6 +18,9 @@
 //! ```
 
 mod driver;
+pub(crate) mod kept;
+pub(crate) mod lease;
+pub(crate) mod leased;
 #[cfg(feature = "barrier-sqlx-mysql")]
 mod mysql;
 #[cfg(feature = "barrier-sqlx-postgres")]
@@ -32,10 +35,15 @@ mod tokio_postgres;
 use std::{
     error::Error as StdError,
     ops::{Deref, DerefMut},
+    sync::Arc,
+    time::Instant,
 };
 
-use self::driver::{Borrowed, Local, Source};
 pub use self::savepoint::Connection;
+use self::{
+    driver::{Borrowed, Local, Source},
+    kept::Kept,
+};
 use crate::{Cut, NotDone, Open, wire::Session};
 
 /// What a session branch takes its connection from: `&sqlx::PgPool`, `&sqlx::MySqlPool` or
@@ -81,8 +89,16 @@ const CONFLICTS: [&str; 3] = ["40001", "40P01", "XA102"];
 
 /// Whether the error or one of its sources is a serialization failure or a deadlock.
 pub(crate) fn is_conflict(error: &(dyn StdError + 'static)) -> bool {
-    let mut states = std::iter::successors(Some(error), |e| (*e).source()).filter_map(sql_state);
-    states.any(|state| CONFLICTS.contains(&&*state))
+    sql_states(error).any(|state| CONFLICTS.contains(&&*state))
+}
+
+/// Whether the work is at fault, by a conflict or a constraint, and not the database.
+fn is_refusal(error: &Error) -> bool {
+    is_conflict(error) || sql_states(error).any(|state| state.starts_with("23"))
+}
+
+fn sql_states(error: &(dyn StdError + 'static)) -> impl Iterator<Item = String> {
+    std::iter::successors(Some(error), |e| (*e).source()).filter_map(sql_state)
 }
 
 /// It looks at the sources of the drivers' errors, since a transparent wrapper shows only those.
@@ -115,7 +131,10 @@ fn sql_state(error: &(dyn StdError + 'static)) -> Option<String> {
 pub struct Joined<L> {
     open: Open,
     local: Borrowed<L>,
+    name: String,
     session: Session,
+    /// The statements with which the session can decide its transaction, if any.
+    decide: Vec<String>,
 }
 
 impl Open {
@@ -134,7 +153,11 @@ impl Open {
         resource: &str,
         database: D,
     ) -> Result<Joined<D::Local>, Error> {
-        self.begin_session(branch, resource, database, None).await
+        // In boxes: the compiler limits how deeply a program's futures are nested.
+        match &self.leased {
+            Some(leased) => Box::pin(self.join_leased(leased, (branch, resource), database)).await,
+            None => Box::pin(self.join_at_node(branch, resource, database, None)).await,
+        }
     }
 
     /// As [`join`](Self::join), but first sends `lock`: PostgreSQL's `LOCK TABLE`, after any
@@ -150,10 +173,10 @@ impl Open {
         database: D,
         lock: &str,
     ) -> Result<Joined<D::Local>, Error> {
-        self.begin_session(branch, resource, database, Some(lock)).await
+        Box::pin(self.join_at_node(branch, resource, database, Some(lock))).await
     }
 
-    async fn begin_session<D: Database>(
+    async fn join_at_node<D: Database>(
         &self,
         branch: &str,
         resource: &str,
@@ -173,25 +196,71 @@ impl Open {
             }
             session.begin = table_locks::begin_after(lock, &session);
         }
-        let local = database.start(&session.begin).await.inspect_err(|e| self.note_error(e))?;
-        if local.has_snapshot && lock.is_none() {
-            session.prepare.insert(0, table_locks::refuse_late_lock("true", table_locks::CURE));
-        }
-        Ok(Joined { open: self.clone(), local, session })
+        let local = start(database, &session.begin).await.inspect_err(|e| self.note_error(e))?;
+        Ok(self.joined_with(local, (branch, resource), (session, Vec::new()), lock.is_some()))
     }
+
+    fn joined_with<L>(
+        &self,
+        local: Borrowed<L>,
+        (branch, resource): (&str, &str),
+        (mut session, mut decide): (Session, Vec<String>),
+        has_lock: bool,
+    ) -> Joined<L> {
+        if local.has_snapshot && !has_lock {
+            for end in [&mut session.prepare, &mut decide].into_iter().filter(|it| !it.is_empty()) {
+                end.insert(0, table_locks::refuse_late_lock("true", table_locks::CURE));
+            }
+        }
+        if let Some(deadline_ms) = self.keeper.as_ref().and_then(|keeper| keeper.deadline_ms) {
+            self.handfast.link.transport.leases.note_session(deadline_ms, resource);
+        }
+        Joined { open: self.clone(), local, name: branch.into(), session, decide }
+    }
+}
+
+async fn start<D: Database>(database: D, sql: &[String]) -> Result<Borrowed<D::Local>, Error> {
+    let mut local = database.connect().await?;
+    D::Local::begin(&mut local, sql).await?;
+    Ok(local)
 }
 
 impl<L: Local> Joined<L> {
     /// Prepares the work, so that Handfast can commit it. Its rows stay locked until the decision.
-    /// The connection is then free for other work, but one to MariaDB is closed, and so is one to
-    /// MySQL with `xa_detach_on_prepare` off.
+    ///
+    /// The connection is then free for other work. While its pool has others, a block keeps it, to
+    /// commit on it. Otherwise one to MariaDB is closed, and one to MySQL may be.
     ///
     /// # Errors
     /// The work may not be prepared. Abort the transaction. If the error
-    /// [is retryable](Error::is_retryable), so is that abort.
+    /// [is retryable](Error::is_retryable), so is that abort. At a database with `may_decide`,
+    /// such an error can come later, as the reason of an abort.
     pub async fn prepare(self) -> Result<(), Error> {
-        L::prepare(self.local, &self.session).await.inspect_err(|e| self.open.note_error(e))?;
-        self.open.progress.lock().unprepared_sessions -= 1;
+        let Self { open, mut local, name, session, mut decide } = self;
+        let keeper = open.keeper.as_ref().filter(|_| !session.commit.is_empty());
+        let keeping = keeper.zip(local.pool.take());
+        if keeping.is_none() || !open.leased.as_ref().is_some_and(|leased| leased.may_decide()) {
+            decide.clear();
+        }
+        let _preparing = open.keeper.as_ref().map(|keeper| Arc::clone(&keeper.preparing));
+        let (is_prepared, branch) = (decide.is_empty(), name.clone());
+        if is_prepared {
+            L::prepare(&mut local, &session).await.inspect_err(|e| open.note_error(e))?;
+        }
+        if let Some((keeper, (boxed, is_exhausted))) = keeping {
+            let (connection, since) = (boxed(local), Instant::now());
+            let kept = Kept { name, session, decide, connection, is_exhausted, since };
+            if let Some(late) = keeper.keep(kept) {
+                late.leave().await;
+            }
+        } else {
+            L::leave(local, &session).await;
+        }
+        let mut progress = open.progress.lock();
+        progress.unprepared_sessions -= 1;
+        if is_prepared {
+            progress.unprepared_leased.remove(&branch);
+        }
         Ok(())
     }
 }
@@ -239,7 +308,7 @@ impl Cut {
             None => sql.clone(),
         };
         let begin: Vec<_> = at.begin.iter().map(inside).collect();
-        database.start(&begin).await.map(Reading)
+        start(database, &begin).await.map(Reading)
     }
 }
 

@@ -1,9 +1,15 @@
 //! The builder of one transaction.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{
+    error::Error as StdError,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use crate::{
-    Error, Handfast, NotDone, Open, Outcome, Ran, Value, block, retries,
+    Error, Handfast, NotDone, Open, Outcome, Ran, Value,
+    block::{self, Opening},
+    retries,
     wire::{
         AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, Scan,
         Statement, TransactionIsolation, Wait,
@@ -23,17 +29,30 @@ pub struct Transaction {
     begin: BeginTransaction,
     /// Whether the client has made the gid.
     is_made: bool,
+    is_gid_known: IsGidKnown,
     attempts: u32,
+}
+
+/// Whether the caller or a clone has the gid. If not, a block can take a leased one instead.
+struct IsGidKnown(AtomicBool);
+
+impl Clone for IsGidKnown {
+    fn clone(&self) -> Self {
+        self.0.store(true, Relaxed);
+        Self(true.into())
+    }
 }
 
 impl Transaction {
     pub(crate) fn new(handfast: Handfast, gid: String, is_made: bool) -> Self {
         let begin = BeginTransaction { gid: Some(gid), ..BeginTransaction::default() };
-        Self { handfast, begin, is_made, attempts: retries::ATTEMPTS }
+        let is_gid_known = IsGidKnown((!is_made).into());
+        Self { handfast, begin, is_made, is_gid_known, attempts: retries::ATTEMPTS }
     }
 
     /// The gid of the transaction.
     pub fn gid(&self) -> &str {
+        self.is_gid_known.0.store(true, Relaxed);
         self.begin.gid.as_deref().expect("set when it was made")
     }
 
@@ -274,7 +293,14 @@ impl Transaction {
         self,
         block: impl AsyncFnOnce(&Open) -> Result<T, E>,
     ) -> Result<Ran<T, E>, Error> {
-        let (_, opening) = block::open(&self.handfast, self.begin, self.is_made).await?;
+        let leased = match self.is_gid_known.0.into_inner() {
+            true => None,
+            false => Open::lease(&self.handfast, &self.begin).await,
+        };
+        let opening = match leased {
+            Some(open) => Opening::of(open, &self.begin),
+            None => block::open(&self.handfast, self.begin, self.is_made).await?.1,
+        };
         Ok(opening.run(block, |_, _| ()).await)
     }
 

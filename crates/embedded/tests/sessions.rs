@@ -4,6 +4,7 @@ mod bank;
 mod blocks;
 mod cuts;
 mod joins;
+mod leases;
 mod retries;
 
 use std::{future::pending, time::Duration};
@@ -104,14 +105,10 @@ async fn a_run_that_is_dropped_frees_its_rows_and_connections() {
 
 #[tokio::test]
 #[allow(deprecated, reason = "released programs use `begin`")]
-async fn savepoints_work_and_only_mariadb_loses_its_connection() {
+async fn savepoints_work_and_postgres_keeps_its_connection() {
     let Some(bank) = Bank::open("nested").await else { return };
-    let connections = async || -> (i32, u64) {
-        let ledger = query_scalar("SELECT pg_backend_pid()").fetch_one(&bank.ledger).await;
-        let shop = query_scalar("SELECT CAST(connection_id() AS unsigned)").fetch_one(&bank.shop);
-        (ledger.unwrap(), shop.await.unwrap())
-    };
-    let before = connections().await;
+    let connection = || query_scalar::<_, i32>("SELECT pg_backend_pid()").fetch_one(&bank.ledger);
+    let before = connection().await.unwrap();
     let ran = bank.transaction("t").run_with(async |tx| -> Result<(), Failure> {
         let mut ledger = tx.join("a", "ledger", &bank.ledger).await?;
         let mut shop = tx.join("b", "shop", &bank.shop).await?;
@@ -129,9 +126,7 @@ async fn savepoints_work_and_only_mariadb_loses_its_connection() {
     });
     let ran = ran.await.unwrap();
     assert!(ran.outcome.is_committed(), "{ran:?}");
-    let after = connections().await;
-    let version: String = query_scalar("SELECT version()").fetch_one(&bank.shop).await.unwrap();
-    assert_eq!((before.0 == after.0, before.1 == after.1), (true, !version.contains("MariaDB")));
+    assert_eq!(connection().await.unwrap(), before);
     bank.close_with((101, 101)).await;
 }
 

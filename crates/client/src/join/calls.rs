@@ -44,6 +44,8 @@ impl Open {
             return Err(Error::Setup(format!("the calls are nested too deeply: {bad}")));
         }
         progress.calls.count += 1;
+        drop(progress);
+        self.open_in_background();
         let mut headers = HeaderMap::new();
         headers.insert(JOIN, secret_value(header));
         for (name, value) in trace(&self.handfast.link.headers) {

@@ -3,6 +3,7 @@
 use std::{pin::Pin, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use hyper::Method;
 
 use super::{
@@ -33,7 +34,8 @@ impl Open {
         let body = json(&wire::SessionBranch::new(&name, resource));
         let addition = Unconfirmed::Addition(body.clone());
         self.progress.lock().start(&addition);
-        let call = self.add_until_known(&name, body).await;
+        self.open_at_node().await?;
+        let call = self.add_until_known(&name, body).boxed().await;
         let answer = call.last.as_ref().ok().filter(|answer| answer.status == 200);
         match answer.and_then(|answer| serde_json::from_slice(&answer.body).ok()) {
             Some(session) => {
@@ -104,6 +106,7 @@ impl Adding<'_> {
         open.progress.lock().start(&addition);
         open.handfast.link.strings.encode_branch(&mut branch)?;
         open.progress.lock().has_database |= branch.sql.is_some();
+        open.open_at_node().await?;
         let output = match *open.role {
             Role::Opener { .. } => Self::send(open, branch).await?,
             Role::Callee(_) => Self::send_with_ticket(open, branch).await?,

@@ -44,6 +44,10 @@ pub(crate) struct Progress {
     named_sessions: BTreeMap<(String, String), Option<Session>>,
     /// The sessions that a driver of this crate has joined, and not prepared.
     pub unprepared_sessions: usize,
+    /// In a leased block, the names of those that were to begin under the lease.
+    pub unprepared_leased: BTreeSet<String>,
+    /// The error of a session after its `prepare` has returned.
+    pub failure: Option<String>,
     /// Whether there is a session or an SQL branch.
     pub has_database: bool,
     /// Whether a session has failed with a serialization failure or a deadlock.
@@ -72,6 +76,11 @@ impl Progress {
     pub fn start_session(&mut self, branch: &str, resource: &str) -> Option<Session> {
         self.has_database = true;
         self.named_sessions.remove(&(branch.into(), resource.into())).flatten()
+    }
+
+    pub fn start_leased_session(&mut self, branch: &str, resource: &str) {
+        self.start_session(branch, resource);
+        self.unprepared_leased.insert(branch.into());
     }
 
     pub fn start(&mut self, work: &Unconfirmed) {

@@ -3,12 +3,13 @@
 //! The branch is a transaction of sqlx, so that sqlx makes a savepoint of a `begin` in the work.
 //! Otherwise the `commit` of that would commit the branch.
 
+use futures_util::future::BoxFuture;
 use sqlx::{Connection as _, PgConnection, PgPool, Postgres, Row as _, Transaction};
 use tokio::runtime::Handle;
 
 use super::{
     Error,
-    driver::{Borrowed, Local, Source, Statements as _},
+    driver::{Borrowed, Local, Pooled, Source, Statements as _},
     failed, read_only, table_locks,
 };
 use crate::wire::Session;
@@ -22,16 +23,15 @@ impl Source for &PgPool {
     const DIALECT: &'static str = "postgres";
     type Local = Transaction<'static, Postgres>;
 
-    async fn start(self, sql: &[String]) -> Result<Borrowed<Self::Local>, Error> {
+    async fn connect(self) -> Result<Borrowed<Self::Local>, Error> {
         // In a task: if sqlx is dropped while it waits for `BEGIN`, it does not roll back.
         let pool = self.clone();
         let begun = tokio::spawn(async move { pool.begin().await });
-        let mut tx = Borrowed::new(begun.await.map_err(failed)?.map_err(failed)?, release);
-        let begin = sqlx::raw_sql(sqlx::AssertSqlSafe(read_only::begin(IS_DIRECT, sql)));
-        let rows = sqlx::Executor::fetch_all(tx.connection_mut(), begin).await.map_err(failed)?;
-        let level = rows.last().and_then(|row| row.try_get::<&str, _>(0).ok());
-        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
-        Ok(tx)
+        Ok(Borrowed::of_pool(begun.await.map_err(failed)?.map_err(failed)?, release, self.clone()))
+    }
+
+    fn pool(&self) -> Option<Self> {
+        Some(self)
     }
 }
 
@@ -63,12 +63,57 @@ impl Local for Transaction<'_, Postgres> {
         self
     }
 
-    async fn prepare(mut tx: Borrowed<Self>, session: &Session) -> Result<(), Error> {
-        tx.connection_mut().send(&read_only::prepare(&session.prepare)).await?;
-        // The query has ended the guard, so sqlx's own rollback is all that is left to do.
-        if tx.connection().is_in_transaction() {
-            drop(tx.into_inner());
-        }
+    async fn begin(tx: &mut Borrowed<Self>, sql: &[String]) -> Result<(), Error> {
+        let begin = sqlx::raw_sql(sqlx::AssertSqlSafe(read_only::begin(IS_DIRECT, sql)));
+        let rows = sqlx::Executor::fetch_all(tx.connection_mut(), begin).await.map_err(failed)?;
+        let level = rows.last().and_then(|row| row.try_get::<&str, _>(0).ok());
+        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
         Ok(())
+    }
+
+    async fn prepare(tx: &mut Borrowed<Self>, session: &Session) -> Result<(), Error> {
+        tx.connection_mut().send(&read_only::prepare(&session.prepare)).await
+    }
+
+    async fn leave(tx: Borrowed<Self>, _: &Session) {
+        free(tx);
+    }
+}
+
+/// A query has ended the guard, so sqlx's own rollback is all that is left to do.
+fn free(tx: Borrowed<Transaction<'_, Postgres>>) {
+    if tx.connection().is_in_transaction() {
+        drop(tx.into_inner());
+    }
+}
+
+impl Pooled for Borrowed<Transaction<'static, Postgres>> {
+    fn prepare<'a>(&'a mut self, session: &'a Session) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(Local::prepare(self, session))
+    }
+
+    fn leave(self: Box<Self>, session: &Session) -> BoxFuture<'_, ()> {
+        Box::pin(Local::leave(*self, session))
+    }
+
+    fn commit(
+        mut self: Box<Self>,
+        sql: &[String],
+        is_prepared: bool,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if !is_prepared {
+                self.connection_mut().send(&read_only::prepare(sql)).await?;
+                free(*self);
+                return Ok(());
+            }
+            let mut tx = self.into_inner();
+            // sqlx refuses this, and instead rolls back the empty transaction that it still counts.
+            drop(tx.begin_with("BEGIN").await);
+            for statement in sql {
+                tx.send(statement).await?;
+            }
+            Ok(())
+        })
     }
 }

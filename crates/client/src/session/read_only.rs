@@ -6,11 +6,12 @@
 //! read-only by default, and only the branch's own is not.
 
 /// Takes the guard back. It leaves an empty transaction for the driver to roll back, because the
-/// server logs a warning if there is none.
+/// server logs a warning if there is none. It says `END`, so that a `COMMIT` at the end of a
+/// session is always the branch's.
 const UNGUARD: &str = "BEGIN; \
     SELECT set_config('default_transaction_read_only', 'off', false), \
     set_config('handfast.guard', 'off', false) \
-    WHERE current_setting('handfast.guard', true) = 'on'; COMMIT AND CHAIN";
+    WHERE current_setting('handfast.guard', true) = 'on'; END AND CHAIN";
 
 /// One query with the guard and a session's `begin`. The driver has sent its own `BEGIN`.
 /// Its last row has the isolation level.

@@ -18,16 +18,12 @@ impl<'c> Source for &'c mut Client {
     const DIALECT: &'static str = "postgres";
     type Local = Transaction<'c>;
 
-    async fn start(self, sql: &[String]) -> Result<Borrowed<Transaction<'c>>, Error> {
-        let mut tx = Borrowed::new(self.transaction().await.map_err(failed)?, release);
-        let begin = read_only::begin(IS_DIRECT, sql);
-        let messages = tx.connection_mut().simple_query(&begin).await.map_err(failed)?;
-        let level = messages.iter().rev().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => row.get(0),
-            _ => None,
-        });
-        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
-        Ok(tx)
+    async fn connect(self) -> Result<Borrowed<Transaction<'c>>, Error> {
+        Ok(Borrowed::new(self.transaction().await.map_err(failed)?, release))
+    }
+
+    fn pool(&self) -> Option<Self> {
+        None
     }
 }
 
@@ -53,10 +49,27 @@ impl Local for Transaction<'_> {
         self
     }
 
-    async fn prepare(mut tx: Borrowed<Self>, session: &Session) -> Result<(), Error> {
-        tx.connection_mut().send(&read_only::prepare(&session.prepare)).await?;
+    async fn begin(tx: &mut Borrowed<Self>, sql: &[String]) -> Result<(), Error> {
+        let begin = read_only::begin(IS_DIRECT, sql);
+        let messages = tx.connection_mut().simple_query(&begin).await.map_err(failed)?;
+        let level = messages.iter().rev().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0),
+            _ => None,
+        });
+        tx.has_snapshot = level.is_some_and(table_locks::has_one_snapshot);
+        Ok(())
+    }
+
+    async fn start_again(tx: &mut Borrowed<Self>) -> Result<(), Error> {
+        tx.connection_mut().send(&read_only::release()).await
+    }
+
+    async fn prepare(tx: &mut Borrowed<Self>, session: &Session) -> Result<(), Error> {
+        tx.connection_mut().send(&read_only::prepare(&session.prepare)).await
+    }
+
+    async fn leave(tx: Borrowed<Self>, _: &Session) {
         // The query has ended the guard, so the driver's own rollback is all that is left to do.
         drop(tx.into_inner());
-        Ok(())
     }
 }

@@ -36,6 +36,7 @@ impl Bank {
         raw_sql(ACCOUNT).execute(&ledger).await.unwrap();
         raw_sql(ACCOUNT).execute(&shop).await.unwrap();
         let settings = Settings::in_memory().resource("ledger", &ledger_url);
+        let settings = settings.set("resources.ledger.may_decide", true);
         let node = Node::open(settings.resource("shop", shop_url)).await.unwrap();
         Some(Self { hf: node.client(), node, ledger, shop, ledger_url, servers, name })
     }
