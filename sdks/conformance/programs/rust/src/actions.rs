@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::http::Method;
 use futures_util::future::LocalBoxFuture;
-use handfast_client::{Message, session, template};
+use handfast_client::{Call, Message, session, template};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Executor, raw_sql};
 use tokio::sync::Notify;
 
@@ -69,7 +69,7 @@ impl Action {
     {
         Box::pin(async move {
             let result = match self.verb.as_str() {
-                "deliver" | "call" => return self.run_alone(tx, report).await,
+                "deliver" | "call" | "step" => return self.run_alone(tx, report).await,
                 "savepoint" => {
                     let (opened, beside_done) = (Notify::new(), Notify::new());
                     let block = async |db: &mut C| -> Result<()> {
@@ -102,10 +102,11 @@ impl Action {
         })
     }
 
-    /// Runs a delivery or a call, which need no connection.
+    /// Runs a delivery, a call or a step, which need no connection.
     pub async fn run_alone(&self, tx: Tx<'_>, report: &mut Report) {
         let result = match self.verb.as_str() {
             "call" => self.call(tx, report).await,
+            "step" => self.step(tx).await,
             _ => self.deliver(tx).await,
         };
         report.raised.extend(result.err().map(|_| self.id.clone()));
@@ -124,6 +125,14 @@ impl Action {
             report.responses.push(sent.map(|response| response.into_body()).unwrap_or_default());
         }
         if is_fine { Ok(()) } else { Err("a call has failed".into()) }
+    }
+
+    async fn step(&self, tx: Tx<'_>) -> Result<()> {
+        let Tx::Opener(open) = tx else { return Err("a called service has no steps".into()) };
+        let body = json!({ "amount": 30 });
+        let step = open.step(&self.id, &self.resource, Call::post("/charges").body(body.clone()));
+        let output = step.undo(Call::post("/refunds")).await?;
+        if output == body { Ok(()) } else { Err("the step has another output".into()) }
     }
 
     async fn deliver(&self, tx: Tx<'_>) -> Result<()> {

@@ -12,7 +12,11 @@ mod isolation;
 mod service;
 mod transactions;
 
-use std::{env, time::Duration};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    env,
+    time::Duration,
+};
 
 use handfast_client::{Error, Handfast};
 use serde_json::json;
@@ -24,16 +28,27 @@ type Result<T, E = Failure> = std::result::Result<T, E>;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let hf = Handfast::builder(&env::var("HANDFAST_URL")?).token(env::var("HANDFAST_TOKEN")?);
-    let (hf, pools) = (hf.build()?, Pools::default());
+    let (mut clients, pools) = (HashMap::new(), Pools::default());
     while let Some(line) = command::read_line().await? {
-        println!("{}", run(hf.clone(), &pools, &line).await.unwrap_or_else(|error| told(&error)));
+        println!("{}", run(&mut clients, &pools, &line).await.unwrap_or_else(|error| told(&error)));
     }
     Ok(())
 }
 
-async fn run(mut hf: Handfast, pools: &Pools, line: &str) -> Result<String> {
+/// Each timeout has a client of its own, with its own leases.
+async fn run(
+    clients: &mut HashMap<Option<u64>, Handfast>,
+    pools: &Pools,
+    line: &str,
+) -> Result<String> {
     let command: Command = serde_json::from_str(line)?;
+    let mut hf = match clients.entry(command.timeout_ms) {
+        Entry::Occupied(known) => known.get().clone(),
+        Entry::Vacant(new) => {
+            let hf = Handfast::builder(&env::var("HANDFAST_URL")?);
+            new.insert(hf.token(env::var("HANDFAST_TOKEN")?).build()?).clone()
+        }
+    };
     if let Some(ms) = command.timeout_ms {
         hf = hf.with_timeout(Duration::from_millis(ms));
     }
