@@ -141,11 +141,15 @@ public final class LocalTransaction implements AutoCloseable {
     }
   }
 
-  /** These classes are a constraint, a failed transaction, a conflict, and a trigger's error. */
+  /**
+   * These are a constraint, a conflict, a trigger's error, and a transaction that was read-only,
+   * had failed, or was idle for too long. Other states of class 25 can follow a commit: MariaDB's
+   * driver has 25S03 for a lost response, and PostgreSQL's timeout 25P04 comes at any time.
+   */
   public static boolean isRefusedCommit(SQLException e) {
-    String state = e.getSQLState();
+    String state = String.valueOf(e.getSQLState());
     // 40003 is "statement completion unknown".
-    return state != null && state.matches("(23|25|40|P0)...") && !state.equals("40003");
+    return state.matches("(23|40|P0)...|25006|25P02|25P03") && !state.equals("40003");
   }
 
   /**

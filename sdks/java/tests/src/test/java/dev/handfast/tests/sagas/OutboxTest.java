@@ -60,6 +60,10 @@ class OutboxTest {
 
   /** The first commits report a broken connection, before or after the database has got them. */
   private DataSource losingCommits(int count, boolean arrives) {
+    return losingCommits(count, arrives, "08006");
+  }
+
+  private DataSource losingCommits(int count, boolean arrives, String state) {
     AtomicInteger left = new AtomicInteger(count);
     DataSource pool = database.pool();
     Interceptor source =
@@ -77,7 +81,7 @@ class OutboxTest {
                 if (arrives) {
                   real.commit();
                 }
-                throw new SQLException("the connection is broken", "08006");
+                throw new SQLException("the connection is broken", state);
               });
         };
     return proxy(DataSource.class, source);
@@ -126,6 +130,13 @@ class OutboxTest {
     NODE.advance(Duration.ofMinutes(1));
     NODE.client().await(gid, Duration.ofMinutes(1));
     assertEnded("committed");
+  }
+
+  @Test
+  void aCommitIsUnknownAlsoIfMariaDbsDriverHasConnectedAgain() {
+    Database failingOver = Database.of(losingCommits(1, true, "25S03"));
+    assertThrows(
+        UnknownOutcomeException.class, () -> failingOver.fenced(new Fence(gid, 1), db -> 1));
   }
 
   @Test
