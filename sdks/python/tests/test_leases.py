@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import os
+import subprocess
+import sys
 import uuid
 
 import psycopg
@@ -174,6 +176,24 @@ async def test_a_failed_decision_aborts_with_its_cause(pair, fault):
     assert pair.books() == ["deciding", "plain"]
 
 
+@over([("postgres", "session"), ("postgres", "async_session")])
+async def test_a_constraint_at_the_end_has_the_error_of_sqlalchemy(pair):
+    with pytest.raises(Aborted) as caught:
+        async with pair.block("plain", "deciding"):
+            await pair.deciding.run("INSERT INTO fault VALUES ('23505')")
+    assert isinstance(caught.value.__cause__, sa.exc.IntegrityError)
+
+
+@over([("postgres", "session"), ("postgres", "async_session")])
+async def test_a_connection_that_is_lost_at_the_end_has_its_rollback_hook(pair):
+    seen, db = [], pair.deciding.db
+    sa.event.listen(getattr(db, "sync_session", db), "after_rollback", lambda _: seen.append(1))
+    with pytest.raises(Aborted):
+        async with pair.block("plain", "deciding"):
+            await pair.deciding.run("INSERT INTO fault VALUES ('cut')")
+    assert seen == [1]
+
+
 @both("session", "async_session", "django")
 @pytest.mark.parametrize("is_cut", [False, True])
 async def test_hooks_follow_the_decision_of_a_database(pair, kind, is_cut):
@@ -278,3 +298,14 @@ async def test_a_forked_process_does_not_use_the_lease_of_its_parent(pair):
         finally:
             os._exit(status)
     assert await asyncio.to_thread(os.waitpid, child, 0) == (child, 0)
+
+
+def test_a_process_sends_its_last_report_before_it_ends(recorder):
+    program = f"""
+from handfast import Handfast
+from handfast._link import decision_reports
+decision_reports._EVERY = decision_reports._WITHIN = 600
+Handfast({recorder.url!r})._leases.here().reports.add("prefix", "secret", "ledger", 1000)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert [one.body["decided"] for one in recorder.requests] == [{"ledger": [1000]}]

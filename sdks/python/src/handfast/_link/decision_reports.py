@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
+import os
 import threading
 import time
 from dataclasses import dataclass, field
@@ -27,7 +29,7 @@ class Reports:
 
     def __init__(self, link: Link) -> None:
         """`link` blocks."""
-        self._link = link
+        self._link, self._pid = link, os.getpid()
         self._lock = threading.Lock()
         # By the lease's prefix. A number stays until it is sent, so that `close` misses none.
         self._unsent: dict[str, _Report] = {}
@@ -41,6 +43,7 @@ class Reports:
             had_thread, self._has_thread = self._has_thread, True
         if not had_thread:
             try:
+                atexit.register(self._send_at_exit)
                 threading.Thread(target=self._run, name="handfast-reports", daemon=True).start()
             except RuntimeError:
                 # The interpreter is ending, or has no thread left. The node reads the marks anyway.
@@ -53,11 +56,17 @@ class Reports:
         for gid_prefix, report in unsent.items():
             await _send(link, gid_prefix, report.secret, [*report.decided])
 
+    def _send_at_exit(self) -> None:
+        # A forked process inherits the hook, and perhaps a lock that is held.
+        if os.getpid() == self._pid:
+            block(self.send_last(self._link))
+
     def _run(self) -> None:
         while True:
             time.sleep(_EVERY)
             with self._lock:
                 if not (unsent := [*self._unsent.items()]):
+                    atexit.unregister(self._send_at_exit)
                     self._has_thread = False
                     return
             for gid_prefix, report in unsent:

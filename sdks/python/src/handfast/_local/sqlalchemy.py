@@ -201,11 +201,31 @@ class _SqlAlchemy:
             try:
                 pooled.dbapi_connection.run_async(methodcaller("execute", text))
             except Exception as error:
-                raise DBAPIError(text, None, error) from error
+                raise self._error_of_asyncpg(text, error) from error
             except BaseException:
                 # As SQLAlchemy does: the state of the connection is not known.
                 self._connection.invalidate()
                 raise
+
+    def _error_of_asyncpg(self, text: str, error: Exception) -> Exception:
+        """Does what SQLAlchemy does after the error of a statement that it has sent itself."""
+        assert self._connection
+        pooled: Any = self._connection.connection
+        is_lost, dialect = pooled.driver_connection.is_closed(), self._bind.dialect
+        try:
+            # The adapter has no public way to the DBAPI's classes, such as `IntegrityError`.
+            if translate := getattr(pooled.dbapi_connection, "_handle_exception", None):
+                translate(error)
+        except Exception as translated:
+            error = translated
+        if is_lost:
+            self._connection.invalidate(error)
+        base = dialect.loaded_dbapi.Error
+        if not isinstance(error, base):
+            return DBAPIError(text, None, error, connection_invalidated=is_lost)
+        return DBAPIError.instance(
+            text, None, error, base, connection_invalidated=is_lost, dialect=dialect
+        )
 
     async def flush(self) -> bool:
         self.watch.check()
