@@ -195,6 +195,19 @@ describe("the database decides", () => {
         await run(both);
         assert.deepEqual(requests(), []);
       });
+
+      test("so does the error of a deferred trigger", async () => {
+        await stage.db.rows(`CREATE TABLE never (id integer);
+          CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; END$$;
+          CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON never INITIALLY DEFERRED
+          FOR EACH ROW EXECUTE FUNCTION refuse()`);
+        const { run, requests } = await leasingClient(stage);
+        const failing = run(async (tx) => {
+          await (await tx.join("db", stage.db.pool)).query("INSERT INTO never VALUES (1)");
+        });
+        await assert.rejects(failing, (e) => e instanceof AbortedError && e.cause.code === "P0001");
+        assert.deepEqual(requests(), ["abort"]);
+      });
     }
 
     test("a process reports its last commit before it ends", async () => {

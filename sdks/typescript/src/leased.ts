@@ -24,10 +24,10 @@ interface Begun {
   template: Template;
 }
 
-/** Whether the database has certainly not committed: a conflict, or a deferred constraint. */
+/** Whether the database has certainly not committed: a conflict, a constraint or a trigger. */
 function isRefusal(error: unknown): boolean {
   const { code, severity } = (error ?? {}) as { code?: unknown; severity?: unknown };
-  return isConflict(error) || (severity !== undefined && /^23\w{3}$/.test(String(code)));
+  return isConflict(error) || (severity !== undefined && /^(22|23|P0)\w{3}$/.test(String(code)));
 }
 
 /** Once it is opened, it goes on as any open transaction. */
