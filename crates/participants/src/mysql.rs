@@ -475,28 +475,4 @@ impl Mysql {
             Ok(Err(_)) | Err(_) => None,
         }
     }
-
-    /// Ends a branch on any session.
-    async fn finish(&self, branch: &BranchId, proof: &Proof, end: End) -> Ack {
-        let run = async {
-            loop {
-                let mut session = self.sessions.finish().await.map_err(|why| why.message)?;
-                let ended = finish::finish(&mut session, &self.marker, branch, proof, end).await;
-                match &ended {
-                    // Asking again is safe; the name lock waits for what may still be running.
-                    Err(Stopped { error, .. }) if error.is_fatal() && session.reused => {
-                        self.sessions.forget_idle();
-                        continue;
-                    }
-                    Ok(Ack::Finished) if end != End::RollBack => {
-                        self.witness.set(&branch.to_string(), &session.identity);
-                    }
-                    _ => {}
-                }
-                session.give_back();
-                return Ok(ended.unwrap_or_else(|stopped| errors::not_finished(&stopped.error)));
-            }
-        };
-        within(self.finish_timeout, run).await.unwrap_or_else(|why| Ack::Unknown(why.0))
-    }
 }

@@ -489,16 +489,4 @@ impl Postgres {
         }
         self.finish(async |session: &Session| session.abort_prepared(branch, proof).await).await
     }
-
-    /// Frees the locks of a branch that ran out of time; an abort would do the same.
-    fn evict_later(&self, branch: &BranchId) {
-        let (pool, branch, limit) = (self.pool.clone(), branch.clone(), self.finish_timeout);
-        self.pool.background.spawn(timeout(limit, async move {
-            if let Ok(lease) = pool.finish().await
-                && lease.session.evict(&branch, false).await.is_ok()
-            {
-                pool.give_back(lease, None);
-            }
-        }));
-    }
 }

@@ -9,12 +9,13 @@ use handfast_core::{
 use tokio::time::sleep;
 
 use super::{
-    application, errors,
+    Mysql, application, errors,
     marker::{Look, Marker},
     proof::{Origin, doubt},
     sessions::{Session, Stopped},
     xa,
 };
+use crate::within;
 
 /// How long a session that owns the branch may take to go away by itself, in seconds. It does so
 /// at once if its process died; one that is just committing needs the time for that.
@@ -47,8 +48,34 @@ impl End {
     }
 }
 
+impl Mysql {
+    /// Ends a branch on any session.
+    pub(super) async fn finish(&self, branch: &BranchId, proof: &Proof, end: End) -> Ack {
+        let run = async {
+            loop {
+                let mut session = self.sessions.finish().await.map_err(|why| why.message)?;
+                let ended = finish(&mut session, &self.marker, branch, proof, end).await;
+                match &ended {
+                    // Asking again is safe; the name lock waits for what may still be running.
+                    Err(Stopped { error, .. }) if error.is_fatal() && session.reused => {
+                        self.sessions.forget_idle();
+                        continue;
+                    }
+                    Ok(Ack::Finished) if end != End::RollBack => {
+                        self.witness.set(&branch.to_string(), &session.identity);
+                    }
+                    _ => {}
+                }
+                session.give_back();
+                return Ok(ended.unwrap_or_else(|stopped| errors::not_finished(&stopped.error)));
+            }
+        };
+        within(self.finish_timeout, run).await.unwrap_or_else(|why| Ack::Unknown(why.0))
+    }
+}
+
 /// Ends a branch, or proves that it has ended so, or otherwise.
-pub(super) async fn finish(
+async fn finish(
     session: &mut Session,
     marker: &Marker,
     branch: &BranchId,

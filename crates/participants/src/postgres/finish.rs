@@ -14,8 +14,10 @@ use handfast_core::{
     id::BranchId,
     vote::{Ack, Proof},
 };
+use tokio::time::timeout;
 
 use super::{
+    Postgres,
     errors::Fault,
     marker::{Evidence, OF_SESSION, rows},
     session::Session,
@@ -41,6 +43,20 @@ enum Fate {
     Absent(String),
     /// Nothing can be proved; says why.
     Unprovable(String),
+}
+
+impl Postgres {
+    /// Frees the locks of a branch that ran out of time; an abort would do the same.
+    pub(super) fn evict_later(&self, branch: &BranchId) {
+        let (pool, branch, limit) = (self.pool.clone(), branch.clone(), self.finish_timeout);
+        self.pool.background.spawn(timeout(limit, async move {
+            if let Ok(lease) = pool.finish().await
+                && lease.session.evict(&branch, false).await.is_ok()
+            {
+                pool.give_back(lease, None);
+            }
+        }));
+    }
 }
 
 impl Session {
