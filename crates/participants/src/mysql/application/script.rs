@@ -1,6 +1,8 @@
 //! The statements that an application sends. They hold nothing that a driver could read as a
 //! parameter.
 
+mod mariadb;
+
 use std::fmt::Display;
 
 use crate::{
@@ -36,13 +38,15 @@ impl Script<'_> {
     pub(super) fn sql(&self) -> SessionSql {
         let (id, restore) = (self.id, self.restore());
         let connection = (!self.server.detaches).then_some("NULL");
-        let begin = self.begin(&self.left_s(), connection);
+        let begin = self.begin(connection);
         let (mut prepare, mut reset, mut commit) = (self.prepare(), Vec::new(), Vec::new());
         if self.server.detaches {
             prepare.push(format!("DO IF(@@xa_detach_on_prepare, RELEASE_LOCK('{id}'), 0)"));
             reset.push(format!("{}, {restore}", refuse_attached()));
+        } else if self.server.mariadb {
+            commit = mariadb::compound(&self.commit().join("; "));
         } else {
-            commit = self.at_once("", self.commit());
+            commit = self.commit();
         }
         let rollback = self.rollback();
         SessionSql { database: "mysql", begin, prepare, rollback, close: true, reset, commit }
@@ -50,17 +54,12 @@ impl Script<'_> {
 
     /// The statements of a leased branch, and those that decide if there is a row to `lock`.
     pub(super) fn leased_sql(&self, lock: Option<&str>) -> (SessionSql, Vec<String>) {
-        let (left_s, deadline) = (self.left_s(), format!("'{NO_GID}{DEADLINE}'"));
-        let begin = match self.server.mariadb {
-            true => self.at_once(
-                &format!("DECLARE left_s DOUBLE DEFAULT {left_s}; "),
-                self.begin("left_s", Some(&deadline)),
-            ),
-            false => self.begin(&left_s, Some(&deadline)),
-        };
-        let [prepare, commit, rollback] =
-            [self.prepare(), self.commit(), self.rollback()].map(|all| self.at_once("", all));
-        let decide = lock.map(|lock| self.at_once("", self.decide(lock)));
+        if self.server.mariadb {
+            return mariadb::leased_sql(self, lock);
+        }
+        let begin = self.begin(Some(&format!("'{NO_GID}{DEADLINE}'")));
+        let (prepare, commit, rollback) = (self.prepare(), self.commit(), self.rollback());
+        let decide = lock.map(|lock| self.decide(lock));
         let reset = [vec![refuse_attached()], self.leave()].concat();
         let reset = if self.server.detaches { reset } else { Vec::new() };
         let sql =
@@ -69,7 +68,8 @@ impl Script<'_> {
     }
 
     /// `connection` is the `gid` of the row that names the connection, if there is to be one.
-    fn begin(&self, left_s: &str, connection: Option<&str>) -> Vec<String> {
+    fn begin(&self, connection: Option<&str>) -> Vec<String> {
+        let left_s = self.left_s();
         let (id, place, expected) = (self.id, place(self.server), self.place);
         let check = refuse(&format!(
             "WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' WHEN {left_s} <= 0 THEN '{LATE}' \
@@ -100,16 +100,21 @@ impl Script<'_> {
         [vec![format!("XA END {xid}"), format!("XA ROLLBACK {xid}")], self.leave()].concat()
     }
 
-    /// The insert of a row that is there takes a shared lock on it, and needs no other right. The
-    /// commit comes last, so that no error follows it.
+    /// The commit comes last, so that no error follows it.
     fn decide(&self, lock: &str) -> Vec<String> {
-        let (id, table, xid) = (self.id, &self.marker.table, xa::xid(self.id));
-        let rows = format!(
+        let xid = xa::xid(self.id);
+        let commit = vec![format!("XA END {xid}"), format!("XA COMMIT {xid} ONE PHASE")];
+        [vec![self.share_lock(lock), self.refuse_late()], self.leave(), commit].concat()
+    }
+
+    /// The insert of a row that is there takes a shared lock on it, and needs no other right. The
+    /// same statement names the second branch's resource.
+    fn share_lock(&self, lock: &str) -> String {
+        let (id, table) = (self.id, &self.marker.table);
+        format!(
             "INSERT IGNORE INTO `{table}` (branch) VALUES ('{lock}'), \
              (IF('{SECOND}' = '', '{lock}', '{id}{WITH}{SECOND}'))"
-        );
-        let commit = vec![format!("XA END {xid}"), format!("XA COMMIT {xid} ONE PHASE")];
-        [vec![rows, self.refuse_late()], self.leave(), commit].concat()
+        )
     }
 
     /// Leaves the connection as it was found.
@@ -123,14 +128,6 @@ impl Script<'_> {
 
     fn refuse_late(&self) -> String {
         refuse(&format!("WHEN {} <= 0 THEN '{LATE}'", self.left_s()))
-    }
-
-    /// One statement for all, where the server has that: drivers send no lists by default.
-    fn at_once(&self, declarations: &str, statements: Vec<String>) -> Vec<String> {
-        match self.server.mariadb {
-            true => vec![format!("BEGIN NOT ATOMIC {declarations}{}; END", statements.join("; "))],
-            false => statements,
-        }
     }
 
     /// The table is in the connection's database, which is checked before.

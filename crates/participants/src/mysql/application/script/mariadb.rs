@@ -1,0 +1,79 @@
+//! The statements of a leased branch on MariaDB.
+//!
+//! Each list is one compound statement, because drivers send no lists by default. The server pays
+//! for each check and assignment in it as for a statement, so these are few, and `:=` saves a value
+//! where it is read. No driver takes that for a parameter.
+
+use super::{Script, place};
+use crate::{
+    SessionSql,
+    leasing::DEADLINE,
+    mysql::{marker::NO_GID, xa},
+    session::{ELSEWHERE, LATE, TAKEN},
+};
+
+/// The settings that end the work by the deadline, in seconds, and whether 0 turns each off. The
+/// first one takes the place of `wait_timeout`, as the branch has written its mark.
+const TIMEOUTS: [(&str, bool); 4] = [
+    ("idle_write_transaction_timeout", true),
+    ("max_statement_time", true),
+    ("innodb_lock_wait_timeout", false),
+    ("lock_wait_timeout", false),
+];
+
+/// The statements of a branch, and those that decide if there is a row to `lock`.
+pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql, Vec<String>) {
+    let (id, xid, left_s) = (script.id, xa::xid(script.id), script.left_s());
+    let (end, release) = (format!("XA END {xid}"), format!("RELEASE_LOCK('{id}')"));
+    let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
+    let leave = format!("DO {release}; {restore}");
+    let late = |or: &str| refuse_if(&format!("{left_s} <= 0{or}"), &format!("'{LATE}'"));
+    let sql = SessionSql {
+        database: "mysql",
+        begin: compound(&begin(script)),
+        prepare: compound(&format!("{}; {end}; XA PREPARE {xid}", late(""))),
+        commit: compound(&format!("XA COMMIT {xid}; {leave}")),
+        rollback: compound(&format!("{end}; XA ROLLBACK {xid}; {leave}")),
+        close: true,
+        reset: Vec::new(),
+    };
+    // The commit comes last, so that no error follows it.
+    let decide = lock.map(|lock| {
+        let (rows, late) = (script.share_lock(lock), late(&format!(" OR NOT {release}")));
+        compound(&format!("{rows}; {late}; {restore}; {end}; XA COMMIT {xid} ONE PHASE"))
+    });
+    (sql, decide.unwrap_or_default())
+}
+
+fn begin(script: &Script<'_>) -> String {
+    let (id, place, expected) = (script.id, place(script.server), script.place);
+    let is_refused = format!(
+        "(@handfast_why := CASE WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' \
+         WHEN (@handfast_s := CAST(CEIL({}) AS SIGNED)) <= 0 THEN '{LATE}' \
+         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL",
+        script.left_s()
+    );
+    let shorten = set_timeouts(|name, can_be_off| {
+        let saved = format!("(@handfast_{name} := @@{name})");
+        match can_be_off {
+            true => format!("IF({saved} BETWEEN 1e-6 AND @handfast_s, @@{name}, @handfast_s)"),
+            false => format!("LEAST({saved}, @handfast_s)"),
+        }
+    });
+    let (check, xid) = (refuse_if(&is_refused, "@handfast_why"), xa::xid(id));
+    let rows = script.insert(Some(&format!("'{NO_GID}{DEADLINE}'")));
+    format!("{check}; {shorten}; XA START {xid}; {rows}")
+}
+
+fn set_timeouts(value: impl Fn(&str, bool) -> String) -> String {
+    let each = TIMEOUTS.map(|(name, can_be_off)| format!("{name} = {}", value(name, can_be_off)));
+    format!("SET {}", each.join(", "))
+}
+
+fn refuse_if(condition: &str, message: &str) -> String {
+    format!("IF {condition} THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = {message}; END IF")
+}
+
+pub(super) fn compound(statements: &str) -> Vec<String> {
+    vec![format!("BEGIN NOT ATOMIC {statements}; END")]
+}
