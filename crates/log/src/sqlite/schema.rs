@@ -83,6 +83,9 @@ pub const MIGRATIONS: &[&str] = &[
     -- A call may have rules for its responses, an edit may repair conditions, and a commit may
     -- follow an abort after a restore.
 ",
+    "
+    -- The directory may have leases, whose prepared branches are no orphans.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it
