@@ -1,8 +1,8 @@
 //! The coordinator of a node: runs transactions, and recovers them.
 //!
 //! Decisions are in the partition's log, and nowhere else. The coordinator holds only the callers
-//! that wait, the calls that run, and the last known state of the resources. It has eleven parts, each
-//! of which imports only those below it: see `ARCHITECTURE.md`. The handles here have no logic.
+//! that wait, the calls that run, and the last known state of the resources. Each of its parts
+//! imports only those below it: see `ARCHITECTURE.md`. The handles here have no logic.
 
 mod api;
 mod execution;

@@ -1,7 +1,7 @@
 //! Sessions that their application commits itself, and those under
 //! [leased names](handfast_core::lease).
 //!
-//! A leased session writes the same mark and gate as [any other](crate::session). If its database
+//! A leased session writes the same mark and gate as any other. If its database
 //! decides, its commit is the decision, and one more row names the resource of the second session.
 //! So the committed rows of a name tell all about its transaction.
 
@@ -25,6 +25,10 @@ pub(crate) const SECOND: &str = "{{second}}";
 /// What the application replaces with its deadline, in ms after the lease began.
 pub(crate) const DEADLINE: &str = "{{deadline}}";
 
+/// Why a missing mark proves nothing, if its table is not the one in which its branch began.
+pub(crate) const OTHER_TABLE: &str =
+    "the marker table was made anew since it began, or the setting `marker_table` has changed";
+
 /// The longest wait for the commits that are deciding now. Later ones wait behind it.
 pub(crate) const HOLD_WAIT: Duration = Duration::from_secs(1);
 /// After this pause, the server ends the connection that holds decisions: its node may be paused.
@@ -47,6 +51,12 @@ pub trait Leasing: Send + Sync {
     /// Makes sure that a first branch cannot commit by itself from now on. Its mark then tells
     /// whether it has. A prepared branch stays so: only a decision of the node commits it.
     fn prevent_decision(&self, first: BranchId, proof: Proof) -> Asked<'_, Prevented>;
+
+    /// Why a missing mark of a branch with this proof would prove nothing here, if that is so.
+    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>>;
+
+    /// Ends the connection of a branch that is not prepared, where it may.
+    fn end_open(&self, branch: BranchId) -> Asked<'_, ()>;
 
     /// Waits for the commits that are deciding, and keeps later ones waiting.
     fn hold_decisions(&self, lock: i64) -> Asked<'_, Box<dyn HeldDecisions>>;

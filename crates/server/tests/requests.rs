@@ -115,6 +115,14 @@ impl World {
         Self::start(dir, config)
     }
 
+    /// As [`World::restart`], with other settings.
+    pub async fn restart_as(self, flags: &[(&str, &str)]) -> Self {
+        self.services().stop(Duration::ZERO).await;
+        let Self { nodes, dir, router, .. } = self;
+        drop((nodes, router));
+        Self::over(dir, flags)
+    }
+
     fn start(dir: TempDir, config: Config) -> Self {
         let services = Services::start(&config, log_failed).unwrap();
         let router = services.router(&config).into();

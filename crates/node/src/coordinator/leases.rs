@@ -7,6 +7,7 @@
 mod calls;
 mod cuts;
 mod ending;
+mod findings;
 mod lease;
 mod marks;
 mod recording;
@@ -26,6 +27,7 @@ use futures_util::future::join_all;
 use handfast_core::{
     id::RunId,
     lease::{LeaseId, LeasedName, NUMBERS, letter},
+    vote::Refusal,
 };
 use handfast_log::{Documents, LogError};
 use handfast_participants::leasing::{LeaseTerms, Templates};
@@ -44,7 +46,7 @@ use self::{
     stored::StoredLeases,
 };
 use super::{
-    model::{Rejected, view},
+    model::{Rejected, refusal, view},
     resources::{Resource, Resources},
     role::Role,
     runs::Runs,
@@ -59,6 +61,9 @@ const LEASES_MAX: usize = 4_096;
 const MADE_WITHIN: Duration = Duration::from_millis(750);
 /// Most time for any other question to a resource.
 const ASKED_WITHIN: Duration = Duration::from_secs(5);
+
+const DECIDER_MISSING: &str = "a resource that may have decided transactions is not configured, so \
+                               they may be missing, or keep their locks; start once with its name";
 
 /// The leases that have not ended.
 pub(crate) struct Leases {
@@ -117,6 +122,10 @@ impl Leases {
         };
         for lease in found.into_iter().map(Lease::new) {
             if !runs.loss().is_before(RunId { epoch: lease.id.epoch, number: 0 }) {
+                if let Some(resource) = leases.missing_decider(&lease) {
+                    let gids = &lease.gid_prefix;
+                    tracing::warn!(resource, gids, "{DECIDER_MISSING}");
+                }
                 leases.insert(Arc::new(lease));
             }
         }
@@ -235,6 +244,17 @@ impl Leases {
         Some((Arc::clone(self.table.lock().by_prefix.get(prefix)?), number))
     }
 
+    /// The name of a resource that may have decided under a lease, and is not configured.
+    fn missing_decider<'a>(&self, lease: &'a Lease) -> Option<&'a str> {
+        let deciders = lease.resources.iter().filter(|one| one.decides);
+        deciders.map(|one| &*one.name).find(|name| !self.resources.contains_key(*name))
+    }
+
+    /// The resources that can have leases.
+    fn databases(&self) -> Vec<Arc<Resource>> {
+        self.resources.values().filter(|it| it.participant.leasing().is_some()).cloned().collect()
+    }
+
     fn all(&self) -> Vec<Arc<Lease>> {
         self.table.lock().by_id.values().cloned().collect()
     }
@@ -286,6 +306,11 @@ impl Leases {
 }
 
 type Question<'a, T, E> = handfast_participants::Pending<'a, Result<T, E>>;
+
+/// Why a leased run is aborted at its deadline.
+pub(crate) fn too_late() -> Refusal {
+    refusal("deadline", "its deadline has passed")
+}
 
 fn no_lease(detail: String) -> Problem {
     Problem::new(&codes::NO_SESSION_LEASE, detail)

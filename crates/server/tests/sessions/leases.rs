@@ -91,7 +91,8 @@ impl<'a> Block<'a> {
     fn leased(&self) -> Json {
         let session = |(index, at)| json!({ "name": format!("s{index}"), "resource": format!("d{at}"), "kind": "session" });
         let sessions: Vec<_> = self.joined.iter().enumerate().map(session).collect();
-        json!({ "secret": self.lease.secret, "deadline": self.lease.deadline_ms, "sessions": sessions })
+        let SessionLease { secret, deadline_ms, .. } = self.lease;
+        json!({ "secret": secret, "deadline": deadline_ms, "sessions": sessions })
     }
 
     async fn tell(&self, site: &Site, verb: &str, body: Json) -> Answer {
@@ -108,6 +109,16 @@ impl<'a> Block<'a> {
         leased["is_decide_sent"] = true.into();
         self.tell(site, "commit", json!({ "leased": leased, "ack": "applied" })).await
     }
+}
+
+/// The request that reads the first row of both databases at one moment.
+fn snapshot(site: &Site) -> Json {
+    let read = |at: usize| {
+        let text = format!("SELECT n FROM {} WHERE id = 1", site.databases[at].table);
+        json!({ "name": format!("r{at}"), "resource": format!("d{at}"),
+            "sql": [[text, [], { "returns": true }]] })
+    };
+    json!({ "isolation": "snapshot", "timeout_ms": 60_000, "branches": [read(0), read(1)] })
 }
 
 /// Waits for the node to find a transaction by itself: a request about its gid would make it look.
@@ -239,11 +250,7 @@ async fn a_snapshot_has_a_transaction_that_a_database_has_decided_in_both() {
             }
             is_done.store(true, std::sync::atomic::Ordering::Relaxed);
         };
-        let read = |at: usize| {
-            let text = format!("SELECT n FROM {} WHERE id = 1", site.databases[at].table);
-            json!({ "name": format!("r{at}"), "resource": format!("d{at}"), "sql": [[text, [], { "returns": true }]] })
-        };
-        let body = json!({ "isolation": "snapshot", "timeout_ms": 60_000, "branches": [read(0), read(1)] });
+        let body = snapshot(&site);
         let read = async {
             while !is_done.load(std::sync::atomic::Ordering::Relaxed) {
                 let seen = site.world.post("/v1/transactions", &body).await.body;

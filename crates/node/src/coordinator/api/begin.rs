@@ -50,10 +50,7 @@ impl Api {
         trace: &Trace,
     ) -> Result<wire::Transaction, Rejected> {
         let (execution, began) = (&self.execution, self.telemetry.spans().now());
-        self.check_takes(&begin)?;
-        if !begin.is_new && may_be_leased(&begin.gid) {
-            Box::pin(self.refuse_leased(&begin.gid)).await?;
-        }
+        self.check_takes(&begin).await?;
         let gid: Arc<str> = begin.gid.as_str().into();
         self.resources.check_known(&begin.branches)?;
         let agreed = execution.protocols().agree(begin.decide, &begin.branches, &self.resources);
@@ -196,12 +193,15 @@ impl Api {
     }
 
     /// Refuses a transaction that must not get a machine.
-    fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
+    async fn check_takes(&self, begin: &Begin) -> Result<(), Rejected> {
         if self.role.is_stopping() || !self.role.takes_new(&begin.gid) {
             return Err(Rejected::Stopping);
         }
         if begin.isolation == Some(wire::TransactionIsolation::Snapshot) {
             return Err(Rejected::WrongState("a snapshot is read by `Transactions::begin`".into()));
+        }
+        if !begin.is_new && may_be_leased(&begin.gid) {
+            Box::pin(self.refuse_leased(&begin.gid)).await?;
         }
         Ok(())
     }

@@ -16,12 +16,13 @@ use super::{Api, scoped::Scoped};
 use crate::{
     coordinator::{
         leases::{
-            AskLease, CheckLeased, CheckedWork, DEADLINES_MS, LeasedRun, WantedLease, may_be_leased,
+            AskLease, CheckLeased, CheckedWork, DEADLINES_MS, LeasedRun, WantedLease,
+            may_be_leased, too_late,
         },
         model::{
             Begin, Rejected,
             checks::{Trace, ticket_of},
-            reason_and_caller, refusal, view,
+            reason_and_caller, view,
         },
         runs::{ResponseDetail, TransactionAnswer},
     },
@@ -34,6 +35,9 @@ const DEADLINE_MS: u64 = 60_000;
 const UUID_BYTES: usize = 36;
 /// Time between two looks at a commit that waits for a cut, or for its mark.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// So long after its begin, a block's own word is its vote. A later commit asks the databases: a
+/// failover, which takes longer than this, may have lost what was prepared.
+const VOTE_LASTS_MS: u64 = 250;
 /// Most looks for a mark or a record that is about to come.
 const LOOKS_MAX: usize = 50;
 
@@ -112,14 +116,15 @@ impl Scoped<'_> {
             ..wire::BeginTransaction::default()
         };
         self.check_work(gid, &leased).await?;
+        self.check_names(&leased)?;
         let (api, now_ms) = (self.api, self.api.runs.now_ms());
         let mut begin = self.rules.begin(request, trace, now_ms)?;
         let checked = api.leases.check(CheckLeased { gid: gid.into(), work: leased.clone() });
         let CheckedWork::Undecided { run, left_ms, .. } = checked.await? else {
-            let ended = api.execution.known_view(gid).await;
+            let ended = self.view_in_scope(gid).await;
             let ended = ended.filter(|it| it.outcome == wire::Outcome::Aborted);
             let no_lease = || Problem::new(&codes::NO_SESSION_LEASE, "the gid's lease has ended");
-            return ended.ok_or_else(no_lease);
+            return self.scope.hidden(ended.ok_or_else(no_lease));
         };
         // The order of the sessions is in their ids.
         let place = |name: &str| leased.sessions.iter().position(|it| it.name == name);
@@ -137,18 +142,28 @@ impl Scoped<'_> {
     pub(super) async fn end_leased(
         self,
         gid: &str,
-        (work, own_commits): (wire::LeasedWork, &[String]),
+        (mut work, own_commits): (wire::LeasedWork, &[String]),
         abort: Option<Refusal>,
     ) -> Result<wire::Transaction, Problem> {
         self.check_work(gid, &work).await?;
+        if let Err(wrong) = self.check_names(&work) {
+            if abort.is_none() && !work.is_decide_sent {
+                return Err(wrong);
+            }
+            // The abort that follows this refusal must free the rows.
+            (0..).zip(&mut work.sessions).for_each(|(at, it)| it.name = format!("session-{at}"));
+        }
         let api = self.api;
         let checked = api.leases.check(CheckLeased { gid: gid.into(), work: work.clone() }).await?;
-        let CheckedWork::Undecided { run, proofs, left_ms } = checked else {
-            return Ok(api.execution.known_view(gid).await.unwrap_or_else(|| view::unknown(gid)));
+        let CheckedWork::Undecided { run, proofs, left_ms, ran_ms, abort: begun } = checked else {
+            return Ok(self.view_in_scope(gid).await.unwrap_or_else(|| view::unknown(gid)));
         };
         self.note_own_commits(gid, own_commits)?;
-        let late = || (left_ms == 0).then(|| refusal("deadline", "its deadline has passed"));
-        let abort = late().or(abort).map(|refusal| Reason { branch: None, refusal });
+        let late = || (left_ms == 0).then(too_late);
+        let abort = match begun.or_else(late).or(abort) {
+            None if ran_ms > VOTE_LASTS_MS => api.leases.missing_vote(run, &work.sessions).await,
+            abort => abort.map(|refusal| Reason { branch: None, refusal }),
+        };
         let session = |(session, proof): (&wire::SessionBranch, Proof)| {
             (session.name.clone(), session.resource.clone(), proof)
         };
@@ -164,6 +179,12 @@ impl Scoped<'_> {
         let ended = api.view_of_answer(gid, told).await?;
         api.roll_back_unrecorded(&ended, run, &work);
         Ok(ended)
+    }
+
+    /// Once a lease has ended, no secret shows that a gid is its caller's.
+    async fn view_in_scope(self, gid: &str) -> Option<wire::Transaction> {
+        self.content_in_scope(gid).await.ok()?;
+        self.api.execution.known_view(gid).await
     }
 
     /// Waits for the `:open` of a leased gid. A service can get the ticket before the node has it.
@@ -182,11 +203,7 @@ impl Scoped<'_> {
 
     /// Notes which sessions the caller of a `:commit` commits itself.
     pub(super) fn note_own_commits(self, gid: &str, names: &[String]) -> Result<(), Problem> {
-        let (count, most) = (names.len(), self.rules.limits.branches_max);
-        if count > most {
-            let detail = format!("`own_commits` has {count} names; the limit is {most}");
-            return Err(Problem::new(&codes::TOO_MANY_BRANCHES, detail));
-        }
+        check_count("own_commits", names.len(), self.rules.limits.branches_max)?;
         names.iter().try_for_each(|name| self.rules.check_name("a name in `own_commits`", name))?;
         match names {
             [] => self.api.resources.own_commits().take_back(gid),
@@ -201,13 +218,14 @@ impl Scoped<'_> {
         if !may_be_leased(gid) {
             return Err(wrong_shape(format!("`leased`: {gid:?} is not a leased gid")));
         }
-        let (count, most) = (work.sessions.len(), SESSIONS_MAX.min(self.rules.limits.branches_max));
-        if count > most {
-            let detail = format!("`leased.sessions` has {count} entries; the limit is {most}");
-            return Err(Problem::new(&codes::TOO_MANY_BRANCHES, detail));
-        }
-        for (at, wire::SessionBranch { name, resource, .. }) in work.sessions.iter().enumerate() {
-            self.scope.check_resource("resource", resource)?;
+        check_count("leased.sessions", work.sessions.len(), SESSIONS_MAX)?;
+        work.sessions.iter().try_for_each(|it| self.scope.check_resource("resource", &it.resource))
+    }
+
+    /// What the node would have checked when the sessions were added.
+    fn check_names(self, work: &wire::LeasedWork) -> Result<(), Problem> {
+        check_count("leased.sessions", work.sessions.len(), self.rules.limits.branches_max)?;
+        for (at, wire::SessionBranch { name, .. }) in work.sessions.iter().enumerate() {
             self.rules.check_name("a branch name", name)?;
             if work.sessions[..at].iter().any(|other| other.name == *name) {
                 return Err(wrong_shape(format!("`leased.sessions` has {name:?} twice")));
@@ -350,6 +368,14 @@ pub(super) fn caller_abort(reason: &str, by: &str, is_retryable: bool) -> Refusa
     let cause = if is_retryable { Cause::Passing } else { Cause::Business };
     let message = reason_and_caller(reason, by);
     Refusal { code: "caller_abort".into(), message, cause }
+}
+
+fn check_count(field: &str, count: usize, most: usize) -> Result<(), Problem> {
+    if count <= most {
+        return Ok(());
+    }
+    let detail = format!("`{field}` has {count} entries; the limit is {most}");
+    Err(Problem::new(&codes::TOO_MANY_BRANCHES, detail))
 }
 
 fn wrong_shape(detail: String) -> Problem {

@@ -106,6 +106,8 @@ impl<P: Into<Problem>> From<P> for CutError {
 enum AttemptError {
     /// The part with this index was too slow, or has a commit in doubt. Another try may succeed.
     Late(usize),
+    /// Databases may have decided what is not recorded; says why. Another try may succeed.
+    Undecided(String),
     Failed(CutError),
 }
 
@@ -182,6 +184,14 @@ impl Isolation {
                 }
                 Err(AttemptError::Failed(failed)) => return Err(failed),
                 Err(AttemptError::Late(at)) => &parts[at],
+                Err(AttemptError::Undecided(why)) => {
+                    let again = Instant::now() + since.elapsed().max(MARGIN);
+                    if again + HOLD_MAX >= deadline {
+                        return Err(no_snapshot(why).into());
+                    }
+                    sleep_until(again).await;
+                    continue;
+                }
             };
             // Writers get as much time as they have lost.
             let again = Instant::now() + since.elapsed();
@@ -298,7 +308,10 @@ impl Isolation {
                 let detail = format!("a database that may have decided does not answer: {why}");
                 Err(AttemptError::Failed(no_snapshot(detail).into()))
             }
-            _ => Err(AttemptError::Late(0)),
+            Ok(Err(why)) => Err(AttemptError::Undecided(why)),
+            Err(_) => Err(AttemptError::Undecided(
+                "a database with `may_decide` has not finished its commits in time".into(),
+            )),
         }
     }
 

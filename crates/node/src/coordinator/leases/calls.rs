@@ -1,8 +1,10 @@
 //! What requests about a leased gid need from its lease. A share asks the owner.
 
+use futures_util::future::join_all;
 use handfast_core::{
     id::RunId,
     lease::NUMBERS,
+    transaction::Reason,
     vote::{Cause, Proof, Refusal},
 };
 use handfast_wire as wire;
@@ -11,11 +13,16 @@ use serde::{Deserialize, Serialize};
 use super::{
     Leases,
     lease::{self, Lease},
+    too_late,
 };
 use crate::{
+    coordinator::model::refusal,
     platform::cluster::node_calls::Call,
     problem::{Problem, codes},
 };
+
+/// A database's clock for a lease starts up to so much before the node's.
+const CLOCKS_DIFFER_MS: u64 = 50;
 
 /// Checks the work that an application has done under a leased gid.
 #[derive(Clone, Serialize, Deserialize)]
@@ -33,6 +40,10 @@ pub(crate) enum CheckedWork {
         proofs: Vec<Proof>,
         /// The time until its deadline; 0 if that has passed.
         left_ms: u64,
+        /// The time since it began, at most.
+        ran_ms: u64,
+        /// Why the node has begun to abort it.
+        abort: Option<Refusal>,
     },
     /// Only its records can tell: a database was asked for its decision, or the lease has ended.
     SeeRecords,
@@ -70,15 +81,18 @@ impl Leases {
         let places = work.sessions.iter().map(|it| place_in(&lease, &it.resource));
         let places = places.collect::<Result<Vec<u8>, _>>()?;
         let name = lease.name(number, places.first().copied());
+        let age_ms = lease.age_ms(self.role.time_of_day_ms());
         if work.is_decide_sent {
             let message = "its first session did not commit".into();
-            let why = Refusal { code: "caller_abort".into(), message, cause: Cause::Business };
+            let why = match age_ms + CLOCKS_DIFFER_MS >= work.deadline {
+                true => too_late(),
+                false => Refusal { code: "caller_abort".into(), message, cause: Cause::Business },
+            };
             if let Err(why) = self.end_name(&lease, (number, name.first), why).await {
                 tracing::debug!(gid, why, "its database has not told its decision");
             }
             return Ok(CheckedWork::SeeRecords);
         }
-        let age_ms = lease.age_ms(self.role.time_of_day_ms());
         // The search that ends a lease finds the branches of every request from before its close.
         let left_ms = match lease.is_closed() {
             true => 0,
@@ -86,7 +100,13 @@ impl Leases {
         };
         lease.heard(number);
         let proofs = places.iter().filter_map(|it| Some(lease.resource(Some(*it))?.proof.clone()));
-        Ok(CheckedWork::Undecided { run: name.run(), proofs: proofs.collect(), left_ms })
+        Ok(CheckedWork::Undecided {
+            run: name.run(),
+            proofs: proofs.collect(),
+            left_ms,
+            ran_ms: age_ms.saturating_sub(work.deadline.saturating_sub(lease.deadline_ms)),
+            abort: lease.aborting.lock().get(&number).cloned(),
+        })
     }
 
     /// Returns the resources of the gid's lease, if it has one.
@@ -101,10 +121,38 @@ impl Leases {
         let Some((lease, number)) = self.of_gid(&gid) else { return Ok(None) };
         // Without an answer of its databases, the outcome stays unknown.
         match abort {
-            Some(why) => drop(self.end_name(&lease, (number, None), why).await),
+            Some(why) => {
+                if let Err(why) = self.end_name(&lease, (number, None), why).await {
+                    tracing::warn!(gid, why, "it could not be aborted, and may still commit");
+                }
+            }
             None => drop(self.read_marks(std::slice::from_ref(&lease), Some(number)).await),
         }
         Ok(Some(lease.resources.iter().map(|one| one.name.clone()).collect()))
+    }
+
+    /// Why a session of a run is not known to be prepared, if there is one.
+    pub(crate) async fn missing_vote(
+        &self,
+        run: RunId,
+        sessions: &[wire::SessionBranch],
+    ) -> Option<Reason> {
+        let asked = sessions
+            .iter()
+            .map(|session| self.ask(&session.resource, |it| Some(it.participant.all_prepared())));
+        let mut answers = (0..).zip(sessions).zip(join_all(Vec::from_iter(asked)).await);
+        answers.find_map(|((index, session), prepared)| {
+            let refusal = match prepared {
+                Ok(all) if all.contains(&self.runs.branch_id(run, index)) => return None,
+                Ok(_) => Refusal {
+                    code: codes::NOT_PREPARED.name.into(),
+                    message: "nothing is prepared under the branch's id".into(),
+                    cause: Cause::Request,
+                },
+                Err(why) => refusal("resource_down", &why),
+            };
+            Some(Reason { branch: Some(session.name.clone()), refusal })
+        })
     }
 
     /// Notes which commits an application has seen. The next read of marks compares them.

@@ -49,6 +49,14 @@ impl Leases {
         }
         for decider in &deciders {
             self.read_marks_at(decider, &leases, None).await?;
+            // If the marks of its oldest lease can be trusted, so can the others.
+            let all = leases.iter().flat_map(|lease| &lease.resources);
+            let oldest = all.filter(|one| one.decides).find(|one| one.name == *decider);
+            let proof = oldest.map(|one| one.proof.clone()).unwrap_or_default();
+            let doubt = self.ask(decider, |it| Some(it.participant.leasing()?.doubt_marks(proof)));
+            if let Some(why) = doubt.await? {
+                return Err(format!("resource `{decider}` may have decided a transaction: {why}"));
+            }
         }
         Ok(DecisionsHeld { _no_new_leases, held })
     }

@@ -17,17 +17,14 @@ use handfast_core::{
     transaction::{Decision, Reason},
     vote::{Ack, Proof, Refusal},
 };
-use handfast_participants::{
-    Finding, Level,
-    leasing::{Names, OpenBranch, OpenBranches, Prevented},
-};
+use handfast_participants::leasing::{Names, OpenBranch, OpenBranches, Prevented};
 
 use super::{
     LeasedRun, Leases,
     lease::{Lease, LeasedResource},
     recording::Recorded,
+    too_late,
 };
-use crate::coordinator::model::refusal;
 
 /// Time between two searches for late branches.
 const SEARCH_EVERY: Duration = Duration::from_millis(500);
@@ -63,7 +60,7 @@ impl Leases {
         for some in Vec::from_iter(late).chunks(AT_ONCE) {
             let mut ends = Vec::new();
             for run in some {
-                ends.push(self.end_run(*run, refusal("deadline", "its deadline has passed")));
+                ends.push(self.end_run(*run, too_late()));
             }
             let failed = some.iter().zip(join_all(ends).await).filter(|(_, end)| end.is_err());
             unended.extend(failed.filter_map(|(run, _)| Some(LeasedName::of(*run)?.lease)));
@@ -114,6 +111,9 @@ impl Leases {
 
     /// Whether a closed lease without late branches has nothing left to record.
     async fn is_over(&self, lease: &Arc<Lease>, found: &BTreeMap<String, Unfinished>) -> bool {
+        if self.missing_decider(lease).is_some() && self.may_have_prepared(lease).await {
+            return false;
+        }
         for resource in lease.resources.iter().filter(|it| self.resources.contains_key(&it.name)) {
             let leases = std::slice::from_ref(lease);
             if !is_past(lease, resource, found)
@@ -123,6 +123,22 @@ impl Leases {
             }
         }
         true
+    }
+
+    /// Whether a branch of a lease may be prepared, also at a resource that has another name now, or
+    /// that is left out of the settings for a while.
+    async fn may_have_prepared(&self, lease: &Lease) -> bool {
+        if Duration::from_millis(lease.age_ms(self.role.time_of_day_ms())) < self.retention {
+            return true;
+        }
+        let is_its = |id: &BranchId| LeasedName::of(id.run).is_some_and(|it| it.lease == lease.id);
+        for resource in self.databases() {
+            let prepared = self.ask(&resource.name, |it| Some(it.participant.all_prepared())).await;
+            if prepared.ok().is_none_or(|all| all.iter().any(is_its)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// By resource. One that does not answer is left out.
@@ -178,6 +194,7 @@ impl Leases {
         (number, first): (u16, Option<u8>),
         why: Refusal,
     ) -> Result<(), String> {
+        let why = lease.aborting.lock().entry(number).or_insert(why).clone();
         let before = self.branches_of(lease, number).await;
         let seen = before.keys().find_map(|id| LeasedName::of(id.run)?.first);
         let (name, leases) = (lease.name(number, first.or(seen)), std::slice::from_ref(lease));
@@ -218,6 +235,7 @@ impl Leases {
         };
         let (_, recorded) = self.record(vec![run]).await.pop().ok_or("it is not recorded yet")?;
         lease.heard(number);
+        lease.aborting.lock().remove(&number);
         if recorded == Recorded::Aborted {
             // Its record may lack some.
             branches.into_iter().for_each(|(id, resource)| self.roll_back(&resource, id));
@@ -231,11 +249,11 @@ impl Leases {
         let is_its = |id: &BranchId| {
             LeasedName::of(id.run).is_some_and(|it| (it.lease, it.number) == (lease.id, number))
         };
-        let all = found.into_iter().flat_map(|(resource, Unfinished { open, prepared })| {
-            let ids = open.all.into_iter().map(|it| it.id).chain(prepared);
-            ids.map(move |id| (id, resource.clone()))
-        });
-        all.filter(|(id, _)| is_its(id)).collect()
+        let prepared = found.iter().flat_map(|(at, it)| it.prepared.iter().map(move |id| (id, at)));
+        let open = found.iter().flat_map(|(at, it)| it.open.all.iter().map(move |it| (&it.id, at)));
+        // The open ones come last, and win: MariaDB lists prepared ones for its whole server.
+        let all = prepared.chain(open).filter(|(id, _)| is_its(id));
+        all.map(|(id, resource)| (id.clone(), resource.clone())).collect()
     }
 
     async fn is_recorded(&self, lease: &Lease, number: u16) -> Result<bool, String> {
@@ -266,9 +284,13 @@ impl Leases {
             break;
         }
         if let Some((branch, resource)) = branches.iter().find(|(other, _)| other.index > 0) {
-            let stuck = (branch.clone(), resource.clone(), why.clone());
+            // Nothing is decided before the second has prepared, so until then its rows can be
+            // freed. That ends a deadlock. If it fails, the next try does it.
+            let open = branch.clone();
+            let _ = self.ask(resource, |it| Some(it.participant.leasing()?.end_open(open))).await;
+            let stuck = (branch.clone(), why.clone());
             if lease.stuck.lock().replace(stuck).is_none() {
-                tracing::warn!(%branch, resource, why, "it is not known whether {id} has committed");
+                tracing::warn!(%branch, resource, why, "its decision, at {id}, is not known");
             }
         }
         Err(why)
@@ -284,33 +306,11 @@ impl Leases {
         });
     }
 
-    /// The warning about a prepared branch whose decision no database can tell.
-    pub(crate) async fn finding(&self, resource: &str) -> Option<Finding> {
-        let prepared = self.ask(resource, |it| Some(it.participant.all_prepared()));
-        let stuck = self.all().into_iter().filter_map(|lease| lease.stuck.lock().clone());
-        let mut stuck: Vec<_> = stuck.filter(|(_, at, _)| at == resource).collect();
-        if !stuck.is_empty() {
-            let prepared = prepared.await.ok()?;
-            stuck.retain(|(branch, ..)| prepared.contains(branch));
-        }
-        let (branch, _, why) = stuck.pop()?;
-        let first = BranchId { index: 0, ..branch.clone() };
-        Some(Finding {
-            level: Level::Warning,
-            code: "decision_unknown",
-            message: format!("{branch} keeps its locks, because its decision is not known: {why}"),
-            cure: format!(
-                "bring back the database that decides. If it is gone for good, commit the branch \
-                 by hand if the data that replace it have the mark {first}, and else roll it back"
-            ),
-        })
-    }
-
     /// Keeps the first database of a run from deciding, after its lease was lost with the log.
     pub(crate) async fn bar_lost(&self, run: RunId) -> Vec<String> {
         let (first, mut silent) = (self.runs.branch_id(run, 0), Vec::new());
-        let deciders = self.resources.values().filter(|it| it.may_decide && run.is_leased());
-        for resource in Vec::from_iter(deciders.cloned()) {
+        // The settings of its time may have let any of them decide.
+        for resource in if run.is_leased() { self.databases() } else { Vec::new() } {
             let prepared = self.ask(&resource.name, |it| Some(it.participant.all_prepared())).await;
             if prepared.is_ok_and(|all| all.contains(&first)) {
                 continue;

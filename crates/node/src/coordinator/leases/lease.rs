@@ -9,7 +9,7 @@ use std::{
 use handfast_core::{
     id::BranchId,
     lease::{LeaseId, LeasedName, NUMBERS},
-    vote::Proof,
+    vote::{Proof, Refusal},
 };
 use handfast_participants::leasing::Names;
 use parking_lot::Mutex;
@@ -60,12 +60,15 @@ pub(super) struct Lease {
     unheard: Mutex<BTreeMap<u16, u16>>,
     /// Those of them that the application has reported as committed, each with its first resource.
     pub(super) reported: Mutex<BTreeMap<u16, u8>>,
+    /// Why the node is aborting names. Their applications may see the ended connection, and send an
+    /// abort of their own, before that is recorded.
+    pub(super) aborting: Mutex<BTreeMap<u16, Refusal>>,
     /// It takes no more requests.
     is_closed: AtomicBool,
     /// Once it is closed: the resources at which all that is left of it has a record.
     pub(super) cleared: Mutex<Vec<String>>,
-    /// A prepared branch about which nothing can be proved, with its resource and the cause.
-    pub(super) stuck: Mutex<Option<(BranchId, String, String)>>,
+    /// A prepared branch about which nothing can be proved, with the cause.
+    pub(super) stuck: Mutex<Option<(BranchId, String)>>,
 }
 
 impl Deref for Lease {
@@ -78,9 +81,9 @@ impl Deref for Lease {
 
 impl Lease {
     pub(super) fn new(stored: StoredLease) -> Self {
-        let (reported, is_closed, cleared, stuck) = Default::default();
+        let (reported, aborting, is_closed, cleared, stuck) = Default::default();
         let unheard = Mutex::new([NUMBERS.into_inner()].into());
-        Self { stored, unheard, reported, is_closed, cleared, stuck }
+        Self { stored, unheard, reported, aborting, is_closed, cleared, stuck }
     }
 
     /// A quarter of the deadline at most. A prepared branch does not show its own deadline, so it

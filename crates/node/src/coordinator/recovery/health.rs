@@ -98,7 +98,7 @@ pub(super) async fn check(recovery: &Recovery, resource: &Resource) -> Vec<Findi
         let mut findings = resource.participant.check().await;
         findings.extend(recovery.other_clusters.finding(recovery, resource).await);
         findings.extend(recovery.strays.finding(&resource.name));
-        findings.extend(recovery.isolation.leases().finding(&resource.name).await);
+        findings.extend(recovery.isolation.leases().findings(resource).await);
         findings.extend(shares::findings(recovery, resource).await);
         findings.extend(lost::finding(recovery, resource).await);
         findings.extend(

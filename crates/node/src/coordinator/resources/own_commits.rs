@@ -27,12 +27,15 @@ const NOTE_LASTS: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
 pub(crate) struct OwnCommits {
-    /// By gid: the names of the sessions, and since when they are noted.
-    expected: Mutex<HashMap<Arc<str>, (Vec<String>, Instant)>>,
+    /// By gid.
+    expected: Mutex<HashMap<Arc<str>, ExpectedSessions>>,
     /// By resource. One that is here has a task that asks it.
     awaited: Mutex<HashMap<String, Vec<AwaitedMark>>>,
     hurry: Notify,
 }
+
+/// Their names, and since when they are noted.
+type ExpectedSessions = (Vec<String>, Instant);
 
 struct AwaitedMark {
     gid: Arc<str>,

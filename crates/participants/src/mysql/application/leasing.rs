@@ -3,7 +3,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use handfast_core::{
-    id::BranchId,
+    id::{BranchId, RunId},
     vote::{Proof, Refusal},
 };
 
@@ -14,8 +14,8 @@ use super::{
 use crate::{
     Asked, Pending, Prepared,
     leasing::{
-        DEADLINE, HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OpenBranch,
-        OpenBranches, Prevented, Row, Templates, not_leased,
+        DEADLINE, HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OTHER_TABLE,
+        OpenBranch, OpenBranches, Prevented, Row, Templates, not_leased,
     },
     mysql::{
         Mysql, errors,
@@ -64,6 +64,19 @@ impl Leasing for Mysql {
 
     fn prevent_decision(&self, first: BranchId, proof: Proof) -> Asked<'_, Prevented> {
         Box::pin(self.ask(async move |it: &mut Session| self.prevent(it, &first, &proof).await))
+    }
+
+    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>> {
+        Box::pin(self.ask(async move |it: &mut Session| self.doubt_in(it, &proof).await))
+    }
+
+    fn end_open(&self, branch: BranchId) -> Asked<'_, ()> {
+        Box::pin(self.ask(async move |session: &mut Session| {
+            match is_prepared(session, &branch).await? {
+                true => Ok(()),
+                false => end_connection(session, &branch).await,
+            }
+        }))
     }
 
     fn hold_decisions(&self, lock: i64) -> Asked<'_, Box<dyn HeldDecisions>> {
@@ -201,25 +214,31 @@ impl Mysql {
         if is_prepared(session, first).await? {
             return Ok(Prevented::Yes);
         }
-        let table = self.marker.present(session, [first].into_iter()).await?;
-        if let Some(why) = self.doubt(session, proof, table.map(|(_, times)| times)) {
+        if let Some(why) = self.doubt_in(session, proof).await? {
             return Ok(Prevented::Unprovable(why));
         }
         if !session.takes_writes().await? {
             return Ok(Prevented::NotYet);
         }
-        if let Some(owner) = xa::owner(session, first).await?
-            && let Err(stopped) = xa::kill(session, owner).await
-            && errors::number(&stopped.error) != KILL_DENIED
-        {
-            return Err(stopped);
-        }
+        end_connection(session, first).await?;
         match insert_gate(session, &self.marker, first).await {
             Err(stopped) if errors::number(&stopped.error) == errors::LOCK_TIMEOUT => {
                 Ok(Prevented::NotYet)
             }
             inserted => inserted.map(|()| Prevented::Yes),
         }
+    }
+
+    async fn doubt_in(
+        &self,
+        session: &mut Session,
+        proof: &Proof,
+    ) -> Result<Option<String>, Stopped> {
+        // The look for any mark tells the times of the table.
+        let run = RunId { epoch: 0, number: 0 };
+        let any = BranchId { cluster: self.marker.cluster.clone(), run, index: 0 };
+        let table = self.marker.present(session, [&any].into_iter()).await?;
+        Ok(self.doubt(session, proof, table.map(|(_, times)| times)))
     }
 
     /// Why a mark that is missing here may be elsewhere.
@@ -233,12 +252,21 @@ impl Mysql {
                 Some("it began so long ago that its mark may have been removed".into())
             }
             Some(origin) if origin.may_be_outside(&self.marker.table, born_s) => {
-                Some("its mark would be in another table: see the setting `marker_table`".into())
+                Some(OTHER_TABLE.into())
             }
             Some(Origin { server: Some(server), .. }) => (server.name != here.name)
                 .then(|| format!("it ran on {server}, and this is {here}, which may be behind")),
             _ => Some(format!("no proof of ours: {:?}", proof.0)),
         }
+    }
+}
+
+/// Without the right to do so, it leaves the branch to its timeouts.
+async fn end_connection(session: &mut Session, branch: &BranchId) -> Result<(), Stopped> {
+    let Some(owner) = xa::owner(session, branch).await? else { return Ok(()) };
+    match xa::kill(session, owner).await {
+        Err(stopped) if errors::number(&stopped.error) == KILL_DENIED => Ok(()),
+        ended => ended,
     }
 }
 

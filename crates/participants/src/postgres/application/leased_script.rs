@@ -98,6 +98,8 @@ fn end(table: &str) -> String {
          IF current_setting('synchronous_commit') = 'off' THEN \
          done = set_config('synchronous_commit', 'on', true); END IF; \
          IF second_letter = '' THEN NULL; \
+         ELSIF current_setting('transaction_read_only') = 'on' THEN \
+         RAISE 'Handfast: a read-only session cannot decide for another; join it last'; \
          ELSIF current_user = session_user OR has_table_privilege({}, 'insert') THEN {with}; \
          ELSE taken = current_setting('role'); done = set_config('role', 'none', true); {with}; \
          done = set_config('role', taken, true); END IF; END IF; \

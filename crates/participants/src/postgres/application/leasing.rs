@@ -11,8 +11,8 @@ use super::{NAME_END, ServerFacts, leased_script};
 use crate::{
     Asked, Pending, Prepared,
     leasing::{
-        HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OpenBranch, OpenBranches,
-        Prevented, Row, Templates, not_leased,
+        HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OTHER_TABLE, OpenBranch,
+        OpenBranches, Prevented, Row, Templates, not_leased,
     },
     marks::{self, PROVES_HOURS},
     postgres::{
@@ -54,7 +54,27 @@ impl Leasing for Postgres {
         Box::pin(self.ask(async move |it: &Session| it.prevent_decision(&first, &proof).await))
     }
 
+    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>> {
+        Box::pin(self.ask(async move |session: &Session| session.doubt_marks(&proof).await))
+    }
+
+    fn end_open(&self, branch: BranchId) -> Asked<'_, ()> {
+        Box::pin(self.ask(async move |it: &Session| it.end_connection(&branch).await.map(drop)))
+    }
+
     fn hold_decisions(&self, lock: i64) -> Asked<'_, Box<dyn HeldDecisions>> {
+        // An application that pauses just before its commit would keep every cut out.
+        let end_paused = format!(
+            "SELECT CASE WHEN pg_has_role(usesysid, 'USAGE') \
+             OR pg_has_role('pg_signal_backend', 'USAGE') THEN pg_terminate_backend(pid) END \
+             FROM pg_stat_activity WHERE state = 'idle in transaction' \
+             AND state_change < clock_timestamp() - interval '{} ms' AND pid IN \
+             (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ShareLock' \
+             AND classid = {} AND objid = {} AND objsubid = 1)",
+            HOLD_WAIT.as_millis(),
+            lock >> 32,
+            lock & 0xffff_ffff
+        );
         let hold = format!(
             "BEGIN; SET LOCAL lock_timeout = {}; \
              SET LOCAL idle_in_transaction_session_timeout = {}; \
@@ -65,6 +85,8 @@ impl Leasing for Postgres {
         // The connections that finish branches must stay free for the commits that a cut waits for.
         let held = async move {
             let lease = self.pool.work().await?;
+            // If it may not end them, the wait below fails.
+            let _ = lease.session.client().batch_execute(&end_paused).await;
             lease.session.client().batch_execute(&hold).await?;
             Ok::<Box<dyn HeldDecisions>, Fault>(Box::new(Held(self.pool.clone(), lease)))
         };
@@ -191,9 +213,22 @@ impl Session {
         if self.find_prepared(first).await?.is_some() {
             return Ok(Prevented::Yes);
         }
+        if let Some(why) = self.doubt_marks(proof).await? {
+            return Ok(Prevented::Unprovable(why));
+        }
+        if !self.takes_writes().await? {
+            return Err(Fault::read_only());
+        }
+        self.end_connection(first).await?;
+        let is_barred = self.insert_gate(self.marker_table()?, first).await?;
+        self.confirm_warned().await?;
+        Ok(if is_barred { Prevented::Yes } else { Prevented::NotYet })
+    }
+
+    async fn doubt_marks(&self, proof: &Proof) -> Result<Option<String>, Fault> {
         let Some(Evidence::Mark { server, began_s, table: used, .. }) = Evidence::read(proof)
         else {
-            return Ok(Prevented::Unprovable(format!("no proof of ours: {:?}", proof.0)));
+            return Ok(Some(format!("no proof of ours: {:?}", proof.0)));
         };
         let (table, birth) = (self.marker_table()?, marks::birth(&self.shared.marks.cluster));
         let look = format!(
@@ -204,20 +239,13 @@ impl Session {
         let time_s = |at| rows(&times).next().and_then(|row| row.get(at)?.parse().ok());
         let [now_s, born_s] = [0, 1].map(|at| time_s(at).unwrap_or(i64::MAX));
         let hours = now_s.saturating_sub(began_s) / 3600;
-        let why = if !self.server.is_kin(server) {
-            format!("it ran on the server {server}, and this one is {}", self.server)
+        Ok(if !self.server.is_kin(server) {
+            Some(format!("it ran on the server {server}, and this one is {}", self.server))
         } else if !self.uses(used) || born_s > began_s {
-            "its mark would be in another table: see the setting `marker_table`".into()
-        } else if hours >= PROVES_HOURS {
-            format!("it began {hours} h ago, so its mark may have been removed")
-        } else if !self.takes_writes().await? {
-            return Err(Fault::read_only());
+            Some(OTHER_TABLE.into())
         } else {
-            self.end_connection(first).await?;
-            let is_barred = self.insert_gate(table, first).await?;
-            self.confirm_warned().await?;
-            return Ok(if is_barred { Prevented::Yes } else { Prevented::NotYet });
-        };
-        Ok(Prevented::Unprovable(why))
+            (hours >= PROVES_HOURS)
+                .then(|| format!("it began {hours} h ago, so its mark may have been removed"))
+        })
     }
 }

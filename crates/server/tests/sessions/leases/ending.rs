@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{Block, NEVER_MS, deciding, lease, listed};
 use crate::{
     services::{ends, shows},
-    sessions::application::{MYSQL, OTHER_POSTGRES, POSTGRES},
+    sessions::application::{Connection, MYSQL, OTHER_POSTGRES, POSTGRES, Site},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,4 +85,97 @@ async fn of_two_leased_blocks_in_opposite_order_the_later_gives_way() {
     early.decide(&mut held).await.unwrap();
     ends(&site.world, &early.gid, "committed").await;
     assert_eq!(site.rows().await, [1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_victim_that_waits_in_its_first_session_learns_of_the_deadlock() {
+    let Some(site) = deciding([POSTGRES, MYSQL]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let (mut early, mut late) = (Block::new(&lease, 0), Block::new(&lease, 1));
+    let (_held, mut wins) = (early.work(&site, 0).await, early.begin(&site, 1).await);
+    let (mut loses, _lost) = (late.begin(&site, 0).await, late.work(&site, 1).await);
+    let lose = async {
+        loses.add(1).await.unwrap_err();
+        late.tell(&site, "abort", json!({ "leased": late.leased() })).await.body
+    };
+    let (won, answer) = tokio::join!(wins.add(1), lose);
+    assert_eq!((won, &answer["reason"]["code"]), (Ok(()), &json!("deadlock")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_commit_asks_whether_its_sessions_are_still_prepared() {
+    let Some(site) = Site::new(&[MYSQL, POSTGRES], &[]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    let [mut first, mut second] = block.until_decision(&site).await;
+    first.prepare_and_keep().await;
+    // As a failover would.
+    let lose = format!("ROLLBACK PREPARED '{}'", block.session(1).id);
+    second.send(&[lose, "SELECT pg_sleep(0.3)".into()]).await.unwrap();
+    let answer = block.commit_own(&site).await;
+    assert_eq!((answer.status.as_u16(), answer.code()), (409, "not_prepared"), "{}", answer.body);
+    drop(first);
+    ends(&site.world, &block.gid, "aborted").await;
+    assert_eq!(site.rows().await, [0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_ends_an_application_that_pauses_before_its_commit() {
+    let Some(site) = deciding([POSTGRES, MYSQL]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    let mut paused = block.work(&site, 0).await;
+    let decide: Vec<String> =
+        serde_json::from_value(block.fill(&lease.sessions["d0"].decide, 0)).unwrap();
+    paused.send(&decide[..1]).await.unwrap();
+    let seen = site.world.post("/v1/transactions", super::snapshot(&site)).await.body;
+    assert_eq!(seen["outcome"], "committed", "{seen}");
+    assert!(paused.send(&decide[1..]).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_snapshot_opens_while_the_marks_of_a_database_that_decides_prove_nothing() {
+    let Some(site) = deciding([POSTGRES, MYSQL]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let cluster = lease.sessions["d0"].session.id.split('_').nth(1).unwrap();
+    // As if the table had been dropped, and made anew.
+    let younger = format!(
+        "UPDATE handfast_marker SET at = now() + interval '1 minute' \
+         WHERE branch = 'born_{cluster}'"
+    );
+    Connection::to(&site.databases[0].url).await.send(&[younger]).await.unwrap();
+    let mut body = super::snapshot(&site);
+    body["timeout_ms"] = 1_000.into();
+    let seen = site.world.post("/v1/transactions", body).await.body;
+    assert_ne!(seen["outcome"], "committed", "{seen}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_outlasts_a_start_with_other_names() {
+    let Some(mut site) = deciding([POSTGRES, OTHER_POSTGRES]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    let [mut first, _second] = block.until_decision(&site).await;
+    let urls = [0, 1].map(|at| site.databases[at].url.clone());
+    let renamed = [("resources.e0.url", &*urls[0]), ("resources.e1.url", &*urls[1])];
+    site.world = site.world.restart_as(&renamed).await;
+    block.decide(&mut first).await.unwrap();
+    let checked = site.world.post("/v1/resources/e1:check", "").await.body.to_string();
+    assert!(checked.contains("decision_unknown"), "{checked}");
+    let named = [("resources.d0.url", &*urls[0]), ("resources.d1.url", &*urls[1])];
+    site.world = site.world.restart_as(&named).await;
+    listed(&site, &block.gid, "committed").await;
+    assert_eq!(site.rows().await, [1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_that_came_too_late_is_aborted_for_its_deadline() {
+    let Some(site) = deciding([MYSQL, POSTGRES]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    block.work(&site, 0).await.roll_back().await;
+    let mut leased = block.leased();
+    (leased["is_decide_sent"], leased["deadline"]) = (true.into(), 0.into());
+    let answer = block.tell(&site, "commit", json!({ "leased": leased })).await;
+    assert_eq!(answer.code(), "deadline", "{}", answer.body);
 }

@@ -39,5 +39,13 @@ async fn wrong_requests_are_refused_with_their_cause_and_change_nothing() {
     let body = json!({ "leased": block.leased(), "ack": "applied" });
     assert_eq!(block.tell(&site, "commit", body).await.body["outcome"], "committed");
     crate::services::ends(&site.world, &block.gid, "committed").await;
-    assert_eq!(site.rows().await, [1]);
+    let mut misnamed = Block::new(&lease, 1);
+    misnamed.work(&site, 0).await.prepare().await;
+    let mut leased = misnamed.leased();
+    leased["sessions"][0]["name"] = "no name".into();
+    for (verb, status) in [("commit", 422), ("abort", 200)] {
+        assert_eq!(misnamed.tell(&site, verb, json!({ "leased": leased })).await.status, status);
+    }
+    site.commits("next").await;
+    assert_eq!(site.rows().await, [2]);
 }

@@ -1,0 +1,69 @@
+//! What the check of a resource says about leases.
+
+use std::sync::Arc;
+
+use handfast_core::{id::BranchId, lease::LeaseId, vote::Cause};
+use handfast_participants::{Finding, Level, leasing::LeaseTerms};
+
+use super::{Lease, Leases, Resource};
+
+impl Leases {
+    pub(crate) async fn findings(&self, resource: &Resource) -> Vec<Finding> {
+        let unknown = self.unknown_decision(&resource.name).await;
+        unknown.into_iter().chain(self.cannot_decide(resource).await).collect()
+    }
+
+    /// The warning about a prepared branch whose decision no database can tell.
+    async fn unknown_decision(&self, resource: &str) -> Option<Finding> {
+        let is_doubtful = |it: &Arc<Lease>| self.doubt_about(it).is_some();
+        self.all().iter().any(is_doubtful).then_some(())?;
+        let prepared = self.ask(resource, |it| Some(it.participant.all_prepared())).await.ok()?;
+        let (branch, why) = prepared.into_iter().find_map(|branch| {
+            let (lease, name) = self.of_run(branch.run)?;
+            let is_second = branch.cluster == *self.runs.cluster() && branch.index > 0;
+            let (stuck, why) = self.doubt_about(&lease)?;
+            let is_stuck = stuck.is_none_or(|stuck| stuck == branch);
+            (is_second && is_stuck && lease.may_decide(name)).then_some((branch, why))
+        })?;
+        let first = BranchId { index: 0, ..branch.clone() };
+        Some(Finding {
+            level: Level::Warning,
+            code: "decision_unknown",
+            message: format!("{branch} keeps its locks, because its decision is not known: {why}"),
+            cure: format!(
+                "bring back the database that decides, with its marker table, and under its name. \
+                 If that cannot be, commit the branch by hand if the data there have the mark \
+                 {first} or the transaction's changes, and else roll it back"
+            ),
+        })
+    }
+
+    /// Why decisions of a lease cannot be known, and the branch if that is so for one only.
+    fn doubt_about(&self, lease: &Lease) -> Option<(Option<BranchId>, String)> {
+        match self.missing_decider(lease) {
+            Some(name) => Some((None, format!("resource `{name}` is not configured any more"))),
+            None => lease.stuck.lock().clone().map(|(branch, why)| (Some(branch), why)),
+        }
+    }
+
+    /// Without this warning, its blocks would only be slower than their user expects.
+    async fn cannot_decide(&self, resource: &Resource) -> Option<Finding> {
+        (resource.may_decide && !resource.is_down()).then_some(())?;
+        let (lease, lock) = (LeaseId { epoch: 0, count: 0 }, Some(self.lock_of(&resource.name)));
+        let terms = LeaseTerms { lease, gid_prefix: String::new(), lock };
+        let why = match resource.participant.leasing()?.templates(terms).await {
+            Ok(made) if made.decide.is_empty() => "its server hides its identity".into(),
+            Err(why) if why.cause == Cause::Request => why.message,
+            // The other findings tell of a server that does not answer.
+            _ => return None,
+        };
+        Some(Finding {
+            level: Level::Warning,
+            code: "cannot_decide",
+            message: format!("`may_decide` has no effect, and the node decides: {why}"),
+            cure: "remove that cause, or the setting. To create its procedures in PostgreSQL, the \
+                   node's user needs CREATE on the schema of the marker table"
+                .into(),
+        })
+    }
+}
