@@ -1,6 +1,8 @@
 //! Session branches in PostgreSQL and MariaDB: the application is killed or paused at every stop,
 //! and the node is killed at each of its points.
 
+mod leases;
+
 use std::{
     os::unix::process::ExitStatusExt as _,
     process::Stdio,

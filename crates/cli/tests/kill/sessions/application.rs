@@ -2,8 +2,11 @@
 //!
 //! Its arguments: the node, PostgreSQL, MariaDB, the prefix of the tables, the gid, the account,
 //! the deadline in ms, and its last word (`commit` or `abort`). It prints each stop, and at the end
-//! the outcome that it was told.
+//! the outcome that it was told. With the word `node`, `debit` or `credit`, it uses a lease, and
+//! that one decides; the gid then stands only in the books.
 #![allow(clippy::unwrap_used)]
+
+mod leased_application;
 
 use std::{
     error::Error,
@@ -19,6 +22,9 @@ use tokio_postgres::{Client, NoTls};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
+/// A resource, its address, and the work there.
+type Bank<'a> = (&'a str, &'a String, [String; 2]);
+
 const AMOUNT: i64 = 5;
 
 enum Connection {
@@ -33,8 +39,6 @@ async fn main() {
         panic!("eight arguments");
     };
     let deadline_ms: u64 = deadline_ms.parse().unwrap();
-    let open = json!({ "gid": gid, "open": true, "deadline_ms": deadline_ms, "owner": "me" });
-    post(node, "", &open);
     let work = |by: i64| {
         [
             format!("UPDATE {tables}_account SET balance = balance + {by} WHERE id = {account}"),
@@ -42,24 +46,32 @@ async fn main() {
         ]
     };
     let banks = [("debit", postgres, work(-AMOUNT)), ("credit", mysql, work(AMOUNT))];
+    if !["commit", "abort"].contains(&&**word) {
+        return print_outcome(&leased_application::run(node, deadline_ms, word, banks).await);
+    }
+    let open = json!({ "gid": gid, "open": true, "deadline_ms": deadline_ms, "owner": "me" });
+    post(node, "transactions", &open);
     if let Err(error) = prepare(node, gid, banks).await {
         println!("failed: {error:?}");
     }
     // Also after an error: the node must not take its word for it.
     stop("the last word");
-    let told = post(node, &format!("/{gid}:{word}"), &json!({}));
+    print_outcome(&post(node, &format!("transactions/{gid}:{word}"), &json!({})));
+}
+
+fn print_outcome(told: &Value) {
     // An abort is a problem, with the transaction inside.
-    let outcome = told.get("transaction").unwrap_or(&told)["outcome"].as_str();
+    let outcome = told.get("transaction").unwrap_or(told)["outcome"].as_str();
     println!("{told}\ntold: {}", outcome.unwrap_or("nothing"));
 }
 
-async fn prepare(node: &str, gid: &str, banks: [(&str, &String, [String; 2]); 2]) -> Result<()> {
+async fn prepare(node: &str, gid: &str, banks: [Bank<'_>; 2]) -> Result<()> {
     let mut sessions = Vec::new();
     for (name, url, work) in banks {
         let mut connection = Connection::to(url).await?;
         stop(&format!("add {name}"));
         let branch = json!({ "name": name, "resource": name, "kind": "session" });
-        let session = post(node, &format!("/{gid}/branches"), &branch);
+        let session = post(node, &format!("transactions/{gid}/branches"), &branch);
         connection.send(&format!("begin {name}"), &statements(&session, "begin")?).await?;
         connection.send(&format!("work {name}"), &work).await?;
         sessions.push((name, connection, session));
@@ -118,7 +130,7 @@ fn post(node: &str, path: &str, body: &Value) -> Value {
 fn post_once(host: &str, path: &str, body: &str) -> Result<Value> {
     let (mut stream, mut answer, length) = (TcpStream::connect(host)?, String::new(), body.len());
     let request = format!(
-        "POST /v1/transactions{path} HTTP/1.0\r\nHost: {host}\r\n\
+        "POST /v1/{path} HTTP/1.0\r\nHost: {host}\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
     stream.write_all(request.as_bytes())?;
