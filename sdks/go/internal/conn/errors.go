@@ -21,10 +21,13 @@ func IsCheckViolation(err error) bool {
 }
 
 // IsRefusedCommit reports whether PostgreSQL has answered a commit with a rollback: for bad data, a
-// constraint, an earlier error, a conflict or a trigger. Other errors can come after the commit.
+// constraint, an earlier error, a conflict or a trigger. Other errors can come after the commit,
+// as the timeout 25P04 does.
 func IsRefusedCommit(err error) bool {
 	return hasCode(err, func(code string) bool {
-		return len(code) == 5 && slices.Contains([]string{"22", "23", "25", "40", "P0"}, code[:2])
+		isOfClass := len(code) == 5 && slices.Contains([]string{"22", "23", "40", "P0"}, code[:2])
+		return isOfClass && code != "40003" ||
+			slices.Contains([]string{"25006", "25P02", "25P03"}, code)
 	})
 }
 
