@@ -1,6 +1,8 @@
 //! The task `bench`: builds the programs as for production, starts private servers, and runs
 //! `handfast-bench` with them.
 
+mod sdks;
+
 use std::{fs, time::Duration};
 
 use crate::{
@@ -23,8 +25,9 @@ pub struct Options {
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
     /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
-    /// `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`,
-    /// `/rabbitmq`, `/nats`) run only if they are named.
+    /// `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and `/go`,
+    /// `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -72,19 +75,20 @@ pub struct Options {
 /// Runs the task.
 pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let mut build = repo::cargo();
-    build.args(["build", "--profile", &options.profile]);
-    build.args(["-p", "handfast-bench"]);
-    build.args(options.binary.is_none().then_some("--package=handfast-cli"));
-    let built = follow(&mut build, &interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?;
-    if !built.success() {
-        return Err("the benchmarks do not build".into());
+    let only_sdks = !options.only.is_empty() && options.only.iter().all(|name| sdks::has(name));
+    if !only_sdks || options.binary.is_none() {
+        build(options, &interrupt)?;
     }
     let target = repo::target_directory()?;
     let wanted = |name: &str| options.only.is_empty() || options.only.iter().any(|one| one == name);
     let yardsticks = Yardsticks::find(&target, wanted, &interrupt)?;
     let servers = Servers::start(&ServerOptions::of(kinds(&options.only)), &interrupt)?;
     let programs = target.join(&options.profile);
+    let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
+    sdks::run(options, &fs::canonicalize(&binary)?, &servers, &interrupt)?;
+    if only_sdks {
+        return Ok(());
+    }
     let mut bench = std::process::Command::new(programs.join("handfast-bench"));
     bench.args(&options.only).envs(servers.variables());
     bench.args(["--rounds", &options.rounds.to_string()]);
@@ -97,7 +101,6 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.ways.as_ref().map(|ways| format!("--ways={ways}")));
     bench.args(options.callers.as_ref().map(|callers| format!("--callers={callers}")));
     bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));
-    let binary = options.binary.clone().unwrap_or_else(|| programs.join("handfast"));
     bench.arg("--binary").arg(binary).args(yardsticks.flags());
     let place = if options.only == ["saga"] { &SAGAS } else { &ALL };
     if options.record {
@@ -123,6 +126,15 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+fn build(options: &Options, interrupt: &Interrupt) -> Result<()> {
+    let mut build = repo::cargo();
+    build.args(["build", "--profile", &options.profile]);
+    build.args(["-p", "handfast-bench"]);
+    build.args(options.binary.is_none().then_some("--package=handfast-cli"));
+    let built = follow(&mut build, interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?;
+    built.success().then_some(()).ok_or_else(|| "the benchmarks do not build".into())
+}
+
 /// The servers that these benchmarks need.
 fn kinds(only: &[String]) -> Vec<&'static Kind> {
     let named = |name: &str| only.iter().any(|one| one == name);
@@ -132,7 +144,8 @@ fn kinds(only: &[String]) -> Vec<&'static Kind> {
         kinds.extend([&POSTGRES; 2]);
     }
     let with_mariadb = ["contention", "contention/mariadb", "sessions", "sessions/mysql"];
-    if only.is_empty() || with_mariadb.into_iter().any(named) {
+    if only.is_empty() || with_mariadb.into_iter().any(named) || only.iter().any(|it| sdks::has(it))
+    {
         kinds.push(&MARIADB);
     }
     kinds

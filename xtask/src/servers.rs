@@ -37,7 +37,7 @@ use crate::{
 
 pub use self::{
     kafka::{KAFKA, jars as kafka_jars},
-    kinds::{BROKERS, ETCD, Kind, MARIADB, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
+    kinds::{BROKERS, ETCD, Kind, MARIADB, MYSQL, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
     nats::NATS,
     patroni::Patroni,
     rabbitmq::RABBITMQ,

@@ -19,6 +19,7 @@ const ON_NEWEST: Selection = &[
     ("participants-tests", "mysql::"),
     ("participants-tests", "postgres::"),
     ("participants-tests", "waits::"),
+    ("server-tests", "sessions::leases::ending::"),
     ("cli-tests", "start::"),
     ("cli-tests", "init::servers::"),
 ];
