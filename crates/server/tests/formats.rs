@@ -162,6 +162,16 @@ async fn a_data_directory_of_format_10_opens() {
     assert_eq!(declined["branches"][0]["calls"][0]["responses"], json!({ "refused": [402] }));
 }
 
+/// The database of the lease does not answer, so the lease cannot end.
+#[tokio::test]
+async fn a_data_directory_of_format_11_opens() {
+    let world = World::over(data_directory(&[("format-11", "data")]), &[("cluster", "fixture")]);
+    for (number, outcome) in [(1_000, "committed"), (1_002, "unknown")] {
+        let path = format!("/v1/transactions/01a2cc13-a99d-8f45-b728-fd24dd80{number}");
+        assert_eq!(world.get(&path).await.body["outcome"], outcome);
+    }
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
