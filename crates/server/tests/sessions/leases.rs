@@ -89,7 +89,10 @@ impl<'a> Block<'a> {
     }
 
     fn leased(&self) -> Json {
-        let session = |(index, at)| json!({ "name": format!("s{index}"), "resource": format!("d{at}"), "kind": "session" });
+        let session = |(index, at)| {
+            let (name, resource) = (format!("s{index}"), format!("d{at}"));
+            json!({ "name": name, "resource": resource, "kind": "session" })
+        };
         let sessions: Vec<_> = self.joined.iter().enumerate().map(session).collect();
         let SessionLease { secret, deadline_ms, .. } = self.lease;
         json!({ "secret": secret, "deadline": deadline_ms, "sessions": sessions })

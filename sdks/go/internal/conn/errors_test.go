@@ -24,7 +24,8 @@ func (e stateError) Error() string    { return string(e) }
 func (e stateError) SQLState() string { return string(e) }
 
 func TestAnErrorThatCanFollowACommitIsNoRefusal(t *testing.T) {
-	for state, isRefused := range map[stateError]bool{"25P03": true, "25P04": false, "40003": false} {
+	states := map[stateError]bool{"25P03": true, "25P04": false, "40003": false}
+	for state, isRefused := range states {
 		if IsRefusedCommit(state) != isRefused {
 			t.Errorf("IsRefusedCommit of %s is not %v", state, isRefused)
 		}

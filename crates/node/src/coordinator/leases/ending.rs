@@ -125,8 +125,8 @@ impl Leases {
         true
     }
 
-    /// Whether a branch of a lease may be prepared, also at a resource that has another name now, or
-    /// that is left out of the settings for a while.
+    /// Whether a branch of a lease may be prepared, also at a resource that has another name now,
+    /// or that is left out of the settings for a while.
     async fn may_have_prepared(&self, lease: &Lease) -> bool {
         if Duration::from_millis(lease.age_ms(self.role.time_of_day_ms())) < self.retention {
             return true;
