@@ -17,7 +17,7 @@ const ENDED = "the transaction has ended: add branches inside its block";
 /** A connection that the block works on. */
 export interface BlockConnection {
   savepointsAround(scope: Scope | undefined): Savepoint[];
-  /** Waits for the statements that were not awaited. */
+  /** Waits for the statements that were not awaited, and then for a turn of the event loop. */
   idle(): Promise<void>;
   /** Told of each statement that it refuses after `seal`. */
   onLateWork: ((error: Error) => void) | undefined;
@@ -67,9 +67,11 @@ export class Additions {
   track(call: () => Promise<unknown>): Promise<unknown> {
     if (this.#isOver) return Promise.reject(this.#noteLateWork(new Error(ENDED)));
     const result = call();
-    const settled: Promise<unknown> = result
-      .catch((error: unknown) => (this.#failure ??= { error }))
-      .finally(() => this.#pending.delete(settled));
+    const forget = (): boolean => this.#pending.delete(settled);
+    const settled = result.then(forget, (error: unknown) => {
+      this.#failure ??= { error };
+      forget();
+    });
     this.#pending.add(settled);
     return result;
   }
@@ -104,7 +106,7 @@ export class Additions {
     do {
       await Promise.all(this.#pending);
       // Work that was not awaited belongs to the block, for as long as it goes on without a pause.
-      await Promise.all([setImmediate(), ...this.#connections.map((one) => one.idle())]);
+      await (this.#onAll((one) => one.idle()) ?? setImmediate());
       if (!this.#failure) await this.block.runBeforeCommit();
     } while (this.#pending.size > 0);
     await this.seal();
@@ -118,7 +120,13 @@ export class Additions {
     this.#isOver = true;
     this.#stopTrails?.();
     this.#stopTrails = undefined;
-    await Promise.all(this.#connections.map((connection) => connection.seal()));
+    await this.#onAll((one) => one.seal());
+  }
+
+  /** Most blocks have one connection, and each further promise runs all hooks of the process. */
+  #onAll(work: (connection: BlockConnection) => Promise<unknown>): Promise<unknown> | undefined {
+    const all = this.#connections.map(work);
+    return all.length > 1 ? Promise.all(all) : all[0];
   }
 
   #noteLateWork(error: Error): Error {

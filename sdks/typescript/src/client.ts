@@ -101,7 +101,7 @@ export class Handfast {
    * thrown on. If the gid has been used, the block does not run: the result is that of the first
    * run. Without a gid, a new one is made.
    */
-  async transaction<T>(
+  transaction<T>(
     gid: string | undefined,
     block: (tx: Transaction) => T | Promise<T>,
     options: TransactionOptions = {},

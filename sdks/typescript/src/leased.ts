@@ -152,7 +152,7 @@ export class Leased extends Open {
     try {
       await first.commit(template.decide?.(this.#values(template, 0)));
       isDecided = true;
-      await second?.commit();
+      if (second) await second.commit();
     } catch (error) {
       const isRefused = !isDecided && isRefusal(error);
       if (!isRefused) this.#dropLease();

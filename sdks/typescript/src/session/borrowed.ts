@@ -37,16 +37,24 @@ export class Borrowed {
   }
 
   /** Sends the SDK's statements. Throws if the transaction turns out to be rolled back. */
-  async send(statements: string[]): Promise<void> {
+  send(statements: string[]): Promise<unknown> {
     const { driver } = this.shared;
     // One round trip. The drivers for MySQL refuse several statements in one string by default.
-    const texts = driver.dialect === "postgres" ? [statements.join("; ")] : statements;
-    for (const text of texts) await driver.query(text);
+    const isOneText = driver.dialect === "postgres" || statements.length === 1;
+    return isOneText ? driver.query(statements.join("; ")) : this.#sendEach(statements);
   }
 
   /** Sends the statements that begin the transaction, which gets `level` if that is given. */
-  async begin(statements: string[], level: string | undefined): Promise<void> {
-    if (level === undefined || !LEVELS.includes(level)) return this.send(statements);
+  begin(statements: string[], level: string | undefined): Promise<unknown> {
+    const hasLevel = level !== undefined && LEVELS.includes(level);
+    return hasLevel ? this.#beginWith(level, statements) : this.send(statements);
+  }
+
+  async #sendEach(statements: string[]): Promise<void> {
+    for (const text of statements) await this.shared.driver.query(text);
+  }
+
+  async #beginWith(level: string, statements: string[]): Promise<void> {
     // MySQL takes the level of the next transaction, and PostgreSQL that of the open one.
     const start = statements.findIndex((one) => /^(?:BEGIN|XA START)\b/.test(one));
     const at = this.shared.driver.dialect === "postgres" ? start + 1 : start;

@@ -32,8 +32,8 @@ export interface JoinTarget {
   pool: DriverPool;
   /** The isolation level of the ORM's own transactions, if its options have one. */
   level: string | undefined;
-  /** Call it after the block has captured the pool. */
-  handle(block: Block, borrowed: Borrowed): Promise<unknown>;
+  /** Call it after the block has captured the pool. The result may be a promise. */
+  handle(block: Block, borrowed: Borrowed): unknown;
 }
 
 const ORMS = [typeorm, prisma, drizzle];
@@ -57,13 +57,14 @@ export function targetOf(source: object): JoinTarget | Promise<JoinTarget> {
     return {
       pool: withRefusals(pool),
       level,
-      handle: async (block, { client, shared }) => {
-        if (!orm) return client;
-        // The session may have begun with an earlier join of the same pool.
-        await shared.requireLevel(level);
-        const enter = block.entryTo(pool, shared);
-        return await enter(() => orm.handle(source, enter, block));
-      },
+      handle: orm
+        ? async (block, { shared }) => {
+            // The session may have begun with an earlier join of the same pool.
+            await shared.requireLevel(level);
+            const enter = block.entryTo(pool, shared);
+            return await enter(() => orm.handle(source, enter, block));
+          }
+        : (_, { client }) => client,
     };
   };
   const pool = orm ? orm.poolOf(source) : source;

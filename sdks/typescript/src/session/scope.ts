@@ -1,6 +1,8 @@
 /** Which block, and which call of an ORM, the running code belongs to. It follows `await`. */
 
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
+
+type Callback = (...args: unknown[]) => unknown;
 
 const storage = new AsyncLocalStorage<Scope | undefined>();
 
@@ -53,6 +55,14 @@ export function runCall<T>(kind: "transaction" | "operation", call: () => T): T 
 export function outsideTransaction<T>(work: () => T | PromiseLike<T>): Promise<T> {
   // The queries of Prisma and Drizzle start only when they are awaited.
   return withoutScope(async () => await work());
+}
+
+/** Keeps the caller's context for a callback, in a fraction of the time of `AsyncResource.bind`. */
+export function inCallersContext(callback: Callback): Callback {
+  const context = new AsyncResource("handfast-callback");
+  return function (this: unknown, ...args) {
+    return context.runInAsyncScope(callback, this, ...args);
+  };
 }
 
 /** As {@link outsideTransaction}, for a function with a callback. */

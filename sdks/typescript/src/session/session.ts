@@ -1,5 +1,7 @@
 /** A branch that the application works on, and that is prepared in the same connection. */
 
+import { setImmediate } from "node:timers/promises";
+
 import type * as wire from "../wire.js";
 import { Borrowed } from "./borrowed.js";
 import type { DriverPool } from "./drivers/driver.js";
@@ -56,9 +58,9 @@ export class Session {
     return this.#active?.borrowed.shared.savepointsAround(scope) ?? [];
   }
 
-  /** Waits for the statements that were not awaited. */
+  /** Waits for the statements that were not awaited, and then for a turn of the event loop. */
   idle(): Promise<void> {
-    return this.#shared?.idle() ?? Promise.resolve();
+    return this.#shared?.idle() ?? setImmediate();
   }
 
   /** Ends the application's use of the connection. Statements that it has sent run first. */
@@ -140,14 +142,12 @@ export class Session {
     borrowed.shared.openedBy(() => borrowed.send(statements.begin.slice(1)));
   }
 
-  async #closeOnError(borrowed: Borrowed, sending: Promise<void>): Promise<void> {
-    try {
-      await sending;
-    } catch (error) {
+  #closeOnError(borrowed: Borrowed, sending: Promise<unknown>): Promise<unknown> {
+    return sending.catch(async (error: unknown) => {
       // The connection's state is not known, so it must not return to its pool.
       this.#active = undefined;
       await borrowed.close();
       throw error;
-    }
+    });
   }
 }

@@ -215,12 +215,12 @@ export class SharedConnection {
     return results as T;
   }
 
-  async #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
-    if (this.driver.dialect === "postgres") {
-      const nested = this.#savepoints.find(undefined, sender.borrower);
-      await nested?.localSettings.save(this.driver, statements);
-    }
-    return this.#sendAfterLocks(statements, send);
+  #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
+    const { driver } = this;
+    const nested =
+      driver.dialect === "postgres" && this.#savepoints.find(undefined, sender.borrower);
+    const sendNow = () => this.#sendAfterLocks(statements, send);
+    return nested ? nested.localSettings.save(driver, statements).then(sendNow) : sendNow();
   }
 
   #sendAfterLocks<T>(statements: Statement[], send: () => Promise<T>): Promise<T> {

@@ -65,20 +65,30 @@ export class TableLocks {
   ) {}
 
   /** Calls `send`, which sends the statements, once their leading locks precede the snapshot. */
-  async sendAfterLocks<T>(statements: Statement[], send: () => Promise<T>): Promise<T> {
+  sendAfterLocks<T>(statements: Statement[], send: () => Promise<T>): Promise<T> {
     if (this.#hasQueried) return send();
     // The text of some queries is not known.
     const query = statements.length === 0 ? 0 : statements.findIndex(takesSnapshot);
-    const leading = query < 0 ? statements : statements.slice(0, query);
-    if (leading.some(isLock)) await this.#lockFirst(leading);
-    this.#hasQueried = query >= 0;
-    const result = await send();
-    this.#sent.push(...leading);
-    return result;
+    if (query < 0) return this.#sendLeading(statements, false, send);
+    if (query > 0) return this.#sendLeading(statements.slice(0, query), true, send);
+    this.#hasQueried = true;
+    return send();
   }
 
   noteSavepoint(sql: string): void {
     if (!this.#hasQueried) this.#sent.push({ text: sql, code: sql });
+  }
+
+  async #sendLeading<T>(
+    leading: Statement[],
+    hasQuery: boolean,
+    send: () => Promise<T>,
+  ): Promise<T> {
+    if (leading.some(isLock)) await this.#lockFirst(leading);
+    this.#hasQueried = hasQuery;
+    const result = await send();
+    this.#sent.push(...leading);
+    return result;
   }
 
   async #lockFirst(leading: Statement[]): Promise<void> {

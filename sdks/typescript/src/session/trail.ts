@@ -29,6 +29,7 @@ let current = NONE;
 let settledLast: object[] = [];
 let users = 0;
 let stopHooks: (() => void) | undefined;
+let stopPassing: (() => void) | undefined;
 
 function union(first = NONE, second = NONE): Trail {
   if (first.length + second.length === 0) return NONE;
@@ -45,10 +46,19 @@ const HOOKS: v8.HookCallbacks = {
   },
   before(promise: Continuation) {
     const awaited = promise[AWAITED];
-    // Otherwise a chain of promises would stay in memory.
-    if (awaited) Reflect.set(promise, AWAITED, undefined);
+    try {
+      // Otherwise a chain of promises would stay in memory.
+      if (awaited) promise[AWAITED] = undefined;
+    } catch {
+      // It is frozen. `Reflect.set` would not throw, but takes longer than all the rest.
+    }
     current = union(trailsAtCreation.get(promise), awaited && trailsPassedOn.get(awaited));
+    if (current.length > 0) stopPassing ??= v8.promiseHooks.createHook(PASSING) as () => void;
   },
+};
+
+/** These have work only once there is a trail, and most blocks have no savepoint. */
+const PASSING: v8.HookCallbacks = {
   settled(promise) {
     if (current.length > 0 && !statementResults.has(promise)) settledLast.push(promise);
   },
@@ -73,7 +83,8 @@ export function followTrails(): () => void {
     users -= 1;
     if (users > 0) return;
     stopHooks?.();
-    [stopHooks, current, settledLast] = [undefined, NONE, []];
+    stopPassing?.();
+    [stopHooks, stopPassing, current, settledLast] = [undefined, undefined, NONE, []];
   };
 }
 

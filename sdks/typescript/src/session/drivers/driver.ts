@@ -27,7 +27,7 @@ export interface Loan {
 /** A real connection. */
 export interface DriverConnection {
   readonly dialect: Dialect;
-  /** Sends a statement of the SDK, and returns its rows. */
+  /** Sends a statement of the SDK, and returns its rows. It throws only through its promise. */
   query(sql: string): Promise<unknown>;
   /** Whether the transaction is still open, after a statement has failed. */
   isInTransaction(): Promise<boolean>;
@@ -67,37 +67,58 @@ export function sqlOf(statement: unknown): string {
 
 /** The connection with these methods replaced, and without those that would give it away. */
 export function guarded<C extends object>(real: C, loan: Loan, own: Record<string, Method>): C {
-  const forbidden = (name: string) => () => {
-    throw new Error(`\`${name}()\` is not allowed here. ${CURE}`);
-  };
-  const methods = new Map<string | symbol, Method>();
-  for (const name of ["reset", "changeUser"]) methods.set(name, forbidden(name));
-  for (const name of ["release", "end", "close", ...(loan.release ? ["destroy"] : [])]) {
-    const giveBack: Method = (callback) => {
-      loan.release?.();
-      if (name === "end" && typeof callback === "function") (callback as Method)();
-    };
-    methods.set(name, loan.release ? giveBack : forbidden(name));
-  }
-  for (const name of [Symbol.dispose, Symbol.asyncDispose]) {
-    methods.set(name, () => loan.release?.());
-  }
-  // Errors reach a borrower through its statements. Its listeners would pile up on the connection.
-  for (const name of loan.release ? ["on", "once", "addListener"] : []) {
-    methods.set(name, (event, listener) => {
-      if (event !== "error") (Reflect.get(real, name) as Method).call(real, event, listener);
-      return proxy;
-    });
-  }
-  for (const [name, method] of Object.entries(own)) methods.set(name, method);
+  // Made when they are asked for, because most borrowers only send statements.
+  const guards = new Map<string | symbol, Method | undefined>();
   const proxy: C = new Proxy(real, {
     get: (target, name) => {
       const value: unknown = Reflect.get(target, name);
       if (typeof value !== "function" || name === "constructor") return value;
-      return methods.get(name) ?? (value as Method).bind(target);
+      if (Object.hasOwn(own, name)) return own[name as string];
+      if (!guards.has(name)) guards.set(name, guardOf(name, real, proxy, loan));
+      return guards.get(name) ?? (value as Method).bind(target);
     },
   });
   return proxy;
+}
+
+function guardOf(
+  name: string | symbol,
+  real: object,
+  proxy: object,
+  loan: Loan,
+): Method | undefined {
+  const forbidden = (): never => {
+    throw new Error(`\`${String(name)}()\` is not allowed here. ${CURE}`);
+  };
+  const giveBack: Method = (callback) => {
+    loan.release?.();
+    if (name === "end" && typeof callback === "function") (callback as Method)();
+  };
+  // Errors reach a borrower through its statements. Its listeners would pile up on the connection.
+  const listen: Method = (event, listener) => {
+    if (event !== "error") (Reflect.get(real, name) as Method).call(real, event, listener);
+    return proxy;
+  };
+  switch (name) {
+    case "reset":
+    case "changeUser":
+      return forbidden;
+    case "release":
+    case "end":
+    case "close":
+      return loan.release ? giveBack : forbidden;
+    case "destroy":
+      return loan.release && giveBack;
+    case Symbol.dispose:
+    case Symbol.asyncDispose:
+      return () => loan.release?.();
+    case "on":
+    case "once":
+    case "addListener":
+      return loan.release && listen;
+    default:
+      return undefined;
+  }
 }
 
 /** Replaces a method of one object. `replacement` gets a function that calls the original. */

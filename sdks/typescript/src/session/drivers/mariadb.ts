@@ -41,8 +41,8 @@ export class MariadbConnection implements DriverConnection {
     this.client = client as Client;
   }
 
-  query(sql: string): Promise<unknown> {
-    return this.client.query(sql);
+  async query(sql: string): Promise<unknown> {
+    return await this.client.query(sql);
   }
 
   async isInTransaction(): Promise<boolean> {

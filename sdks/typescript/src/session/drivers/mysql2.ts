@@ -1,11 +1,10 @@
 /** mysql2. Its pools and connections with promises wrap those with callbacks. */
 
-import { AsyncResource } from "node:async_hooks";
 import { EventEmitter, errorMonitor } from "node:events";
 import type { Socket } from "node:net";
 
 import { sleep } from "../../backoff.js";
-import { withoutScope } from "../scope.js";
+import { inCallersContext, withoutScope } from "../scope.js";
 import {
   type DriverConnection,
   type DriverPool,
@@ -194,9 +193,7 @@ export function mysql2Pool(given: object): DriverPool {
       });
       replaceMethod(pool.pool, "getConnection", (getConnection, [given]) => {
         // Its result may be a query, whose `then` throws.
-        const callback = AsyncResource.bind(
-          (...args: unknown[]) => void (given as Method)(...args),
-        );
+        const callback = inCallersContext((...args) => void (given as Method)(...args));
         const lent = lender();
         // A new socket would keep the scope, and pass it to the callbacks of later users.
         if (!lent) return withoutScope(() => getConnection(callback));

@@ -1,9 +1,8 @@
 /** node-postgres. */
 
-import { AsyncResource } from "node:async_hooks";
 import type { EventEmitter } from "node:events";
 
-import { withoutScope } from "../scope.js";
+import { inCallersContext, withoutScope } from "../scope.js";
 import {
   type DriverConnection,
   type DriverPool,
@@ -15,8 +14,10 @@ import {
   sqlOf,
 } from "./driver.js";
 
+type Result = { command?: string; rows?: unknown };
+
 interface Client extends EventEmitter {
-  query(statement: unknown, values?: unknown): Promise<{ command?: string; rows?: unknown }>;
+  query(statement: unknown, values?: unknown): Promise<Result>;
   release(destroy?: boolean): void;
 }
 
@@ -39,8 +40,9 @@ export class PostgresConnection implements DriverConnection {
   }
 
   async query(sql: string): Promise<unknown> {
+    const result = await this.#client.query(sql);
     // Several statements give a list of results.
-    const { command, rows } = [await this.#client.query(sql)].flat().at(-1) ?? {};
+    const { command, rows } = (Array.isArray(result) ? (result as Result[]).at(-1) : result) ?? {};
     // After a swallowed error, COMMIT and PREPARE TRANSACTION roll back, and report no error.
     if (command === "ROLLBACK" && !sql.startsWith("ROLLBACK")) throw new Error(ROLLED_BACK);
     return rows;
@@ -120,7 +122,7 @@ export function postgresPool(pool: object): DriverPool {
       new PostgresConnection(await (pool as { connect(): Promise<Client> }).connect()),
     intercept: (lender) =>
       replaceMethod(core, "connect", (connect, [given]) => {
-        const callback = given ? AsyncResource.bind(given as Method) : undefined;
+        const callback = given ? inCallersContext(given as Method) : undefined;
         const lent = lender() as Promise<Client> | undefined;
         // A new socket would keep the scope, and pass it to the callbacks of later users.
         if (!lent) return withoutScope(() => connect(callback));
