@@ -20,6 +20,8 @@ import { newMysql, newPostgres } from "../dist/test/support/databases.js";
 
 const CALLERS = [1, 32];
 const ACCOUNTS = Math.max(...CALLERS);
+/** The compiler works by the number of calls, so a warm-up by time would favour the faster way. */
+const WARM_UP_BLOCKS = 4000;
 /** Every leased gid has this. */
 const LEASED = "-8f45-";
 const AMOUNTS = { from: -1, decider: -1, to: 1 };
@@ -92,7 +94,7 @@ function bySdk({ driver, sides, hf }, account) {
 }
 
 /** Each caller has its own account, so none waits for a row. */
-async function repeat(block, callers, seconds) {
+async function repeat(block, callers, { seconds = 0, blocks = 0 }) {
   const [start, cpuBefore] = [performance.now(), process.cpuUsage()];
   let [count, leased] = [0, 0];
   const caller = async (_, account) => {
@@ -100,7 +102,7 @@ async function repeat(block, callers, seconds) {
       const done = await block(account);
       if (done?.gid.includes(LEASED)) leased += 1;
       count += 1;
-    } while (performance.now() - start < seconds * 1000);
+    } while (performance.now() - start < seconds * 1000 || count < blocks);
   };
   await Promise.all(Array.from({ length: callers }, caller));
   const { user, system } = process.cpuUsage(cpuBefore);
@@ -116,11 +118,13 @@ async function measure({ dialect, way, callers, seconds, urls, nodeUrl, director
   });
   const decisions = await open(join(directory, "log"), "a");
   const stage = { driver, sides, decisions, hf: new Handfast(nodeUrl) };
-  // The first part opens the connections, and lets the compiler warm up.
-  const first = await repeat((account) => block(stage, account), callers, seconds / 2);
-  const second = await repeat((account) => block(stage, account), callers, seconds);
+  const run = (account) => block(stage, account);
+  // Many callers warm the compiler up sooner. The second part settles on those that are measured.
+  const first = await repeat(run, ACCOUNTS, { blocks: WARM_UP_BLOCKS });
+  const second = await repeat(run, callers, { seconds: seconds / 2 });
+  const measured = await repeat(run, callers, { seconds });
   await Promise.all([decisions.close(), ...sides.map(({ pool }) => pool.end())]);
-  return { ...second, count: first.count + second.count };
+  return { ...measured, count: first.count + second.count + measured.count };
 }
 
 async function report(stage, databases) {
