@@ -151,6 +151,25 @@ async def test_a_library_commits_on_its_own_connections_and_leaves_them_as_found
         assert not pair.plain.has(name)
 
 
+@over([("mysql", "connection")])
+async def test_no_empty_commit_follows_a_decision_but_that_of_a_listener_does(pair):
+    db, name = pair.deciding.db, uuid.uuid4().hex
+
+    def commits():
+        return int(db.exec_driver_sql("SHOW SESSION STATUS LIKE 'Com_commit'").one()[1])
+
+    before = commits()
+    db.rollback()
+    async with pair.block("deciding"):
+        pass
+    assert commits() == before
+    db.rollback()
+    async with pair.block("deciding"):
+        insert = f"INSERT INTO item VALUES ('{name}')"
+        sa.event.listen(db, "commit", lambda _: db.connection.cursor().execute(insert), once=True)
+    assert pair.deciding.has(name)
+
+
 @over(ALL)
 async def test_the_application_cannot_commit_in_a_leased_block(pair):
     with pytest.raises(Exception, match=r"instead of `commit|forbidden"):

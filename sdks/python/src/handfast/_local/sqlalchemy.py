@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from operator import methodcaller
 from typing import Any
@@ -20,7 +20,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, scoped_session
 
 from .. import wire
-from .._db.connection import _in_transaction, bind_of
+from .._db.connection import _IN_TRANSACTION, _in_transaction, bind_of
 from .._db.session_events import replaced
 from . import session_hooks
 from .interface import (
@@ -81,6 +81,27 @@ def _take_late_work(session: Session) -> list[object]:
     return new
 
 
+@contextlib.contextmanager
+def _without_empty_commit(connection: Connection) -> Iterator[None]:
+    """Saves the `COMMIT` that PyMySQL would send after the SDK's own, with nothing open."""
+    pooled: Any = None if connection.closed or connection.invalidated else connection.connection
+    overrides = getattr(pooled, "__dict__", {})
+
+    def commit() -> None:
+        # Only once, because `after_commit` can begin another transaction.
+        del overrides["commit"]
+        if getattr(pooled.driver_connection, "server_status", _IN_TRANSACTION) & _IN_TRANSACTION:
+            pooled.commit()
+
+    # A listener can send a query, after which PyMySQL does not update the status.
+    if not connection.dispatch.commit:
+        overrides["commit"] = commit
+    try:
+        yield
+    finally:
+        overrides.pop("commit", None)
+
+
 class _Closed:
     """Stands for a driver's closed connection, until SQLAlchemy has ended its transaction."""
 
@@ -102,6 +123,7 @@ class _SqlAlchemy:
         self._root: RootTransaction | None = None
         self._guards: Guards | None = None
         self._must_close = self._ran_before_commit = self._ran_after_commit = False
+        self._has_committed = False
         self.watch = Watch(self.database)
 
     async def _run(self, work: Callable[[], None]) -> None:
@@ -284,7 +306,7 @@ class _SqlAlchemy:
             self._must_close = True
             self._send(statements)
             dbapi.autocommit = False
-        self._must_close = False
+        self._must_close, self._has_committed = False, True
 
     async def decide(self, statements: list[str]) -> None:
         await self._run(partial(self._decide, statements))
@@ -294,7 +316,7 @@ class _SqlAlchemy:
         commits_again = self._bind.dialect.driver in ("psycopg2", "asyncpg")
         self.watch.refuse(_PREPARED)
         self._send_together([*statements, "BEGIN"] if commits_again else statements)
-        self._must_close = False
+        self._must_close, self._has_committed = False, True
 
     async def release(self) -> None:
         await self._run(self._release)
@@ -314,10 +336,13 @@ class _SqlAlchemy:
 
     async def commit(self) -> None:
         self._drop_guards()
-        target = self._target
-        await self._run(
-            partial(self._commit, target) if isinstance(target, Session) else target.commit
-        )
+        target, connection = self._target, self._connection
+        commit = partial(self._commit, target) if isinstance(target, Session) else target.commit
+        if connection and self._has_committed and self.database == "mysql":
+            with _without_empty_commit(connection):
+                await self._run(commit)
+        else:
+            await self._run(commit)
 
     def _commit(self, session: Session) -> None:
         """`before_commit` has run, and an error of `after_commit` must not look like a refusal."""
