@@ -6,6 +6,7 @@ coroutine never suspends, so `finish` runs it without an event loop.
 
 from __future__ import annotations
 
+import functools
 import inspect
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
@@ -70,8 +71,13 @@ def blocking(function: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
-def _libraries(value: object) -> set[str]:
-    return {kind.__module__.partition(".")[0] for kind in type(value).__mro__}
+def _libraries(value: object) -> frozenset[str]:
+    return _libraries_of_class(type(value).__mro__)
+
+
+@functools.lru_cache(maxsize=64)
+def _libraries_of_class(classes: tuple[type, ...]) -> frozenset[str]:
+    return frozenset(kind.__module__.partition(".")[0] for kind in classes)
 
 
 class Result(NamedTuple):

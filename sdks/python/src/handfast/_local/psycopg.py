@@ -119,9 +119,11 @@ def guard(db: Any, step: RunningStep) -> Iterator[None]:
     """For a function behind the barrier, whose transaction has begun."""
     local = _Psycopg(db)
     local.watch, step.connection, step.address = step.watch, db, _address(db)
-    with local._hooks:
-        local._add_hooks()
+    local._add_hooks()
+    try:
         yield
+    finally:
+        local._remove_hooks()
 
 
 def watch_pool(pool: Any) -> None:
@@ -177,6 +179,25 @@ def _noted_for_locks(watch: Watch, block: Any) -> Iterator[None]:
         note(f"ROLLBACK TO {name}; RELEASE {name}" if is_rolled_back else f"RELEASE {name}")
 
 
+@contextlib.contextmanager
+def _nested(watch: Watch, original: Any, /, *arguments: Any, **options: Any) -> Iterator[Any]:
+    with _savepoint(watch) as completed, original(*arguments, **options) as block:
+        with _noted_for_locks(watch, block):
+            yield block
+        completed.append(block)
+
+
+@contextlib.asynccontextmanager
+async def _nested_async(
+    watch: Watch, original: Any, /, *arguments: Any, **options: Any
+) -> AsyncIterator[Any]:
+    with _savepoint(watch) as completed:
+        async with original(*arguments, **options) as block:
+            with _noted_for_locks(watch, block):
+                yield block
+            completed.append(block)
+
+
 class _Psycopg:
     database = "postgres"
 
@@ -186,7 +207,8 @@ class _Psycopg:
         self._session: wire.Session | None = None
         self._block: Any = None
         self._is_counted = False
-        self._hooks = contextlib.ExitStack()
+        # The connection's own, while the hooks are in place.
+        self._cursor_factory: type | None = None
         self.watch = Watch(self.database)
 
     async def check(self) -> None:
@@ -211,28 +233,17 @@ class _Psycopg:
 
     def _add_hooks(self) -> None:
         """psycopg has no events, and `transaction()` sends its statements without a cursor."""
-        db, original = self.db, self.db.transaction
-
-        @contextlib.contextmanager
-        def nested(*arguments: Any, **options: Any) -> Iterator[Any]:
-            with _savepoint(self.watch) as completed, original(*arguments, **options) as block:
-                with _noted_for_locks(self.watch, block):
-                    yield block
-                completed.append(block)
-
-        @contextlib.asynccontextmanager
-        async def nested_async(*arguments: Any, **options: Any) -> AsyncIterator[Any]:
-            with _savepoint(self.watch) as completed:
-                async with original(*arguments, **options) as block:
-                    with _noted_for_locks(self.watch, block):
-                        yield block
-                    completed.append(block)
-
-        _watches[db], db.transaction = self.watch, nested_async if self._is_async else nested
-        self._hooks.callback(_watches.pop, db)
-        self._hooks.callback(delattr, db, "transaction")
-        self._hooks.callback(setattr, db, "cursor_factory", db.cursor_factory)
+        db, nested = self.db, _nested_async if self._is_async else _nested
+        self._cursor_factory = db.cursor_factory
+        _watches[db] = self.watch
+        db.transaction = functools.partial(nested, self.watch, db.transaction)
         db.cursor_factory = _watched_cursor(db.cursor_factory, self._is_async)
+
+    def _remove_hooks(self) -> None:
+        db, factory, self._cursor_factory = self.db, self._cursor_factory, None
+        if factory:
+            db.cursor_factory = factory
+            del db.transaction, _watches[db]
 
     async def begin_reading(self, statements: list[str]) -> None:
         await self.begin(None)
@@ -314,7 +325,7 @@ class _Psycopg:
         await self.roll_back()
 
     async def _leave(self, error: Exception | None) -> None:
-        self._hooks.close()
+        self._remove_hooks()
         if self._is_counted:
             self.db._num_transactions -= 1
             self._is_counted = False

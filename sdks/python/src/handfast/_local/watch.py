@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from .._db.connection import finish
-from .statements import Statement, parse
+from .statements import Statement, is_plain_work, parse
 from .table_locks import TableLocks
 
 ENDED = (
@@ -95,7 +95,13 @@ class Watch:
         """Raises if the string would end the transaction, or run outside it."""
         if self.is_paused:
             return
-        if self.table_locks and not self.table_locks.db.is_async:
+        locks = self.table_locks
+        if is_plain_work(sql):
+            # The usual string. What follows would come to the same, in several times as long.
+            if locks:
+                locks.has_queried = True
+            return self.check()
+        if locks and not locks.db.is_async:
             finish(self.lock_first(sql))
         if self._are_savepoints_unknown:
             self.refuse(_SAVEPOINTS_UNKNOWN)
@@ -119,6 +125,8 @@ class Watch:
         if self.table_locks:
             self.table_locks.note_sent(sql)
         self._are_savepoints_unknown = False
+        if is_plain_work(sql):
+            return
         statements = parse(sql, is_mysql=self._is_mysql)
         for kind, name in statements[len(_leading_savepoints(statements)) :]:
             if kind == "savepoint":
