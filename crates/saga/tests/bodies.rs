@@ -157,6 +157,8 @@ fn a_value_is_written_for_its_place_or_refused() {
         ("text/tab-separated-values", "a\t@", Text("1\t2"), None),
         ("application/sql", "SELECT '@'", Text("O'Neil"), None),
         ("application/sql", "SELECT '@'", Text("Zoë 1.5"), Some("SELECT 'Zoë 1.5'")),
+        ("text/plain", r#"[null, true, "@"]"#, Text("\""), Some(r#"[null, true, "\""]"#)),
+        ("text/plain", r#"[note "@"]"#, Text("\""), Some(r#"[note """]"#)),
         ("text/plain", "[VIP] @", Text("\"a\""), Some("[VIP] \"a\"")),
     ] {
         assert_eq!(written(media, template, value).ok().as_deref(), wanted, "{media} {template}");

@@ -13,6 +13,8 @@ enum Position {
     Start,
     /// After the first `{`, where only a quote can follow in JSON.
     BeforeFirstKey,
+    /// Before the first quote, within `true`, `false` or `null`: the letters that are to come.
+    InLiteral(&'static [u8]),
     /// The value is no JSON.
     InText,
     Outside,
@@ -53,7 +55,9 @@ impl EmbeddedJson {
     }
 
     pub(super) fn read_byte(&mut self, byte: u8) {
-        use Position::{AfterBackslash, BeforeFirstKey, InString, InText, Outside, Start};
+        use Position::{
+            AfterBackslash, BeforeFirstKey, InLiteral, InString, InText, Outside, Start,
+        };
         match (self.position, byte) {
             (Start, b'{') => (self.position, self.depth) = (BeforeFirstKey, self.depth + 1),
             (Start, b'[') | (Outside, b'{' | b'[') => self.depth += 1,
@@ -61,6 +65,12 @@ impl EmbeddedJson {
                 (self.position, self.string) = (InString, Some(Box::default()));
             }
             (Start, b',' | b'-' | b'.' | b'0'..=b'9') if self.depth > 0 => {}
+            (Start, b't') if self.depth > 0 => self.position = InLiteral(b"rue"),
+            (Start, b'f') if self.depth > 0 => self.position = InLiteral(b"alse"),
+            (Start, b'n') if self.depth > 0 => self.position = InLiteral(b"ull"),
+            (InLiteral([last]), _) if *last == byte => self.position = Start,
+            (InLiteral([next, rest @ ..]), _) if *next == byte => self.position = InLiteral(rest),
+            (InLiteral(_), _) => self.position = InText,
             (Start | BeforeFirstKey, _) if !byte.is_ascii_whitespace() => self.position = InText,
             (Outside, b'}' | b']') if self.depth == 1 => *self = Self::default(),
             (Outside, b'}' | b']') => self.depth -= 1,
@@ -83,7 +93,10 @@ impl EmbeddedJson {
     /// Whether a value would now stand within JSON.
     pub fn is_open(&self) -> bool {
         match self.position {
-            Position::Start | Position::BeforeFirstKey | Position::InText => false,
+            Position::Start
+            | Position::BeforeFirstKey
+            | Position::InLiteral(_)
+            | Position::InText => false,
             // There a value may be meant as a part of the query, such as a list of fields.
             Position::Outside => !self.is_graphql,
             Position::InString | Position::AfterBackslash => true,
