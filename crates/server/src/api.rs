@@ -26,7 +26,7 @@ mod resources;
 mod sagas;
 mod schemas;
 mod search;
-mod session_leases;
+pub(crate) mod session_leases;
 pub(crate) mod sign_on;
 mod snapshots;
 mod subjects;

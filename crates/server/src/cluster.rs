@@ -10,6 +10,7 @@ mod commands;
 mod contact;
 mod exposition;
 mod holders;
+mod leases;
 mod life;
 mod peer;
 mod relay;

@@ -13,6 +13,7 @@ mod round_trips;
 mod settings;
 mod spread;
 mod store_faults;
+mod versions;
 
 use std::{cell::Cell, collections::BTreeSet};
 

@@ -18,9 +18,11 @@ use crate::{
     },
 };
 
+pub(crate) const TAKE: &str = "/v1/session-leases";
+
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
-    let routes = Routes::default().scoped(Method::POST, "/v1/session-leases", Write, take_lease);
+    let routes = Routes::default().scoped(Method::POST, TAKE, Write, take_lease);
     routes.scoped(Method::POST, "/v1/session-leases:report", Write, report_decided)
 }
 
@@ -42,7 +44,7 @@ pub(crate) struct Document;
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn take_lease(
+pub(crate) async fn take_lease(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     _: NoQuery,

@@ -13,18 +13,19 @@ use handfast_node::Node;
 
 use super::{
     calls, commands,
+    leases::VersionCheck,
     peer::{ALL_PARTS, HOP},
     relay,
     state::State,
 };
 use crate::{
     about,
-    api::{self, Part, audit, cluster, login, sign_on, system},
+    api::{self, Part, audit, cluster, login, session_leases, sign_on, system},
     console,
     http::{
         Problem,
         asked::NoQuery,
-        auth::Role::{Metrics, Operate, Read},
+        auth::Role::{Metrics, Operate, Read, Write},
         body::Json,
         codes,
         door::{Access, App, Door, REQUEST_ID, Routes},
@@ -57,7 +58,13 @@ pub(super) fn of_owner(state: &Arc<State>, door: Door, node: &Node, epoch: u32) 
     let spread = async move |Extension(entry), _: NoQuery| {
         commands::spread(&b, epoch, entry).await.map(Json)
     };
-    let own = own(state).on(Method::POST, cluster::HANDOVER, Operate, handover);
+    let (for_leases, versions) = (Arc::clone(state), Arc::new(VersionCheck::default()));
+    let take_lease = async move |api, scope, no_query, request| {
+        versions.refuse_older_nodes(&for_leases).await?;
+        session_leases::take_lease(api, scope, no_query, request).await
+    };
+    let own = own(state).scoped(Method::POST, session_leases::TAKE, Write, take_lease);
+    let own = own.on(Method::POST, cluster::HANDOVER, Operate, handover);
     let routes = api::routes().replace(own.on(Method::POST, cluster::SPREAD, Operate, spread));
     let routes = audit::recorded(routes, &Part::Node(node.clone()));
     let (door, calls) = (audit::witnessed(door.clone(), node), calls::routes(state, &door));

@@ -90,9 +90,15 @@ impl State {
 
     /// How many nodes are alive; `None` if the store cannot tell.
     pub async fn living_nodes(self: &Arc<Self>) -> Option<usize> {
-        self.refresh().await.ok()?;
+        Some(self.living_members().await.ok()?.len())
+    }
+
+    /// The error says why the store cannot tell.
+    pub async fn living_members(self: &Arc<Self>) -> Result<Vec<Member>, String> {
+        self.refresh().await?;
         let last = self.last_status.lock();
-        Some(last.as_ref()?.nodes.iter().filter(|node| role(node) != NodeRole::Dead).count())
+        let nodes = last.iter().flat_map(|status| &status.nodes);
+        Ok(nodes.filter(|it| role(it) != NodeRole::Dead).map(|it| it.member.clone()).collect())
     }
 
     pub async fn status(self: &Arc<Self>) -> ClusterStatus {
