@@ -50,10 +50,10 @@ pub trait Leasing: Send + Sync {
 
     /// Makes sure that a first branch cannot commit by itself from now on. Its mark then tells
     /// whether it has. A prepared branch stays so: only a decision of the node commits it.
-    fn prevent_decision(&self, first: BranchId, proof: Proof) -> Asked<'_, Prevented>;
+    fn prevent_decision(&self, first: BranchId, marks: MarksPlace) -> Asked<'_, Prevented>;
 
-    /// Why a missing mark of a branch with this proof would prove nothing here, if that is so.
-    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>>;
+    /// Why a missing mark of a branch that began there would prove nothing here, if that is so.
+    fn doubt_marks(&self, marks: MarksPlace) -> Asked<'_, Option<String>>;
 
     /// Ends the connection of a branch that is not prepared, where it may.
     fn end_open(&self, branch: BranchId) -> Asked<'_, ()>;
@@ -99,8 +99,27 @@ pub struct Templates {
     pub decide: Vec<String>,
     /// The proof of each of its branches.
     pub proof: Proof,
+    /// Tells the database from the others of its server.
+    pub database: String,
     /// The server's time from which deadlines count, in ms since 1970.
     pub clock_ms: u64,
+}
+
+/// Where the branches of a lease have left their marks, as [`Templates`] has said.
+#[derive(Clone, Debug, Default)]
+pub struct MarksPlace {
+    /// Names the server and the table.
+    pub proof: Proof,
+    /// Empty if it is not known.
+    pub database: String,
+}
+
+impl MarksPlace {
+    /// Why a missing mark proves nothing in the database that is called `here`, if it is another.
+    pub(crate) fn doubt_database(&self, here: &str) -> Option<String> {
+        let is_other = !self.database.is_empty() && self.database != here;
+        is_other.then(|| "it ran in another database than the resource names now".into())
+    }
 }
 
 /// Some names of a lease.

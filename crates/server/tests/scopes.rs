@@ -328,3 +328,14 @@ async fn a_team_sees_its_own_troubles_and_not_who_is_in_its_way() {
         assert_eq!(done["taken"], json!(["shop-2"]));
     }
 }
+
+/// Once its lease has ended, no secret is checked.
+#[tokio::test]
+async fn a_request_about_leased_work_shows_no_transaction_of_another_team() {
+    let (teams, gid) = (Teams::new().await, "01a2cc13-a99d-8f45-b728-fd24dd801000");
+    teams.ok("root", BEGIN, one(gid, step("bank-api"))).await;
+    let body = json!({ "leased": { "secret": "guessed", "deadline": 1, "sessions": [] } });
+    teams.ok("root", &format!("POST /v1/transactions/{gid}:commit"), body.clone()).await;
+    let shown = teams.ok("bare", &format!("POST /v1/transactions/{gid}:abort"), body).await;
+    assert_eq!(shown["outcome"], "unknown", "{shown}");
+}

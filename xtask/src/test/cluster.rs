@@ -58,6 +58,7 @@ const ON_FILES: &[&str] = &[
     "sagas::what_was_kept_without_limits_is_taken_again_and_runs",
     "services::after_a_restart_too_what_is_aborted_in_line_is_not_called",
     "sessions::leases::ending::a_decision_outlasts_a_start_with_other_names",
+    "sessions::leases::ending::a_mark_that_another_database_lacks_proves_nothing",
     "sessions::tries::after_a_loss_the_marks_of_all_tries_count",
 ];
 

@@ -9,6 +9,7 @@ mod cuts;
 mod ending;
 mod findings;
 mod lease;
+mod lost;
 mod marks;
 mod recording;
 mod stored;
@@ -122,10 +123,6 @@ impl Leases {
         };
         for lease in found.into_iter().map(Lease::new) {
             if !runs.loss().is_before(RunId { epoch: lease.id.epoch, number: 0 }) {
-                if let Some(resource) = leases.missing_decider(&lease) {
-                    let gids = &lease.gid_prefix;
-                    tracing::warn!(resource, gids, "{DECIDER_MISSING}");
-                }
                 leases.insert(Arc::new(lease));
             }
         }
@@ -134,6 +131,11 @@ impl Leases {
 
     /// Starts to follow the leases' transactions. The resources must have been claimed.
     pub(crate) fn start(self: &Arc<Self>) {
+        for lease in self.all() {
+            if let Some(resource) = self.missing_decider(&lease) {
+                tracing::warn!(resource, gids = lease.gid_prefix, "{DECIDER_MISSING}");
+            }
+        }
         if self.stored.is_some() {
             self.role.tasks().spawn(marks::keep_reading(Arc::clone(self)));
             self.role.tasks().spawn(ending::keep_ending(Arc::clone(self)));
@@ -154,13 +156,13 @@ impl Leases {
         for (resource, made) in wanted.resources.iter().zip(join_all(made).await) {
             let name = resource.name.clone();
             match made {
-                Ok(Templates { id, sql, decide, proof, clock_ms }) => {
+                Ok(Templates { id, sql, decide, proof, database, clock_ms }) => {
                     let mut template = wire::SessionTemplate::default();
                     template.letter = letter(u8::try_from(resources.len()).unwrap_or(0)).into();
                     let decides = !decide.is_empty();
                     (template.session, template.decide) = (view::session(id, sql), decide);
                     sessions.insert(name.clone(), template);
-                    resources.push(LeasedResource { name, proof, clock_ms, decides });
+                    resources.push(LeasedResource { name, proof, database, clock_ms, decides });
                 }
                 Err(why) => refusals.push(format!("`{name}`: {why}")),
             }

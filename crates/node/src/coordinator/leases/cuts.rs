@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use handfast_participants::{Party, Wait, leasing::HeldDecisions};
 use tokio::sync::OwnedRwLockReadGuard;
 
-use super::Leases;
+use super::{Leases, lease::LeasedResource};
 
 /// No database decides for the resources of a cut, until this is released or dropped.
 pub(crate) struct DecisionsHeld {
@@ -52,8 +52,8 @@ impl Leases {
             // If the marks of its oldest lease can be trusted, so can the others.
             let all = leases.iter().flat_map(|lease| &lease.resources);
             let oldest = all.filter(|one| one.decides).find(|one| one.name == *decider);
-            let proof = oldest.map(|one| one.proof.clone()).unwrap_or_default();
-            let doubt = self.ask(decider, |it| Some(it.participant.leasing()?.doubt_marks(proof)));
+            let marks = oldest.map(LeasedResource::marks_place).unwrap_or_default();
+            let doubt = self.ask(decider, |it| Some(it.participant.leasing()?.doubt_marks(marks)));
             if let Some(why) = doubt.await? {
                 return Err(format!("resource `{decider}` may have decided a transaction: {why}"));
             }

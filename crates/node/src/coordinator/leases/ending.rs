@@ -15,7 +15,7 @@ use handfast_core::{
     id::{BranchId, RunId},
     lease::LeasedName,
     transaction::{Decision, Reason},
-    vote::{Ack, Proof, Refusal},
+    vote::{Proof, Refusal},
 };
 use handfast_participants::leasing::{Names, OpenBranch, OpenBranches, Prevented};
 
@@ -270,11 +270,18 @@ impl Leases {
     ) -> Result<(), String> {
         let Some(first) = lease.resource(name.first).filter(|it| it.decides) else { return Ok(()) };
         let id = self.runs.branch_id(name.run(), 0);
+        let second = branches.iter().find(|(other, _)| other.index > 0);
+        if let Some((branch, resource)) = second {
+            // Nothing is decided before the second has prepared, so until then its rows can be
+            // freed. That ends a deadlock also if the first cannot be ended. The abort repeats it.
+            let open = branch.clone();
+            let _ = self.ask(resource, |it| Some(it.participant.leasing()?.end_open(open))).await;
+        }
         let mut why = "its first session has not ended".to_owned();
         for _ in 0..PREVENT_TRIES {
-            let (id, proof) = (id.clone(), first.proof.clone());
+            let (id, marks) = (id.clone(), first.marks_place());
             let asked = self
-                .ask(&first.name, |it| Some(it.participant.leasing()?.prevent_decision(id, proof)));
+                .ask(&first.name, |it| Some(it.participant.leasing()?.prevent_decision(id, marks)));
             why = match asked.await {
                 Ok(Prevented::Yes) => return Ok(()),
                 Ok(Prevented::NotYet) => continue,
@@ -283,11 +290,7 @@ impl Leases {
             };
             break;
         }
-        if let Some((branch, resource)) = branches.iter().find(|(other, _)| other.index > 0) {
-            // Nothing is decided before the second has prepared, so until then its rows can be
-            // freed. That ends a deadlock. If it fails, the next try does it.
-            let open = branch.clone();
-            let _ = self.ask(resource, |it| Some(it.participant.leasing()?.end_open(open))).await;
+        if let Some((branch, resource)) = second {
             let stuck = (branch.clone(), why.clone());
             if lease.stuck.lock().replace(stuck).is_none() {
                 tracing::warn!(%branch, resource, why, "its decision, at {id}, is not known");
@@ -304,24 +307,6 @@ impl Leases {
                 resource.abort(id, Proof::default(), true).await;
             }
         });
-    }
-
-    /// Keeps the first database of a run from deciding, after its lease was lost with the log.
-    pub(crate) async fn bar_lost(&self, run: RunId) -> Vec<String> {
-        let (first, mut silent) = (self.runs.branch_id(run, 0), Vec::new());
-        // The settings of its time may have let any of them decide.
-        for resource in if run.is_leased() { self.databases() } else { Vec::new() } {
-            let prepared = self.ask(&resource.name, |it| Some(it.participant.all_prepared())).await;
-            if prepared.is_ok_and(|all| all.contains(&first)) {
-                continue;
-            }
-            let ack = resource.abort(first.clone(), Proof::default(), true).await;
-            // The caller finds the mark of one that has committed.
-            if !matches!(ack, Ack::Finished | Ack::Heuristic(_)) {
-                silent.push(format!("`{}` may still commit {first}: {ack}", resource.name));
-            }
-        }
-        silent
     }
 }
 

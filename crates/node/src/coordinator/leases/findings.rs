@@ -52,7 +52,9 @@ impl Leases {
         let (lease, lock) = (LeaseId { epoch: 0, count: 0 }, Some(self.lock_of(&resource.name)));
         let terms = LeaseTerms { lease, gid_prefix: String::new(), lock };
         let why = match resource.participant.leasing()?.templates(terms).await {
-            Ok(made) if made.decide.is_empty() => "its server hides its identity".into(),
+            Ok(made) if made.decide.is_empty() => {
+                "its server hides its identity, or its name has a sign such as `?`".into()
+            }
             Err(why) if why.cause == Cause::Request => why.message,
             // The other findings tell of a server that does not answer.
             _ => return None,

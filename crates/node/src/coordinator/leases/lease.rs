@@ -11,7 +11,7 @@ use handfast_core::{
     lease::{LeaseId, LeasedName, NUMBERS},
     vote::{Proof, Refusal},
 };
-use handfast_participants::leasing::Names;
+use handfast_participants::leasing::{MarksPlace, Names};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -48,9 +48,17 @@ pub(super) struct StoredLease {
 pub(super) struct LeasedResource {
     pub(super) name: String,
     pub(super) proof: Proof,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) database: String,
     /// When the lease began, by this database's clock.
     pub(super) clock_ms: u64,
     pub(super) decides: bool,
+}
+
+impl LeasedResource {
+    pub(super) fn marks_place(&self) -> MarksPlace {
+        MarksPlace { proof: self.proof.clone(), database: self.database.clone() }
+    }
 }
 
 pub(super) struct Lease {

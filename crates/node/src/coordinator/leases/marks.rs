@@ -101,9 +101,11 @@ impl Leases {
     fn add_rows(
         &self,
         resource: &str,
-        rows: Vec<(BranchId, Row)>,
+        mut rows: Vec<(BranchId, Row)>,
         found: &mut BTreeMap<LeasedName, Committed>,
     ) {
+        // Only a mark decides. The other row commits alone if the connection was reset before.
+        rows.sort_by_key(|(_, row)| *row != Row::Mark);
         for (id, row) in rows {
             let Some((lease, name)) = self.of_run(id.run) else { continue };
             // Two resources can be one database.
@@ -111,10 +113,13 @@ impl Leases {
             if !lease.may_decide(name) || !is_first && id.index != 1 {
                 continue;
             }
-            let one = found.entry(name).or_insert_with(|| Committed::new(&lease, name));
-            match row {
-                Row::Second(second) => one.second = Some(second),
-                Row::Mark => one.add_mark(id.index, resource),
+            match (row, found.get_mut(&name)) {
+                (Row::Second(second), Some(one)) => one.second = Some(second),
+                (Row::Second(_), None) => {}
+                (Row::Mark, _) => {
+                    let one = found.entry(name).or_insert_with(|| Committed::new(&lease, name));
+                    one.add_mark(id.index, resource);
+                }
             }
         }
     }

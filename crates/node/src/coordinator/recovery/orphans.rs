@@ -248,6 +248,12 @@ async fn finish(
     if !may_judge(recovery, resource) {
         return false;
     }
+    if told.is_none()
+        && let Err(why) = recovery.isolation.leases().check_undecided(&branch).await
+    {
+        tracing::error!(%branch, why, "it has no record, and keeps its locks");
+        return false;
+    }
     // A decision is not about a branch that its run never had.
     let told = told.and_then(|(decision, all)| {
         Some((decision, all.into_iter().nth(usize::from(branch.index))?))

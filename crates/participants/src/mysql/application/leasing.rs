@@ -14,8 +14,8 @@ use super::{
 use crate::{
     Asked, Pending, Prepared,
     leasing::{
-        DEADLINE, HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OTHER_TABLE,
-        OpenBranch, OpenBranches, Prevented, Row, Templates, not_leased,
+        DEADLINE, HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, MarksPlace, Names,
+        OTHER_TABLE, OpenBranch, OpenBranches, Prevented, Row, Templates, not_leased,
     },
     mysql::{
         Mysql, errors,
@@ -28,6 +28,8 @@ use crate::{
     refusal::{self, refusal},
     within,
 };
+
+const PLACEHOLDER_SIGNS: [char; 5] = ['%', '?', ':', '{', '\\'];
 
 /// A connection with the exclusive lock.
 struct Held(Session);
@@ -62,12 +64,12 @@ impl Leasing for Mysql {
         }))
     }
 
-    fn prevent_decision(&self, first: BranchId, proof: Proof) -> Asked<'_, Prevented> {
-        Box::pin(self.ask(async move |it: &mut Session| self.prevent(it, &first, &proof).await))
+    fn prevent_decision(&self, first: BranchId, marks: MarksPlace) -> Asked<'_, Prevented> {
+        Box::pin(self.ask(async move |it: &mut Session| self.prevent(it, &first, &marks).await))
     }
 
-    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>> {
-        Box::pin(self.ask(async move |it: &mut Session| self.doubt_in(it, &proof).await))
+    fn doubt_marks(&self, marks: MarksPlace) -> Asked<'_, Option<String>> {
+        Box::pin(self.ask(async move |it: &mut Session| self.doubt_in(it, &marks).await))
     }
 
     fn end_open(&self, branch: BranchId) -> Asked<'_, ()> {
@@ -128,8 +130,10 @@ impl Mysql {
         if self.marker.form() != Form::Gid {
             return Err(not_leased("its marker table has no column `gid`"));
         }
-        // Nobody could prove that a server which hides its identity has not decided.
-        let lock = terms.lock.filter(|_| !identity.name.is_empty()).map(lock_row);
+        // Nobody could prove that a server which hides its identity has not decided. And `decide`
+        // names the database, in which a driver or a client must find no placeholder.
+        let can_decide = !identity.name.is_empty() && !self.marker.name.contains(PLACEHOLDER_SIGNS);
+        let lock = terms.lock.filter(|_| can_decide).map(lock_row);
         if let Some(lock) = &lock {
             let made = self.ask(async |session: &mut Session| self.make_row(session, lock).await);
             let passing = handfast_core::vote::Cause::Passing;
@@ -146,7 +150,14 @@ impl Mysql {
             witness: None,
             table: Some(self.marker.table.clone()),
         };
-        Ok(Templates { id, sql, decide, proof: origin.proof(), clock_ms })
+        Ok(Templates {
+            id,
+            sql,
+            decide,
+            proof: origin.proof(),
+            database: marker.name.clone(),
+            clock_ms,
+        })
     }
 
     /// It looks first, because an insert would wait while a cut has the row.
@@ -209,12 +220,12 @@ impl Mysql {
         &self,
         session: &mut Session,
         first: &BranchId,
-        proof: &Proof,
+        marks: &MarksPlace,
     ) -> Result<Prevented, Stopped> {
         if is_prepared(session, first).await? {
             return Ok(Prevented::Yes);
         }
-        if let Some(why) = self.doubt_in(session, proof).await? {
+        if let Some(why) = self.doubt_in(session, marks).await? {
             return Ok(Prevented::Unprovable(why));
         }
         if !session.takes_writes().await? {
@@ -232,13 +243,14 @@ impl Mysql {
     async fn doubt_in(
         &self,
         session: &mut Session,
-        proof: &Proof,
+        marks: &MarksPlace,
     ) -> Result<Option<String>, Stopped> {
         // The look for any mark tells the times of the table.
         let run = RunId { epoch: 0, number: 0 };
         let any = BranchId { cluster: self.marker.cluster.clone(), run, index: 0 };
         let table = self.marker.present(session, [&any].into_iter()).await?;
-        Ok(self.doubt(session, proof, table.map(|(_, times)| times)))
+        let doubt = self.doubt(session, &marks.proof, table.map(|(_, times)| times));
+        Ok(doubt.or_else(|| marks.doubt_database(&self.marker.name)))
     }
 
     /// Why a mark that is missing here may be elsewhere.

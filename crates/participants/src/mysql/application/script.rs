@@ -108,11 +108,12 @@ impl Script<'_> {
     }
 
     /// The insert of a row that is there takes a shared lock on it, and needs no other right. The
-    /// same statement names the second branch's resource.
+    /// same statement names the second branch's resource. The application may have changed its
+    /// current database.
     fn share_lock(&self, lock: &str) -> String {
-        let (id, table) = (self.id, &self.marker.table);
+        let (id, table) = (self.id, &self.marker.name);
         format!(
-            "INSERT IGNORE INTO `{table}` (branch) VALUES ('{lock}'), \
+            "INSERT IGNORE INTO {table} (branch) VALUES ('{lock}'), \
              (IF('{SECOND}' = '', '{lock}', '{id}{WITH}{SECOND}'))"
         )
     }

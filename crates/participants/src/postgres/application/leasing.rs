@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use handfast_core::{
     id::BranchId,
-    vote::{Cause::Request, Proof, Refusal},
+    vote::{Cause::Request, Refusal},
 };
 
-use super::{NAME_END, ServerFacts, leased_script};
+use super::{NAME_END, ServerFacts, checks::DATABASE, leased_script};
 use crate::{
     Asked, Pending, Prepared,
     leasing::{
-        HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, Names, OTHER_TABLE, OpenBranch,
-        OpenBranches, Prevented, Row, Templates, not_leased,
+        HOLD_LASTS, HOLD_WAIT, HeldDecisions, LeaseTerms, Leasing, MarksPlace, Names, OTHER_TABLE,
+        OpenBranch, OpenBranches, Prevented, Row, Templates, not_leased,
     },
     marks::{self, PROVES_HOURS},
     postgres::{
@@ -50,12 +50,12 @@ impl Leasing for Postgres {
         Box::pin(self.ask(async move |session: &Session| session.with_marks(&branches).await))
     }
 
-    fn prevent_decision(&self, first: BranchId, proof: Proof) -> Asked<'_, Prevented> {
-        Box::pin(self.ask(async move |it: &Session| it.prevent_decision(&first, &proof).await))
+    fn prevent_decision(&self, first: BranchId, marks: MarksPlace) -> Asked<'_, Prevented> {
+        Box::pin(self.ask(async move |it: &Session| it.prevent_decision(&first, &marks).await))
     }
 
-    fn doubt_marks(&self, proof: Proof) -> Asked<'_, Option<String>> {
-        Box::pin(self.ask(async move |session: &Session| session.doubt_marks(&proof).await))
+    fn doubt_marks(&self, marks: MarksPlace) -> Asked<'_, Option<String>> {
+        Box::pin(self.ask(async move |session: &Session| session.doubt_marks(&marks).await))
     }
 
     fn end_open(&self, branch: BranchId) -> Asked<'_, ()> {
@@ -137,7 +137,7 @@ impl Session {
         let (sql, decide) = leased_script::statements((&id, &gid), (&procedures, &server), lock);
         let clock_ms = u64::try_from(server.clock_ms).unwrap_or(u64::MAX);
         let proof = self.session_proof(&((clock_ms + 500) / 1_000).to_string());
-        Ok(Ok(Templates { id, sql, decide, proof, clock_ms }))
+        Ok(Ok(Templates { id, sql, decide, proof, database: server.database, clock_ms }))
     }
 
     fn marker_table(&self) -> Result<&str, Fault> {
@@ -209,11 +209,15 @@ impl Session {
         Ok(found)
     }
 
-    async fn prevent_decision(&self, first: &BranchId, proof: &Proof) -> Result<Prevented, Fault> {
+    async fn prevent_decision(
+        &self,
+        first: &BranchId,
+        place: &MarksPlace,
+    ) -> Result<Prevented, Fault> {
         if self.find_prepared(first).await?.is_some() {
             return Ok(Prevented::Yes);
         }
-        if let Some(why) = self.doubt_marks(proof).await? {
+        if let Some(why) = self.doubt_marks(place).await? {
             return Ok(Prevented::Unprovable(why));
         }
         if !self.takes_writes().await? {
@@ -225,22 +229,26 @@ impl Session {
         Ok(if is_barred { Prevented::Yes } else { Prevented::NotYet })
     }
 
-    async fn doubt_marks(&self, proof: &Proof) -> Result<Option<String>, Fault> {
+    async fn doubt_marks(&self, place: &MarksPlace) -> Result<Option<String>, Fault> {
+        let proof = &place.proof;
         let Some(Evidence::Mark { server, began_s, table: used, .. }) = Evidence::read(proof)
         else {
             return Ok(Some(format!("no proof of ours: {:?}", proof.0)));
         };
         let (table, birth) = (self.marker_table()?, marks::birth(&self.shared.marks.cluster));
         let look = format!(
-            "SELECT {CLOCK_MS} / 1000, min(date_part('epoch', at)::bigint) FROM {table} \
-             WHERE branch = '{birth}'"
+            "SELECT {CLOCK_MS} / 1000, min(date_part('epoch', at)::bigint), {DATABASE} \
+             FROM {table} WHERE branch = '{birth}'"
         );
         let times = self.client().simple_query(&look).await?;
         let time_s = |at| rows(&times).next().and_then(|row| row.get(at)?.parse().ok());
         let [now_s, born_s] = [0, 1].map(|at| time_s(at).unwrap_or(i64::MAX));
         let hours = now_s.saturating_sub(began_s) / 3600;
+        let database = rows(&times).next().and_then(|row| row.get(2)).unwrap_or_default();
         Ok(if !self.server.is_kin(server) {
             Some(format!("it ran on the server {server}, and this one is {}", self.server))
+        } else if let Some(why) = place.doubt_database(database) {
+            Some(why)
         } else if !self.uses(used) || born_s > began_s {
             Some(OTHER_TABLE.into())
         } else {

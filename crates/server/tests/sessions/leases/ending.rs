@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Block, NEVER_MS, deciding, lease, listed};
+use super::{Block, DECIDING, NEVER_MS, deciding, lease, listed};
 use crate::{
     services::{ends, shows},
     sessions::application::{Connection, MYSQL, OTHER_POSTGRES, POSTGRES, Site},
@@ -178,4 +178,47 @@ async fn a_decision_that_came_too_late_is_aborted_for_its_deadline() {
     (leased["is_decide_sent"], leased["deadline"]) = (true.into(), 0.into());
     let answer = block.tell(&site, "commit", json!({ "leased": leased })).await;
     assert_eq!(answer.code(), "deadline", "{}", answer.body);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mark_that_another_database_lacks_proves_nothing() {
+    let Some(mut site) = deciding([MYSQL, POSTGRES]).await else { return };
+    let urls = [0, 1].map(|at| site.databases[at].url.clone());
+    let name = format!("other_{}", site.databases[0].table);
+    let other = format!("{}/{name}", urls[0].rsplit_once('/').unwrap().0);
+    let mut server = Connection::to(&urls[0]).await;
+    server.send(&[format!("CREATE DATABASE {name}")]).await.unwrap();
+    let flags = |first| [DECIDING[0], ("resources.d0.url", first), ("resources.d1.url", &*urls[1])];
+    // So that its marker table is older than the lease.
+    site.world = site.world.restart_as(&flags(&other)).await;
+    lease(&site, NEVER_MS).await;
+    site.world = site.world.restart_as(&flags(&urls[0])).await;
+    let lease = lease(&site, NEVER_MS).await;
+    let mut block = Block::new(&lease, 0);
+    let [mut first, mut second] = block.until_decision(&site).await;
+    site.world = site.world.restart_as(&flags(&other)).await;
+    block.decide(&mut first).await.unwrap();
+    assert_eq!(block.ask_outcome(&site).await.body["outcome"], "unknown");
+    second.commit().await.unwrap();
+    site.world.services().stop(std::time::Duration::ZERO).await;
+    server.send(&[format!("DROP DATABASE {name}")]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_on_mariadb_names_its_second_only_with_its_mark_and_in_its_database() {
+    let Some(site) = deciding([MYSQL, POSTGRES]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let (mut reset, mut moved) = (Block::new(&lease, 0), Block::new(&lease, 1));
+    let [first, _second] = reset.until_decision(&site).await;
+    first.roll_back().await;
+    // As if a driver had connected again in silence.
+    let decide: Vec<String> =
+        serde_json::from_value(reset.fill(&lease.sessions["d0"].decide, 0)).unwrap();
+    Connection::to(&site.databases[0].url).await.send(&decide).await.unwrap_err();
+    assert_eq!(reset.ask_outcome(&site).await.body["outcome"], "aborted");
+    let [mut first, _second] = moved.until_decision(&site).await;
+    first.send(&["USE information_schema".into()]).await.unwrap();
+    moved.decide(&mut first).await.unwrap();
+    listed(&site, &moved.gid, "committed").await;
+    assert_eq!(site.rows().await, [1, 1]);
 }
