@@ -23,7 +23,7 @@ const LEFT_MS: &str = "CAST(clock AS float8) + CAST(deadline AS float8) \
 pub(super) fn procedures(table: &str) -> Procedures {
     let of_begin = &["id", "gid", "clock", "deadline", "started", DATABASE_PARAMETER];
     let of_end = &["id", "clock", "deadline", "node", "cut_lock", "second_letter"];
-    Procedures::of(table, (of_begin, begin(table)), (of_end, end(table)))
+    Procedures::of_pair(table, (of_begin, begin(table)), (of_end, end(table)))
 }
 
 /// The statements of a branch, and those that decide if there is a `lock`.

@@ -72,14 +72,21 @@ impl Procedures {
             quoted(NO_COMMIT)
         );
         let of_begin = &["id", "gid", "deadline", "started", "node", DATABASE_PARAMETER];
-        Self::of(table, (of_begin, checks.begin(&mark)), (&["id", "deadline"], checks.end()))
+        Self::of(table, (of_begin, checks.begin(&mark)), (&["id", "deadline"], checks.end()), "")
     }
 
-    /// Each is given by its parameters and its body.
-    pub(super) fn of(table: &str, begin: Definition, end: Definition) -> Self {
+    /// Each is given by its parameters and its body. They are made only together, so both names
+    /// change with either body.
+    pub(super) fn of_pair(table: &str, begin: Definition, end: Definition) -> Self {
+        let both = format!("{}{}", begin.1, end.1);
+        Self::of(table, begin, end, &both)
+    }
+
+    /// The hashes in their names also cover `more`.
+    fn of(table: &str, begin: Definition, end: Definition, more: &str) -> Self {
         let schema = table.rsplit_once('.').map_or("public", |(schema, _)| schema);
         let procedure = |verb: &str, (parameters, body): Definition| {
-            let hash = Sha256::digest(format!("{table}{body}"));
+            let hash = Sha256::digest(format!("{table}{body}{more}"));
             let hash: String = hash[..6].iter().map(|byte| format!("{byte:02x}")).collect();
             Procedure { name: format!("{schema}.handfast_{verb}_{hash}"), parameters, body }
         };
