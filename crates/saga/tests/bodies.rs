@@ -128,6 +128,7 @@ fn a_text_adds_no_part_and_no_header() {
 
 #[test]
 fn a_value_is_written_for_its_place_or_refused() {
+    let form = "application/x-www-form-urlencoded";
     use BodyValue::{Json, Null, Text};
     let (json, xml) = ("application/x-amz-json-1.0", "application/soap+xml");
     for (media, template, value, wanted) in [
@@ -157,8 +158,8 @@ fn a_value_is_written_for_its_place_or_refused() {
         ("text/tab-separated-values", "a\t@", Text("1\t2"), None),
         ("application/sql", "SELECT '@'", Text("O'Neil"), None),
         ("application/sql", "SELECT '@'", Text("Zoë 1.5"), Some("SELECT 'Zoë 1.5'")),
-        ("text/plain", r#"[null, true, "@"]"#, Text("\""), Some(r#"[null, true, "\""]"#)),
-        ("text/plain", r#"[note "@"]"#, Text("\""), Some(r#"[note """]"#)),
+        (form, r#"a=[null,true,"@"]"#, Text("\""), Some(r#"a=[null,true,"%5C%22"]"#)),
+        (form, r#"a=[note,"@"]"#, Text("\""), Some(r#"a=[note,"%22"]"#)),
         ("text/plain", "[VIP] @", Text("\"a\""), Some("[VIP] \"a\"")),
     ] {
         assert_eq!(written(media, template, value).ok().as_deref(), wanted, "{media} {template}");

@@ -41,7 +41,8 @@ fn body(line: &str, lease: &str) -> Option<Json> {
         "transactions:resolve" => {
             json!({ "filter": filter, "outcome": "aborted", "reason": reason })
         }
-        "cuts" => json!({ "resources": ["bank"] }),
+        "cuts" | "session-leases" => json!({ "resources": ["bank"] }),
+        "session-leases:report" => json!({ "gid_prefix": THEIRS, "secret": "s", "decided": {} }),
         "workers/{resource}:poll" => json!({ "worker": "w" }),
         "sagas/{name}" | "sagas/{name}:compare" => {
             json!({ "name": THEIRS, "version": 1, "branches": [step("bank-api")] })

@@ -215,7 +215,7 @@ async fn a_decision_on_mariadb_names_its_second_only_with_its_mark_and_in_its_da
     let decide: Vec<String> =
         serde_json::from_value(reset.fill(&lease.sessions["d0"].decide, 0)).unwrap();
     Connection::to(&site.databases[0].url).await.send(&decide).await.unwrap_err();
-    assert_eq!(reset.ask_outcome(&site).await.body["outcome"], "aborted");
+    assert_eq!(reset.ask_outcome(&site).await.code(), "caller_abort");
     let [mut first, _second] = moved.until_decision(&site).await;
     first.send(&["USE information_schema".into()]).await.unwrap();
     moved.decide(&mut first).await.unwrap();
