@@ -61,7 +61,9 @@ async fn every_route_of_operators_is_listed_and_no_other() {
     for (number, Listed { method, path, role }) in features::listed().into_iter().enumerate() {
         // Shards send these to each other.
         let is_of_operator = role == Some(Role::Operate) && path != "/v1/messages";
-        let is_shared = path.starts_with("/v1/transactions/{gid}:") || path.ends_with(":close");
+        // `:open` needs the secret of a lease, which only its application has.
+        let is_verb = path.starts_with("/v1/transactions/{gid}:") && !path.ends_with(":open");
+        let is_shared = is_verb || path.ends_with(":close");
         // A pair must keep its owner, and its standby reloads by itself.
         if (path.starts_with("/v1/cluster:") || path == "/v1/config:reload") && pair::is_wanted() {
             continue;
