@@ -157,6 +157,8 @@ class CallbacksTest extends ShopTestBase {
     shop.proxy.afterLostCommit = null;
     assertEquals(List.of("unknown", "completion event"), heard);
     hf.await(unknown.gid(), Duration.ofSeconds(30));
+    // The outcome is known before the databases have applied it. This waits for their rows.
+    assertBooks(70, 9);
     in.required(this::buy);
     assertBooks(40, 8);
   }
@@ -180,6 +182,7 @@ class CallbacksTest extends ShopTestBase {
               () -> in.required(this::buyAndLoseTheResponse));
           Thread.interrupted();
           shop.proxy.afterLostCommit = null;
+          assertBooks(70, 9);
           in.required(this::buy);
         };
     post("/work");
