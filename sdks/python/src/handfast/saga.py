@@ -57,6 +57,7 @@ class Step(Generic[P, T]):
         self._branch: dict[str, Any] = {}
         self._in_workers = in_workers
         self._timeout: Duration | None = None
+        self._saga: Saga | None = None
 
     def __call__(self, *arguments: P.args, **keywords: P.kwargs) -> T:
         return cast(T, self._functions["do"].work(*arguments, **keywords))
@@ -76,6 +77,8 @@ class Step(Generic[P, T]):
             raise TypeError(f"`{self.name}` is a delivery, which has no undo")
         if "undo" in self._functions:
             raise ValueError(f"`{self.name}` has an undo already")
+        if self._saga:
+            self._saga._check_not_in_worker(f"the undo of `{self.name}`")
         null_if = "no attempt of the step has returned" if self._is_external else None
         output = Source(self._output_hint(), null_if, self._functions["do"].readers)
         sources = {**self._sources, "output": output}
@@ -177,6 +180,7 @@ class Saga(Adds[None]):
         self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
+        self._has_worker = False
 
     def __repr__(self) -> str:
         return f"{self.name}@{self.version}"
@@ -210,6 +214,7 @@ class Saga(Adds[None]):
 
     def add(self, branch: wire.Branch) -> None:
         name = branch["name"]
+        self._check_not_in_worker(f"`{name}`")
         if not _NAME.fullmatch(name) or name in OWN_PARAMETERS:
             raise ValueError(
                 f"`{name}` is no name for a branch: use up to 64 letters, digits and . _ -, "
@@ -225,6 +230,14 @@ class Saga(Adds[None]):
         whole = DefinitionStrings(True).saga(cast(Any, {**whole, "branches": self._branches}))
         whole["branches"] = [exact(branch) for branch in whole["branches"]]
         return cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
+
+    def _check_not_in_worker(self, declared: str) -> None:
+        """A later branch or undo would be missing from the stored definition, and never run."""
+        if self._has_worker:
+            raise RuntimeError(
+                f"{declared} is declared after `{self}` was given to a worker: declare the whole "
+                "saga, and import its modules, before `hf.worker`"
+            )
 
     def _earlier_definition(self) -> wire.SagaDefinition | None:
         """The definition that earlier SDKs have stored for the same code, if that is another."""
@@ -268,7 +281,7 @@ class Saga(Adds[None]):
             if not in_workers:
                 options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
-        step._branch, self._steps[name] = self._branches[-1], step
+        step._saga, step._branch, self._steps[name] = self, self._branches[-1], step
         step._functions["do"].output_for_nothing = lambda: nothing.output_for(
             step.name, self.definition()["branches"]
         )

@@ -202,3 +202,18 @@ def test_an_undo_on_the_route_waits_for_the_thread_of_a_refused_step(provider, t
 
     assert asyncio.run(call()) == 409
     assert provider.books == ["charge", "refund"]
+
+
+def test_nothing_can_be_declared_once_a_worker_has_the_saga(hf):
+    saga = Saga("late", version=1)
+    charge = saga.external(lambda: 1, name="charge")
+    hf.worker(saga)
+    definition = saga.definition()
+    for declare in (
+        lambda: charge.undo(refuse),
+        lambda: saga.external(refuse),
+        lambda: saga.wait("payment", signal="paid"),
+    ):
+        with pytest.raises(RuntimeError, match="after `late@1` was given to a worker"):
+            declare()
+    assert saga.definition() == definition

@@ -61,6 +61,8 @@ class Functions:
         # Adding a listener is not safe while other threads run queries.
         for source in self.barrier_sources:
             watch_other_connections(source)
+        for saga in sagas:
+            saga._has_worker = True
 
     async def install_barrier(self, source: Any) -> None:
         """Needs no right to create tables if a migration has created this one."""
