@@ -122,9 +122,11 @@ async function invoke(
     const hasOutput = kind === "do" && served.kind !== "delivery";
     const run = async (more: object) => {
       const returned: unknown = await work?.({ ...given, ...more } as never);
-      // As in `items.map(refund)`. In an output, a promise is refused.
-      if (!hasOutput && Array.isArray(returned)) {
-        for (const one of await Promise.all(returned)) checkReturned(one, kind);
+      if (Array.isArray(returned)) {
+        // As in `items.map(refund)`. In an output, a promise is refused.
+        for (const one of hasOutput ? returned : await Promise.all(returned)) {
+          checkReturned(one, kind);
+        }
       }
       return returned;
     };

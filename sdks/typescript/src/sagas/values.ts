@@ -29,6 +29,11 @@ export function omittedMessage(name: string): string {
   return `the output of \`${name}\` was too long to keep: return at most 64 KiB, such as an id`;
 }
 
+/** Also a query of Prisma or Drizzle, which starts only when it is awaited. */
+function isThenable(value: unknown): boolean {
+  return typeof (Object(value) as { then?: unknown }).then === "function";
+}
+
 /** Replaces each part that is no plain object or list. */
 function mapParts(
   value: unknown,
@@ -38,7 +43,9 @@ function mapParts(
 ): unknown {
   // `stringifyJson` reports a value that contains itself.
   if (outer.includes(value)) return value;
-  if (!isTree(value) || typeof value.toJSON === "function") return replace(value, path);
+  if (!isTree(value) || typeof value.toJSON === "function" || isThenable(value)) {
+    return replace(value, path);
+  }
   const inner = (part: unknown, key: string) =>
     mapParts(part, replace, [...path, key], [...outer, value]);
   if (Array.isArray(value)) return value.map((part, at) => inner(part, String(at)));
@@ -50,7 +57,7 @@ function lossOf(value: unknown): string | undefined {
   if (typeof value === "number" && !Number.isFinite(value)) return `${value}: send a finite number`;
   if (types.isDate(value) && Number.isNaN(value.getTime())) return "an invalid Date: send null";
   if (types.isMap(value) || types.isSet(value)) return "a Map or Set: send an object or a list";
-  if (types.isPromise(value)) return "a Promise: await it";
+  if (isThenable(value)) return "a Promise: await it";
   if (types.isRegExp(value)) return "a RegExp: send its text";
   const isBinary = types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value);
   return isBinary && !Buffer.isBuffer(value) ? "binary: send it as Base64" : undefined;

@@ -34,6 +34,21 @@ test("a returned error is no output", async () => {
   await assert.rejects(node.client.saga(order, { gid: "returned", input: {} }), /returns an error/);
 });
 
+// Like a query of Prisma, it is no `Promise`, and starts only when it is awaited.
+const lazy = { then: (resolve: () => void) => resolve() };
+for (const [name, output, message] of [
+  ["lazy-items", [lazy], /`charge.0` is no JSON, but a Promise/],
+  ["lazy-field", { row: lazy }, /`charge.row` is no JSON, but a Promise/],
+  ["errors", [1, new Error("declined")], /returns an error/],
+  ["responses", [new Response(null, { status: 500 })], /the status 500/],
+] as const) {
+  test(`a step is not done if a part of its output shows that: ${name}`, async () => {
+    const order = saga(name, V1).external("charge", { retry: { attempts: 1 }, do: () => output });
+    await node.worker(order, QUIET);
+    await assert.rejects(node.client.saga(order, { gid: name, input: {} }), message);
+  });
+}
+
 test("an undo that returns a list of promises is done only when all of them are", async () => {
   const refunded: number[] = [];
   const order = saga("promises", V1)

@@ -15,6 +15,8 @@ import dev.handfast.service.Handler;
 import dev.handfast.service.ServiceCall;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -121,10 +123,19 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       return new Settled(Verdict.DONE, definition.outputForNothing(this).getBytes(UTF_8));
     }
     checkIsOutput(output);
+    itemsOf(output).forEach(this::checkIsOutput);
     // Once the step is done, an output that cannot be read would make its undo stuck.
     String json =
         new CodecValues(definition.codec()).write(output, type, name, definition.isRead(this));
     return new Settled(Verdict.DONE, json.getBytes(UTF_8));
+  }
+
+  /** As in {@code lines.stream().map(provider::chargeAsync).toList()}. */
+  private static Collection<?> itemsOf(Object output) {
+    if (output instanceof Object[] items) {
+      return Arrays.asList(items);
+    }
+    return output instanceof Collection<?> items ? items : List.of();
   }
 
   private void checkIsOutput(Object output) {

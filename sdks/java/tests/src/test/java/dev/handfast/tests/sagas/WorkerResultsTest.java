@@ -323,6 +323,13 @@ class WorkerResultsTest extends WorkerTestBase {
   }
 
   @Test
+  void aListOfFuturesIsNoOutput() {
+    var charges = List.of(CompletableFuture.failedFuture(new IOException("no answer")));
+    saga.external("charge", List.class, call -> charges).with(WorkerTestBase::once);
+    assertHas(abort(), "CompletableFuture, which is no output");
+  }
+
+  @Test
   void workersThatStartTogetherInstallTheBarrierAndACancelEndsAStatement() {
     TestDatabase database = TestDatabase.postgres(0);
     saga.transaction(
