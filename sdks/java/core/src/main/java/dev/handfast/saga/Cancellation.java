@@ -1,12 +1,14 @@
 package dev.handfast.saga;
 
 import dev.handfast.internal.jdbc.Guard;
+import dev.handfast.service.Refused;
 import java.sql.Connection;
 import java.util.LinkedHashSet;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.ExecutionException;
 
 /**
  * Interrupts one call of a function. No interrupt outlasts the function, because the SDK must still
@@ -58,6 +60,9 @@ final class Cancellation {
     try {
       begin(connection);
       return function.call();
+    } catch (ExecutionException e) {
+      // Future.get wraps a refusal in a checked exception, which would be retried.
+      throw e.getCause() instanceof Refused refused ? refused : e;
     } finally {
       unwatch();
     }

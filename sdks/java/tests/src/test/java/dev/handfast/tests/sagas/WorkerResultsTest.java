@@ -330,6 +330,13 @@ class WorkerResultsTest extends WorkerTestBase {
   }
 
   @Test
+  void aRefusalCountsAlsoIfFutureGetHasWrappedIt() {
+    var charge = CompletableFuture.<String>failedFuture(new Refused("no credit"));
+    saga.external("charge", String.class, call -> charge.get()).with(WorkerTestBase::once);
+    assertEquals("service_refused", abort().code());
+  }
+
+  @Test
   void workersThatStartTogetherInstallTheBarrierAndACancelEndsAStatement() {
     TestDatabase database = TestDatabase.postgres(0);
     saga.transaction(
