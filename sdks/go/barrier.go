@@ -232,6 +232,10 @@ func readVerdict(answer []byte, err error) (settled, error) {
 	if refusal, ok := errors.AsType[*refusal](err); ok {
 		result.verdict = refused
 		result.answer, err = plainJSON(refusal.body)
+		// Most errors have no exported field, so their message stands for them.
+		if cause, isError := refusal.body.(error); isError && string(result.answer) == "{}" {
+			result.answer, err = plainJSON(cause.Error())
+		}
 	} else if err == ErrLater {
 		return settled{verdict: accepted}, nil
 	}

@@ -399,3 +399,14 @@ func TestMistakesAreFoundAtTheStart(t *testing.T) {
 		check(t, strings.Contains(fmt.Sprint(err), cure), cure, err)
 	}
 }
+
+func TestARefusalWithAnErrorHasItsMessage(t *testing.T) {
+	saga, name := workerSaga()
+	handfast.WorkerStep(saga, branch{Name: "charge"},
+		func(context.Context, *orderCall) (int, error) {
+			return 0, handfast.Refuse(errors.New("no credit"))
+		}, nil)
+	node.Worker(t, quietWorker, saga)
+	_, err := saga.Run(t.Context(), hf, name, order{})
+	check(t, strings.Contains(fmt.Sprint(err), "no credit"), err)
+}

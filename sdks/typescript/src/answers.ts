@@ -163,6 +163,11 @@ export function checkReturned(value: unknown, kind: CallKind): unknown {
   );
 }
 
+/** JSON has nothing of a plain error, so its message stands for it. */
+function bodyOf({ answer }: Refusal): unknown {
+  return answer instanceof Error && stringifyJson(answer) === "{}" ? answer.message : answer;
+}
+
 /** Runs the work of a call, and turns its result or refusal into what the barrier records. */
 export async function verdict(
   work: () => Promise<unknown>,
@@ -173,7 +178,7 @@ export async function verdict(
     const value = await work();
     return value === LATER ? { result: "accepted" } : { result: "done", answer: encode(value) };
   } catch (error) {
-    if (error instanceof Refusal) return { result: "refused", answer: encode(error.answer) };
+    if (error instanceof Refusal) return { result: "refused", answer: encode(bodyOf(error)) };
     if (!(error instanceof FencedOff)) throw error;
     return { result: "refused", answer: encode({ code: "fenced_off", detail: error.message }) };
   }

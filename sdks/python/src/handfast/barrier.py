@@ -264,7 +264,9 @@ async def _settle(work: Callable[[], Awaitable[object]]) -> Settled:
     try:
         answer = await work()
     except Refused as refused:
-        return Settled("refused", _encoded(refused.body))
+        # An exception is no JSON, so the refusal would become a failure and be retried.
+        is_error = isinstance(refused.body, BaseException)
+        return Settled("refused", _encoded(str(refused.body) if is_error else refused.body))
     except FencedOff as old:
         return Settled("refused", _encoded({"code": "fenced_off", "detail": str(old)}))
     return Settled("accepted") if answer is LATER else Settled("done", _encoded(answer))

@@ -217,3 +217,15 @@ def test_nothing_can_be_declared_once_a_worker_has_the_saga(hf):
         with pytest.raises(RuntimeError, match="after `late@1` was given to a worker"):
             declare()
     assert saga.definition() == definition
+
+
+def test_a_refusal_with_an_exception_has_its_message(hf):
+    saga = Saga("declined", version=1)
+
+    @saga.external(**ONCE)
+    def charge():
+        raise Refused(ValueError("no credit"))
+
+    with hf.worker(saga), pytest.raises(Aborted) as aborted:
+        hf.run_saga(saga)
+    assert (aborted.value.code, aborted.value.body) == ("service_refused", "no credit")

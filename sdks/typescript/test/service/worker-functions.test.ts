@@ -49,6 +49,14 @@ for (const [name, output, message] of [
   });
 }
 
+test("a refusal with an error has its message", async () => {
+  const order = saga("declined", V1).external("charge", {
+    do: () => Promise.reject(new Refusal(new Error("no credit"))),
+  });
+  await node.worker(order, QUIET);
+  await assert.rejects(node.client.saga(order, { gid: "declined", input: {} }), /no credit/);
+});
+
 test("an undo that returns a list of promises is done only when all of them are", async () => {
   const refunded: number[] = [];
   const order = saga("promises", V1)
