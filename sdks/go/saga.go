@@ -266,7 +266,8 @@ func (d *declaration) bodyOf(branch Branch, needs []Need) object {
 		if needed.saga != d || needed.isDelivery {
 			d.mistake("`%s` needs an output that no earlier branch of this saga has", branch.Name)
 		}
-		if branch.When == "aborted" && expression == name {
+		// The stored definitions of routes have no `?` after a name with a dot.
+		if branch.When == "aborted" && (expression == name || d.isInWorkers()) {
 			expression += "?"
 		}
 		outputs[name] = Template("{{" + expression + "}}")

@@ -410,3 +410,13 @@ func TestARefusalWithAnErrorHasItsMessage(t *testing.T) {
 	_, err := saga.Run(t.Context(), hf, name, order{})
 	check(t, strings.Contains(fmt.Sprint(err), "no credit"), err)
 }
+
+// The other SDKs write the same, so that their workers can serve this version too.
+func TestAfterAnAbortAnOutputWithADotMayBeMissing(t *testing.T) {
+	saga, _ := workerSaga()
+	charge := handfast.WorkerStep(saga, branch{Name: "card.charge"}, returning(1), nil)
+	handfast.WorkerDelivery(saga, branch{Name: "sorry", When: "aborted"},
+		func(context.Context, *orderCall) error { return nil }, charge)
+	definition := string(must(saga.Definition()))
+	check(t, strings.Contains(definition, `{{outputs[\"card.charge\"]?}}`), definition)
+}
