@@ -107,6 +107,12 @@ final class JoinFilter extends OncePerRequestFilter {
     request.check();
     if (held.getStatus() >= 400) {
       throw new ErrorResponse();
+    } else if (request.getAttribute(MVC_EXCEPTION) instanceof Throwable handled) {
+      throw new IllegalStateException(
+          "The controller has failed, and an exception handler has responded with "
+              + held.getStatus()
+              + ": give a refusal a 4xx status, or return the response from the controller",
+          handled);
     } else if (held.getStatus() / 100 == 3 && held.containsHeader("Location")) {
       throw redirectRefusal();
     } else if (held.isCommitted()) {

@@ -233,6 +233,15 @@ class JoinTest extends ShopTestBase {
   }
 
   @Test
+  void anExceptionHandlerCannotTurnAFailureIntoASuccess() {
+    catchAll.status = 200;
+    routes.work = thenFail(() -> in.required(this::take));
+    assertCallFails(500);
+    routes.work = thenFail(() -> {});
+    assertCallFails(500);
+  }
+
+  @Test
   void workAfterAFlushStillJoins() throws Exception {
     routes.work =
         () -> {
