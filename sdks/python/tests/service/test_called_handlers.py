@@ -217,6 +217,15 @@ def lazy_view(request, tx):
     return DataResponse({"items": rows.filter(name=tx.gid).values("name")})
 
 
+def handled_view(request, tx):
+    """As a view of Django REST framework, whose handler for exceptions has responded with 200."""
+    tx.join("db", "handlers")
+    connections["handlers"].cursor().execute(f"INSERT INTO item VALUES ('{tx.gid}')")
+    response = DataResponse({"code": 500})
+    response.exception = True
+    return response
+
+
 def django_service(stack, database, url):
     if not settings.configured:
         settings.configure()
@@ -236,6 +245,7 @@ def django_service(stack, database, url):
     urls.urlpatterns = [
         path("exempt", joins(exempt)),
         path("lazy", joins(lazy_view)),
+        path("handled", joins(handled_view)),
         path("class", Missing.as_view()),
         path("<what>", csrf_exempt(joins(django_view))),
     ]
@@ -344,6 +354,13 @@ def test_postgres_commits_after_a_handler_has_raised_its_no(services, tx, serve,
     with tx:
         response = services.call(tx, serve, what)
     assert (response.status_code, response.headers["handfast-joined"]) == (status, "none")
+    assert not has(services, tx.gid)
+
+
+def test_postgres_aborts_for_an_exception_that_the_view_has_turned_into_a_success(services, tx):
+    with pytest.raises(RuntimeError, match="lacks `Handfast-Joined`"), tx:
+        services.call(tx, django_service, "handled")
+    assert ended(services.hf, tx.gid) == "aborted"
     assert not has(services, tx.gid)
 
 

@@ -18,7 +18,7 @@ _Mark = Callable[[Any], Any]
 
 
 class _ErrorResponse(Exception):
-    """Ends the block of a handler that has returned a status of 400 or more."""
+    """Ends the block of a handler that has returned the response for an error."""
 
 
 async def respond(
@@ -45,14 +45,16 @@ async def respond(
             if isinstance(error, Exception) and tx._run.is_empty:
                 mark_later(mark)
             raise
-        await tx._run.exit(_ErrorResponse() if status >= 400 else None)
+        # Django REST framework handles an exception inside the view, and may give it any status.
+        has_failed = status >= 400 or getattr(response, "exception", None) is True
+        await tx._run.exit(_ErrorResponse() if has_failed else None)
     except JoinRefused as refusal:
         kind = [("content-type", "application/problem+json")]
         return convert(Response(refusal.status, kind, json.dumps(refusal.problem).encode()))
     # The handler may have passed on the response of another service.
     if JOINED in response.headers:
         del response.headers[JOINED]
-    if status >= 400:
+    if has_failed:
         return cast(R, mark(response) if tx._run.is_empty else response)
     names = tx.response_headers[JOINED]
     if names != NO_BRANCHES:
