@@ -83,7 +83,8 @@ func (c *callee) serve(next http.Handler, held *heldResponse, r *http.Request) (
 			len(branches()) == 0 && tx.seal() == nil
 		// Otherwise a duplicate of a call would abort the work of its first run.
 		isDuplicate := c.refusal != nil && c.refusal.Code == "repeated_call"
-		if len(branches())+len(tx.calls) > 0 && !isDuplicate && !isDeclined {
+		// A call that has not joined is no reason: its service may have refused such a duplicate.
+		if len(branches()) > 0 && !isDuplicate {
 			c.askForAbort(ctx, hasConflict)
 		}
 		return cause

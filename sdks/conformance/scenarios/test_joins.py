@@ -299,6 +299,21 @@ def test_a_repeated_call_works_once_and_aborts_nothing(world, caller, transfer):
     assert found == [(200, True), (409, False)]
 
 
+def test_a_repeated_call_that_only_a_third_service_refuses_aborts_nothing(world, caller, transfer):
+    """The service in the middle adds no branch, so the node does not tell it of the repeat."""
+    url, responses = f"{world.network.to_callee.url}/first", []
+    third = {"id": "third", "do": "call", "url": url, "body": transfer.body}
+    transfer.call["body"] = {"joins": [], "actions": [third]}
+
+    def repeat(request):
+        responses.extend(world.network.pass_to_callee(request) for _ in range(2))
+        return responses[0]
+
+    transfer.route(second=repeat)
+    assert told(transfer.run(caller)) == transfer.outcome() == "committed"
+    assert ["handfast-joined" in one.headers for one in responses] == [True, False]
+
+
 def test_a_tolerated_refusal_of_a_repeated_call_aborts(caller, transfer):
     """The second request may have asked for other work, with the headers of the first."""
     transfer.call["times"] = 2

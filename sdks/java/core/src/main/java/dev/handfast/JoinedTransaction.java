@@ -127,7 +127,8 @@ public final class JoinedTransaction extends Transaction implements AutoCloseabl
         hasEnded = true;
         isAborted.set(true);
         boolean hasConflict = rollBack(cause);
-        callee.abort(mayHaveCalledBranches(), hasConflict);
+        // A call that has not joined is no reason: its service may have refused a duplicate.
+        callee.abort(!reported().isEmpty(), hasConflict);
       }
     } finally {
       ending.unlock();
