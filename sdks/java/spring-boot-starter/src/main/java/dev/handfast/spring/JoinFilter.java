@@ -74,6 +74,8 @@ final class JoinFilter extends OncePerRequestFilter {
     CallRefusedException refusal = joined.refusal().orElse(null);
     if (failure != null && refusal != null) {
       respond(response, refusal.status(), refusal.body());
+    } else if (failure instanceof ErrorResponse && held.getStatus() < 400) {
+      endHandledException(joined, request, response, held);
     } else if (failure == null || failure instanceof ErrorResponse) {
       if (failure == null || hasRoute(request)) {
         joined.end(held.getStatus()).ifPresent(names -> report(names, request, response));
@@ -83,6 +85,29 @@ final class JoinFilter extends OncePerRequestFilter {
       logger.error("The work of a call was not prepared, in " + joined.gid(), failure);
       respond(response, 500, NOT_PREPARED);
     }
+  }
+
+  /**
+   * An exception handler has responded without an error status. As a 4xx would, that counts only if
+   * the controller has done no work, since it may have done half.
+   */
+  private void endHandledException(
+      JoinedTransaction joined,
+      HttpServletRequest request,
+      HttpServletResponse response,
+      HeldResponse held)
+      throws IOException {
+    String names = joined.end(400).orElse(null);
+    if (names != null && held.getStatus() < 300 && hasRoute(request)) {
+      report(names, request, response);
+      held.send();
+      return;
+    }
+    logger.error(
+        "A controller has failed, and its exception handler's %d cannot commit %s"
+            .formatted(held.getStatus(), joined.gid()),
+        request.getAttribute(MVC_EXCEPTION) instanceof Throwable handled ? handled : null);
+    respond(response, 500, NOT_PREPARED);
   }
 
   /** Without branches, a caller that is given only the response needs the name of its call. */
@@ -107,16 +132,12 @@ final class JoinFilter extends OncePerRequestFilter {
     request.check();
     if (held.getStatus() >= 400) {
       throw new ErrorResponse();
-    } else if (request.getAttribute(MVC_EXCEPTION) instanceof Throwable handled) {
-      throw new IllegalStateException(
-          "The controller has failed, and an exception handler has responded with "
-              + held.getStatus()
-              + ": give a refusal a 4xx status, or return the response from the controller",
-          handled);
     } else if (held.getStatus() / 100 == 3 && held.containsHeader("Location")) {
       throw redirectRefusal();
     } else if (held.isCommitted()) {
       throw new IllegalStateException("The response was sent before the work was prepared");
+    } else if (request.getAttribute(MVC_EXCEPTION) != null) {
+      throw new ErrorResponse();
     }
     return null;
   }

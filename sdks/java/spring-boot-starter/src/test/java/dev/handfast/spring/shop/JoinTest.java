@@ -237,8 +237,18 @@ class JoinTest extends ShopTestBase {
     catchAll.status = 200;
     routes.work = thenFail(() -> in.required(this::take));
     assertCallFails(500);
+  }
+
+  @Test
+  void anExceptionHandlerMayRefuseWith200BeforeAnyWork() throws Exception {
+    catchAll.status = 200;
     routes.work = thenFail(() -> {});
-    assertCallFails(500);
+    in.required(
+        () -> {
+          debit();
+          post("/stock/work");
+        });
+    assertBooks(70, 10);
   }
 
   @Test
