@@ -2,13 +2,15 @@
 
 import { LocalSettings } from "./local-settings.js";
 import type { Scope } from "./scope.js";
-import { type Trail, currentTrail } from "./trail.js";
+import { type Trail, currentTrail, nextEpoch } from "./trail.js";
 
 /** Who sends a statement: the borrower of the connection, and the code that calls it. */
 export interface Sender {
   borrower: object;
   scope: Scope | undefined;
   trail: Trail;
+  /** The epoch in which a callback has started that code, or 0. */
+  callbackEpoch: number;
   /** The savepoints that the statement has opened. */
   opened: Savepoint[];
 }
@@ -20,6 +22,12 @@ export class Savepoint {
   hasOtherWork = false;
   /** Whether code has added a branch while it was open, without having waited for it. */
   hasBranchOffTrail = false;
+  /** Whether this transaction has asked for a lock. */
+  hasLock = false;
+  /** The transactions that may run at the same time, and neither inside it nor around it. */
+  readonly interleaved = new Set<Savepoint>();
+  readonly epoch = nextEpoch();
+  #isKnownByTrail = false;
   readonly onRollback: (() => void)[] = [];
   readonly localSettings = new LocalSettings();
   /** `undefined` after the borrower has left it open: then it is everybody's. */
@@ -48,6 +56,23 @@ export class Savepoint {
     return this.hasOtherWork || (this.hasBranchOffTrail && trail.includes(this));
   }
 
+  /** Notes a statement of this transaction. If that has lost the trail, the trail says nothing. */
+  noteTrail({ trail }: Sender): void {
+    this.#isKnownByTrail = !this.call && trail.includes(this);
+  }
+
+  /** Whether no call of an ORM holds its code, and the sender has not waited for its begin. */
+  isOffTrail({ trail }: Sender): boolean {
+    return this.#isKnownByTrail && !trail.includes(this);
+  }
+
+  /** Notes a later savepoint that may not be a part of this transaction. */
+  interleaveWith(later: Savepoint): void {
+    if (this.call || later.name !== undefined || later.call?.kind === "operation") return;
+    this.interleaved.add(later);
+    later.interleaved.add(this);
+  }
+
   contains({ borrower, scope }: Sender): boolean {
     if (this.call) return scope?.isWithin(this.call) ?? false;
     return this.borrower === undefined || this.borrower === borrower;
@@ -69,7 +94,8 @@ export class Savepoints {
     return new Savepoint(`handfast_nested_${this.#count}`, name, sender);
   }
 
-  push(savepoint: Savepoint): void {
+  push(savepoint: Savepoint, sender: Sender): void {
+    for (const open of this.#stack) if (open.isOffTrail(sender)) open.interleaveWith(savepoint);
     this.#stack.push(savepoint);
   }
 
@@ -84,6 +110,17 @@ export class Savepoints {
   noteStatement(sender: Sender, ends?: Savepoint): void {
     const below = ends ? this.#stack.indexOf(ends) + 1 : 0;
     for (const one of this.#stack.slice(below)) one.hasOtherWork ||= !one.contains(sender);
+  }
+
+  /**
+   * Notes a statement of a transaction. An inner one that is open shows that they are interleaved.
+   * @returns Whether it and such a one have locks, which on one connection keep out neither.
+   */
+  noteLocks(own: Savepoint, takesLock: boolean): boolean {
+    own.hasLock ||= takesLock;
+    for (const later of this.othersAbove(own)) own.interleaveWith(later);
+    for (const other of own.interleaved) if (!other.isOpen) own.interleaved.delete(other);
+    return own.hasLock && [...own.interleaved].some(({ hasLock }) => hasLock);
   }
 
   /**

@@ -17,9 +17,9 @@ import {
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
 import { type Statement, split } from "./split.js";
-import { type Control, LEVELS, controlOf, hidesStatements } from "./statements.js";
+import { type Control, LEVELS, controlOf, hidesStatements, takesLock } from "./statements.js";
 import { type Opening, TableLocks } from "./table-locks.js";
-import { currentTrail, withTrail } from "./trail.js";
+import { currentCallbackEpoch, currentTrail, withTrail } from "./trail.js";
 import { type Turn, Turns } from "./turns.js";
 
 const ENDED =
@@ -32,6 +32,9 @@ const OVERLAP =
 const STALLED =
   "the connection was lost while a nested transaction waited for another to end: if the open one " +
   "awaits it, begin it from the open one's code, or run them one after another";
+const INTERLEAVED =
+  "two nested transactions take locks at the same time, but share the block's connection, so " +
+  "neither would wait and an update could be lost: end one before you begin the other";
 const UNFINISHED = "a nested transaction is still open: await it inside the block";
 const ENDED_BY_STATEMENT =
   "a stored procedure or a prepared text has ended the transaction: remove its COMMIT, " +
@@ -40,7 +43,8 @@ const ENDED_BY_STATEMENT =
 const IN_FAILED_TRANSACTION = "25P02";
 
 function senderOf(borrower: Loan): Sender {
-  return { borrower, scope: currentScope(), trail: currentTrail(), opened: [] };
+  const [trail, callbackEpoch] = [currentTrail(), currentCallbackEpoch()];
+  return { borrower, scope: currentScope(), trail, callbackEpoch, opened: [] };
 }
 
 /** Each statement waits for the one before it, so that the savepoints are always known. */
@@ -66,7 +70,11 @@ export class SharedConnection {
   #statementError: unknown;
   #tableLocks: TableLocks | undefined;
 
-  constructor(readonly driver: DriverConnection) {}
+  /** @param hasTrails Whether trails are followed for as long as the application uses it. */
+  constructor(
+    readonly driver: DriverConnection,
+    private readonly hasTrails = false,
+  ) {}
 
   /** Tells how to repeat what the SDK has sent, before the application sends anything. */
   openedBy(...openings: Opening[]): void {
@@ -132,9 +140,10 @@ export class SharedConnection {
       run: (sql, send) => {
         const [sender, statements] = [senderOf(loan), split(sql, this.driver.dialect)];
         if (this.#needsTurn(statements, sender) && !this.#turns.isUnended(turn)) {
-          const [next, previousEnd] = this.#turns.take(sender.scope);
+          const [next, previousEnd] = this.#turns.take(sender);
           [turn, waiting] = [next, previousEnd ?? waiting];
         }
+        if (this.hasTrails) turn?.savepoint?.noteTrail(sender);
         const result = inTurn(() => this.#accept(statements, sender, send));
         return withTrail(result, sender.opened);
       },
@@ -150,7 +159,8 @@ export class SharedConnection {
   }
 
   #updateTurn(turn: Turn, borrower: Loan): void {
-    if (!this.#failure && this.#savepoints.find(undefined, borrower)) turn.hasBegun = true;
+    turn.savepoint = this.#savepoints.find(undefined, borrower);
+    if (!this.#failure && turn.savepoint) turn.hasBegun = true;
     else this.#turns.end(turn);
   }
 
@@ -217,10 +227,15 @@ export class SharedConnection {
 
   #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
     const { driver } = this;
-    const nested =
-      driver.dialect === "postgres" && this.#savepoints.find(undefined, sender.borrower);
+    const nested = this.#savepoints.find(undefined, sender.borrower);
     const sendNow = () => this.#sendAfterLocks(statements, send);
-    return nested ? nested.localSettings.save(driver, statements).then(sendNow) : sendNow();
+    if (!nested) return sendNow();
+    const locks = statements.some(({ code }) => takesLock(code));
+    if (this.#savepoints.noteLocks(nested, locks)) {
+      return Promise.reject((this.#failure = new UsageError(INTERLEAVED)));
+    }
+    if (driver.dialect !== "postgres") return sendNow();
+    return nested.localSettings.save(driver, statements).then(sendNow);
   }
 
   #sendAfterLocks<T>(statements: Statement[], send: () => Promise<T>): Promise<T> {
@@ -291,7 +306,7 @@ export class SharedConnection {
     const result = await this.#work(sender, () =>
       this.#sendSavepoint(`SAVEPOINT ${savepoint.id}`, send),
     );
-    this.#savepoints.push(savepoint);
+    this.#savepoints.push(savepoint, sender);
     sender.opened.push(savepoint);
     return result;
   }

@@ -39,6 +39,16 @@ const ENDS_IN_COMPOUND = new RegExp(
     String.raw`(?<![\w$@.\`])(?:commit|rollback|start\s+transaction|${DDL})(?![\w$])`,
   "i",
 );
+const LOCKS = new RegExp(
+  String.raw`^lock\b|\b(?:for\s+(?:(?:no\s+)?key\s+)?(?:update|share)|lock\s+in\s+share|` +
+    String.raw`pg_(?:try_)?advisory_(?:xact_)?lock(?:_shared)?|get_lock)\b`,
+  "i",
+);
+
+/** Whether this `code` asks for a lock by name, as `SELECT … FOR UPDATE` does. */
+export function takesLock(code: string): boolean {
+  return LOCKS.test(code);
+}
 
 /** Whether MySQL runs further statements for this `code`, which the SDK cannot see. */
 export function hidesStatements(code: string): boolean {

@@ -4,7 +4,8 @@
  *
  * The *trail* of running code is the open savepoints whose statement it has waited for: directly, in
  * a caller, or in a function that has returned since. Callbacks lose it, so it can only be a reason
- * to abort, never to commit.
+ * to abort or to wait, never to commit. Each savepoint begins an *epoch*, by which the code that a
+ * callback has started since then is known: that code may have lost the trail.
  */
 
 import v8 from "node:v8";
@@ -14,9 +15,13 @@ export type Trail = readonly { readonly isOpen: boolean }[];
 
 /** The promise that a promise waits for. A WeakMap would be slow for all promises of a process. */
 const AWAITED = Symbol("handfast.awaited");
+const CALLBACK_EPOCH = Symbol("handfast.callbackEpoch");
 const NONE: Trail = [];
 
-type Continuation = Promise<unknown> & { [AWAITED]?: Promise<unknown> | undefined };
+type Continuation = Promise<unknown> & {
+  [AWAITED]?: Promise<unknown> | undefined;
+  [CALLBACK_EPOCH]?: number;
+};
 
 /** The trail of the code that has made a promise, and the trail that its waiters gain. */
 const trailsAtCreation = new WeakMap<object, Trail>();
@@ -27,6 +32,9 @@ const statementResults = new WeakSet<object>();
 let current = NONE;
 /** What the running code has settled since it last made a promise. */
 let settledLast: object[] = [];
+let epoch = 0;
+/** That of the running code; `undefined` in a callback itself. */
+let callbackEpoch: number | undefined;
 let users = 0;
 let stopHooks: (() => void) | undefined;
 let stopPassing: (() => void) | undefined;
@@ -39,6 +47,7 @@ function union(first = NONE, second = NONE): Trail {
 const HOOKS: v8.HookCallbacks = {
   init(promise: Continuation, awaited: Promise<unknown> | undefined) {
     if (awaited) promise[AWAITED] = awaited;
+    if (stopPassing) promise[CALLBACK_EPOCH] = callbackEpoch ?? epoch;
     if (current.length === 0) return;
     trailsAtCreation.set(promise, current);
     // The code goes on, so it has woken other tasks, and has not returned to its caller.
@@ -52,6 +61,7 @@ const HOOKS: v8.HookCallbacks = {
     } catch {
       // It is frozen. `Reflect.set` would not throw, but takes longer than all the rest.
     }
+    callbackEpoch = promise[CALLBACK_EPOCH] ?? 0;
     current = union(trailsAtCreation.get(promise), awaited && trailsPassedOn.get(awaited));
     if (current.length > 0) stopPassing ??= v8.promiseHooks.createHook(PASSING) as () => void;
   },
@@ -63,6 +73,7 @@ const PASSING: v8.HookCallbacks = {
     if (current.length > 0 && !statementResults.has(promise)) settledLast.push(promise);
   },
   after() {
+    callbackEpoch = undefined;
     if (current.length === 0) return;
     for (const promise of settledLast.splice(0)) {
       trailsPassedOn.set(promise, union(trailsPassedOn.get(promise), current));
@@ -91,6 +102,16 @@ export function followTrails(): () => void {
 /** The trail of the running code. */
 export function currentTrail(): Trail {
   return current;
+}
+
+/** Begins an epoch, and returns its number. */
+export function nextEpoch(): number {
+  return (epoch += 1);
+}
+
+/** The epoch in which a callback has started the running code, or 0 if that is not known. */
+export function currentCallbackEpoch(): number {
+  return callbackEpoch ?? epoch;
 }
 
 /** The result of a statement. Code that waits for it gains the savepoints that it has `opened`. */

@@ -3,6 +3,7 @@
  * apart. Therefore one waits for the other, unless it may be a part of the other.
  */
 
+import type { Savepoint, Sender } from "./savepoints.js";
 import type { Scope } from "./scope.js";
 
 /** The time of one nested transaction, from its request to its end. */
@@ -11,12 +12,21 @@ export class Turn {
   hasBegun = false;
   /** The newest transaction that may be a part of this one. */
   lastInner: Turn | undefined;
+  savepoint: Savepoint | undefined;
   readonly ended: Promise<void>;
   end!: () => void;
 
   /** @param call The innermost call of an ORM that is known to hold all its code. */
   constructor(readonly call: Scope | undefined) {
     this.ended = new Promise((resolve) => (this.end = resolve));
+  }
+
+  /** Whether the sender is a task beside it, as two query runners of TypeORM can be. */
+  isBeside(sender: Sender): boolean {
+    const { scope, callbackEpoch } = sender;
+    if (!this.savepoint?.isOffTrail(sender) || !scope || scope.isDetached) return false;
+    // Its own code may have set the timer, or opened the stream.
+    return callbackEpoch < this.savepoint.epoch;
   }
 }
 
@@ -30,12 +40,14 @@ export class Turns {
     return new Set([...this.#unended].map(({ hasBegun }) => hasBegun)).size > 1;
   }
 
-  /** The turn for a `BEGIN` from this scope, and the end that it must wait for. */
-  take(scope: Scope | undefined): [Turn, Promise<void> | undefined] {
+  /** The turn for a `BEGIN` of this sender, and the end that it must wait for. */
+  take(sender: Sender): [Turn, Promise<void> | undefined] {
+    const { scope } = sender;
     // An open transaction may be awaiting a queue's job, but the jobs take turns with each other.
     const mayCause = (call: Scope) =>
       !scope || scope.isWithin(call) || (scope.isDetached && !call.isDetached);
-    const mayEnclose = ({ hasBegun, call }: Turn) => hasBegun && (!call || mayCause(call));
+    const mayEnclose = (turn: Turn) =>
+      turn.hasBegun && (!turn.call || mayCause(turn.call)) && !turn.isBeside(sender);
     const outer = [...this.#unended].findLast(mayEnclose) ?? this.#root;
     const isOwnCall = scope?.kind === "transaction" && !scope.hasSavepoint;
     const [turn, previous] = [new Turn(isOwnCall ? scope : outer.call), outer.lastInner];
