@@ -198,6 +198,28 @@ async fn a_token_without_payloads_neither_guesses_nor_measures_a_hidden_text() {
 }
 
 #[tokio::test]
+async fn the_role_read_cannot_confirm_a_guess_of_a_databases_error() {
+    let world = World::new(&borrowed(&flags(&[])));
+    for (token, query, status) in [
+        ("reader", "error=guess", 403),
+        ("reader", "%65rror=guess&resource=", 403),
+        ("reader", "error=guess&resource=bank", 403),
+        ("reader", "error=guess&resource=shard", 200),
+        ("reader", "resource=bank", 200),
+        ("writer", "error=guess", 200),
+    ] {
+        let line = format!("GET /v1/transactions?{query}");
+        assert_eq!(send(&world, token, &line, Json::Null).await.status, status, "{token}: {line}");
+    }
+    let filter = json!({ "error": CARD, "resource": "bank" });
+    ok(&world, "POST /v1/transactions:retry", json!({ "filter": filter })).await;
+    for (target, is_found) in [("bank", true), (CARD, false)] {
+        let page = text(&world, "reader", &format!("/v1/audit?target={target}")).await;
+        assert_eq!(page.contains("transactions:retry"), is_found, "{target}: {page}");
+    }
+}
+
+#[tokio::test]
 async fn the_role_read_does_not_see_an_input_in_a_databases_error() {
     for (server, statement) in [
         (POSTGRES, "SELECT CAST(CAST($1 AS text) AS int)"),

@@ -208,6 +208,10 @@ impl Auth {
         self.issuers.iter().map(|it| &**it).find(|it| it.settings.issuer == iss)
     }
 
+    pub(crate) fn has_databases(&self) -> bool {
+        !self.databases.is_empty()
+    }
+
     pub(crate) fn is_database(&self, resource: &str) -> bool {
         self.databases.contains(resource)
     }

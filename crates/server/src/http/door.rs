@@ -220,7 +220,7 @@ impl Door {
             Err(unknown) => return unknown.into_response(),
         };
         request.extensions_mut().insert(rights.caller.clone());
-        if let Err(refused) = at.check(&rights, &request) {
+        if let Err(refused) = at.check(&tokens, &rights, &request) {
             return self.refuse(&at.way, request, refused).await;
         }
         if let Some(condition) = &self.condition
@@ -274,12 +274,12 @@ fn waits_for_work(route: &str, path: &str) -> bool {
 }
 
 impl Entrance {
-    fn check(&self, rights: &Rights, request: &Request) -> Result<(), Problem> {
+    fn check(&self, auth: &Auth, rights: &Rights, request: &Request) -> Result<(), Problem> {
         rights.check(self.way.access.role(request.uri().path()))?;
         if !self.is_scoped {
             rights.scope.check_all("this request")?;
         }
-        hiding::check_request(rights, &self.way, request)
+        hiding::check_request(auth, rights, &self.way, request)
     }
 }
 

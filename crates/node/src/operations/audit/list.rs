@@ -51,7 +51,10 @@ impl Wanted {
     }
 
     fn wants(&self, entry: &AuditEntry) -> bool {
-        let mut names = entry.arguments.values().chain(&entry.taken).chain([&entry.target]);
+        // An error is not a name, and a match would confirm a guess of its hidden text.
+        let arguments = entry.arguments.iter().filter(|(name, _)| name.as_str() != "filter.error");
+        let mut names =
+            arguments.map(|(_, value)| value).chain(&entry.taken).chain([&entry.target]);
         self.filter.result.is_none_or(|result| result == entry.result)
             && self.filter.target.as_ref().is_none_or(|target| names.any(|name| name == target))
     }

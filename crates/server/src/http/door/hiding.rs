@@ -69,9 +69,17 @@ const TEXTS: [&str; 15] = [
 ];
 
 /// Only a GET passes through [`hide`]. The checks that `read` may post quote or compare data.
-pub(super) fn check_request(rights: &Rights, way: &Way, request: &Request) -> Result<(), Problem> {
+pub(super) fn check_request(
+    auth: &Auth,
+    rights: &Rights,
+    way: &Way,
+    request: &Request,
+) -> Result<(), Problem> {
     if rights.sees_payloads {
-        return Ok(());
+        return match rights.role == Role::Read && way.path == "/v1/transactions" {
+            true => check_error_filter(auth, request.uri().query().unwrap_or_default()),
+            false => Ok(()),
+        };
     }
     // The response to a HEAD has the length of all that is hidden.
     let is_get = way.method == Method::GET && request.method() != Method::HEAD;
@@ -84,6 +92,27 @@ pub(super) fn check_request(rights: &Rights, way: &Way, request: &Request) -> Re
         return Ok(());
     };
     Err(Problem::new(&codes::FORBIDDEN, detail).cure("Use a token without `payloads = false`."))
+}
+
+/// A list by `error` would tell the role `read` whether it has guessed a database's error.
+fn check_error_filter(auth: &Auth, query: &str) -> Result<(), Problem> {
+    let pairs = || form_urlencoded::parse(query.as_bytes());
+    let resource = pairs().find(|(name, _)| name == "resource").map(|(_, value)| value);
+    if !pairs().any(|(name, _)| name == "error") || !may_select_database(auth, resource.as_deref())
+    {
+        return Ok(());
+    }
+    let detail = "`error` may select by a database's error, which the role `read` does not see";
+    let cure = "Add a `resource` that is not a database, or use a token of the role `write`.";
+    Err(Problem::new(&codes::FORBIDDEN, detail).cure(cure))
+}
+
+/// Whether a list's filter with this `resource` can select the errors of a database.
+fn may_select_database(auth: &Auth, resource: Option<&str>) -> bool {
+    match resource {
+        None | Some("") => auth.has_databases(),
+        Some(name) => auth.is_database(name),
+    }
 }
 
 /// The response to a GET, as this caller may see it.
@@ -152,10 +181,15 @@ fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
         let items = items.into_iter().flatten().filter_map(Value::as_object_mut);
         items.for_each(|item| hide_texts(item, &["last_answer"]));
         // Only a concern about transactions has one.
-        if let Some(Value::Object(filter)) = fields.get_mut("filter") {
-            filter.remove("error");
+        if fields.get("filter").is_some_and(Value::is_object) {
             hide_texts(fields, &["error"]);
         }
+    }
+    // The filter of a concern must be one that the reader may send.
+    if let Some(Value::Object(filter)) = fields.get_mut("filter")
+        && may_select_database(auth, filter.get("resource").and_then(Value::as_str))
+    {
+        filter.remove("error");
     }
     let own = fields.iter_mut().filter(|(name, _)| !DATA.contains(&name.as_str()));
     own.for_each(|(_, value)| hide_errors_of_databases(auth, value));
