@@ -282,6 +282,23 @@ async fn the_role_read_does_not_see_a_databases_error_where_it_is_quoted() {
 }
 
 #[tokio::test]
+async fn the_role_read_does_not_see_an_input_in_the_error_of_a_time() {
+    let service = Service::start(|_| (200, json!({ "zone": "" }))).await;
+    let world = World::new(&borrowed(&flags(&[("resources.svc.url", &service.url)])));
+    let branches = json!([
+        { "name": "book", "resource": "svc", "kind": "step", "do": "POST /book",
+            "undo": "DELETE /book" },
+        { "name": "pause", "kind": "wait", "until": "{{input.at}}{{book.zone}}" },
+    ]);
+    for (gid, at) in [("invalid", CARD), ("far", "2999-01-01T00:00:00Z")] {
+        let run = json!({ "gid": gid, "input": { "at": at }, "branches": branches });
+        assert_eq!(send(&world, "root", "POST /v1/transactions", run).await.code(), "bad_time");
+        let shown = text(&world, "reader", &format!("/v1/transactions/{gid}")).await;
+        assert!(shown.contains("bad_time") && !shown.contains(at), "{shown}");
+    }
+}
+
+#[tokio::test]
 async fn a_credential_of_a_branch_is_hidden_in_the_error_that_repeats_it() {
     let service = Service::start(|heard| (401, json!({ "unknown": heard.api_key }))).await;
     let world = World::new(&borrowed(&flags(&[("resources.svc.url", &service.url)])));

@@ -12,7 +12,12 @@ use handfast_core::{
     transaction::{Index, Known},
     vote::{Cause, Proof, Refusal},
 };
-use handfast_saga::{WAIT_MS_MAX, time_ms};
+use handfast_saga::{
+    WAIT_MS_MAX,
+    template::{Placeholder, placeholders},
+    time_ms,
+};
+use handfast_wire::template::Name;
 
 use super::filling::Filling;
 use crate::problem::codes::{self, Code};
@@ -98,11 +103,25 @@ fn holds(filling: &Filling, field: &str, expression: &str) -> Result<bool, Refus
 
 fn until_ms(filling: &Filling, time: &str, now_ms: u64) -> Result<u64, Refusal> {
     let bad = |why: String| refusal(&codes::BAD_TIME, Cause::Request, format!("`until`: {why}"));
-    let time = filling.text(time)?;
-    match time_ms(&time).map_err(bad)? {
+    let value = filling.text(time)?;
+    let shown = if uses_input(time) { time } else { value.as_str() };
+    match filled_time_ms(time, &value).map_err(bad)? {
         at_ms if at_ms.saturating_sub(now_ms) <= WAIT_MS_MAX => Ok(at_ms),
-        _ => Err(bad(format!("{time:?} is more than 366 days away"))),
+        _ => Err(bad(format!("{shown:?} is more than 366 days away"))),
     }
+}
+
+/// Reads the `value` that the `template` of an `until` has given. The error is stored for every
+/// reader, and only operators may see the input, so it quotes no value that depends on the input.
+pub(super) fn filled_time_ms(template: &str, value: &str) -> Result<u64, String> {
+    time_ms(value).map_err(|why| match uses_input(template) {
+        true => format!("the value of {template:?} is not a time in RFC 3339 with its zone"),
+        false => why,
+    })
+}
+
+fn uses_input(template: &str) -> bool {
+    placeholders(template).flat_map(Placeholder::roots).any(|root| root == Name::INPUT)
 }
 
 fn refusal(code: &Code, cause: Cause, mut message: String) -> Refusal {

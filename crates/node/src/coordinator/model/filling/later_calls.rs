@@ -17,13 +17,15 @@ use handfast_core::{
 use handfast_saga::{
     Expression, Read,
     template::{Placeholder, placeholders},
-    time_ms,
 };
 use handfast_wire::template::Name;
 use serde_json::value::RawValue;
 
 use super::Filling;
-use crate::{coordinator::model::replies::missing_output, template};
+use crate::{
+    coordinator::model::{conditions::filled_time_ms, replies::missing_output},
+    template,
+};
 
 /// The part of a branch that cannot work, and why.
 type Unusable = (&'static str, String);
@@ -260,7 +262,7 @@ impl Filling {
             return Ok(());
         }
         let text = self.text(time).map_err(|refusal| refusal.message);
-        text.and_then(|text| time_ms(&text)).map(drop).map_err(|why| ("`until`", why))
+        text.and_then(|text| filled_time_ms(time, &text)).map(drop).map_err(|why| ("`until`", why))
     }
 
     fn check_partial_list(&self, branch: Index) -> Result<(), Unusable> {
