@@ -157,6 +157,16 @@ async fn no_route_shows_or_changes_what_another_team_has() {
     teams.ok("root", &format!("POST /v1/leases/{lease}:renew"), json!({})).await;
 }
 
+#[tokio::test]
+async fn a_report_of_decisions_needs_their_resources() {
+    let teams = Teams::new().await;
+    let report = json!({ "gid_prefix": THEIRS, "secret": "s", "decided": { "bank": [1000] } });
+    for (token, status) in [("bare", 403), ("runner", 403), ("root", 204)] {
+        let answer = teams.send(token, "POST /v1/session-leases:report", report.clone()).await;
+        assert_eq!(answer.status, status, "{token}: {}", answer.body);
+    }
+}
+
 #[test]
 fn what_concerns_the_whole_node_is_not_for_scopes() {
     let for_scopes = features::listed_for_scopes();

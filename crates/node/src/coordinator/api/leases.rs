@@ -85,6 +85,7 @@ impl Scoped<'_> {
     /// The report does not fit its lease. Nothing was noted.
     pub async fn report_decided(self, report: wire::ReportDecided) -> Result<(), Problem> {
         self.scope.check_name("gid_prefix", &report.gid_prefix)?;
+        report.decided.keys().try_for_each(|name| self.scope.check_resource("decided", name))?;
         self.api.role.ownership().check_for_open_work().await?;
         self.api.leases.report(&report)
     }
