@@ -52,3 +52,16 @@ async fn a_withdrawn_key_works_for_no_request_after_a_quiet_time() {
     time::resume();
     assert_eq!(tokio::join!(status(), status()), (401, 401));
 }
+
+#[tokio::test]
+async fn the_refusal_of_the_algorithm_ed25519_names_its_accepted_spelling() {
+    let world = World::new(&[
+        ("auth.oidc.issuer", "https://login.example.com"),
+        ("auth.oidc.audience", "a"),
+        ("auth.oidc.roles.read", "dev"),
+    ]);
+    let header = URL_SAFE_NO_PAD.encode(json!({ "alg": "Ed25519" }).to_string());
+    let request = Request::get("/v1/login").header("authorization", format!("Bearer {header}.a.a"));
+    let refused = world.send(request.body(Body::empty()).unwrap()).await;
+    assert!(refused.body["cure"].as_str().unwrap().contains("`EdDSA`"), "{}", refused.body);
+}

@@ -57,8 +57,10 @@ pub(super) async fn verify<'i>(
     }
     let header = jsonwebtoken::decode_header(jwt).ok().filter(|_| is_jwt(jwt));
     let header = header.filter(|it| !AlgorithmFamily::Hmac.algorithms().contains(&it.alg));
-    let header =
-        header.ok_or_else(|| refused("is not signed with RSA, ES256, ES384 or Ed25519"))?;
+    let header = header.ok_or_else(|| {
+        refused("is not signed with RSA, ES256, ES384 or EdDSA")
+            .cure("Let the issuer use one of these. With an Ed25519 key, `alg` must be `EdDSA`.")
+    })?;
     if header.crit.as_ref().is_some_and(|names| names != &["b64"]) {
         return Err(refused("needs an extension in `crit` that the node does not have"));
     }
