@@ -13,12 +13,10 @@ use std::{
 };
 
 pub(crate) use self::run::{CallEnding, FunctionCall, Purpose, Serial, StopReason};
-use self::run::{CallsOfRun, FunctionAttempt, Standing, Time};
+use self::run::{CallsOfRun, FunctionAttempt, KEPT, Standing, Time};
 
 /// Most attempts of one branch that attach after a start.
 const ATTACHED_MAX: usize = 16;
-/// The time in the serial of a kept result, which is so the newest of its call.
-const KEPT: u64 = u64::MAX;
 
 /// Names an attempt, and its call, so that a later node can find both.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,12 +136,13 @@ impl<C, R> CallTable<C, R> {
         self.settle(gid);
     }
 
-    /// Keeps a result for the next do of a branch, for one lease's time.
+    /// Keeps a result for the next do of a branch, while the run has calls and for a while after.
     pub(crate) fn keep(&mut self, gid: &Arc<str>, branch: Arc<str>, result: R) {
         let serial = self.next_serial(gid, KEPT);
         let mut attempt =
             FunctionAttempt::new(branch, false, serial, Arc::default(), self.time(gid));
         attempt.result = Some(result);
+        attempt.keep_on(self.time(gid));
         self.runs.entry(Arc::clone(gid)).or_default().attempts.push(attempt);
         self.settle(gid);
     }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 /// For so many leases after the last call of a step, its late output is kept for its undo.
 pub(super) const LATE_OUTPUT_LEASES: u64 = 60;
+/// The time in the serial of a kept result, which is so the newest of its call.
+pub(super) const KEPT: u64 = u64::MAX;
 
 /// What a call is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,6 +173,14 @@ impl<R> FunctionAttempt<R> {
             || self.late_output().is_some() && time.now <= kept_until
     }
 
+    /// Renews a kept result. The machine asks for it only after the step's pause between two tries,
+    /// and after the other items of its list.
+    pub(super) fn keep_on(&mut self, time: Time) {
+        if self.serial.time_of_day_ms == KEPT && self.standing == Standing::Unclaimed {
+            self.ends_at = time.now + LATE_OUTPUT_LEASES * time.lease_ms;
+        }
+    }
+
     /// The result of a do that is done, if no call has ended with it.
     fn late_output(&self) -> Option<&R> {
         self.result.as_ref().filter(|_| self.is_done && self.is_output_needed)
@@ -281,6 +291,9 @@ impl<C, R> CallsOfRun<C, R> {
         workers: &mut Vec<Arc<str>>,
     ) -> Vec<(FunctionCall<C>, CallEnding<R>)> {
         let (mut ended, mut at) = (Vec::new(), 0);
+        if !self.calls.is_empty() {
+            self.attempts.iter_mut().for_each(|it| it.keep_on(time));
+        }
         for attempt in self.attempts.iter_mut().filter(|it| time.now > it.timeout_at) {
             attempt.ask_to_stop(StopReason::Timeout, workers);
         }

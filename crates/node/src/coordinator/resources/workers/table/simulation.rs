@@ -235,3 +235,23 @@ fn no_attempt_runs_beside_one_that_keeps_its_lease_and_all_runs_end() {
     }
     assert_eq!(seen.len(), 7, "{seen:?}");
 }
+
+#[test]
+fn a_kept_refusal_outlasts_other_items_and_a_pause_but_not_its_run() {
+    let (gid, long) = (gid(0), LATE_OUTPUT_LEASES * LEASE_MS);
+    let mut table = CallTable::<&str, &str>::new(LEASE_MS, 0, |_| 0);
+    let call = |item: &'static str| {
+        FunctionCall::new(((0, 0), item.into()), ("saga@1".into(), Purpose::Step), u64::MAX, item)
+    };
+    table.keep(&gid, "refusing".into(), "no");
+    table.pass(2 * LEASE_MS);
+    table.add(&gid, call("slow"));
+    table.pass(2 * long);
+    table.add(&gid, call("refusing"));
+    assert_eq!(table.changes().ended, [("refusing", CallEnding::Returned("no"))]);
+
+    table.keep(&gid, "never asked".into(), "no");
+    table.withdraw(&gid, |_| true);
+    table.pass(long + 1);
+    assert!(table.runs.is_empty());
+}
