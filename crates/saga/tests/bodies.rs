@@ -167,6 +167,26 @@ fn a_value_is_written_for_its_place_or_refused() {
 }
 
 #[test]
+fn a_text_adds_no_item_to_a_list_that_begins_without_a_string() {
+    let (plain, form) = ("text/plain", "application/x-www-form-urlencoded");
+    for (media, template, wanted) in [
+        (plain, r#"[true,"@"]"#, Some(r#"[true,"a\",\"b"]"#)),
+        ("a/b", r#"[1.5, {"k": "@"}] "#, Some(r#"[1.5, {"k": "a\",\"b"}] "#)),
+        (plain, r#"[[1,2],{},"@"]"#, Some(r#"[[1,2],{},"a\",\"b"]"#)),
+        (form, r#"a=[[1],{},"@"]"#, Some(r#"a=[[1],{},"a%5C%22%2C%5C%22b"]"#)),
+        (plain, "[1,@]\n", None),
+        (plain, "[@]", Some(r#"[a","b]"#)),
+        (plain, "[@,@]", Some(r#"[a","b,a","b]"#)),
+        (plain, "[1, 2] @", Some(r#"[1, 2] a","b"#)),
+        (plain, r#"[1] "@" [2]"#, Some(r#"[1] "a","b" [2]"#)),
+        (plain, "[1, by @]", Some(r#"[1, by a","b]"#)),
+    ] {
+        let body = written(media, template, BodyValue::Text(r#"a","b"#));
+        assert_eq!(body.ok().as_deref(), wanted, "{media} {template}");
+    }
+}
+
+#[test]
 fn an_object_under_a_type_that_it_is_not_is_refused_when_it_is_stored() {
     let call = "{call: POST /a, headers: {Content-Type: text/xml}, body: {a: 1}}";
     let step = format!("{{name: a, resource: s, kind: step, do: {call}}}");

@@ -92,7 +92,8 @@ impl BodyType {
         let first_key = start.trim_start_matches(|c: char| c.is_whitespace() || "[{".contains(c));
         match self {
             Self::Plain | Self::Unknown
-                if start.starts_with(['{', '[']) && first_key.starts_with('"') =>
+                if start.starts_with(['{', '[']) && first_key.starts_with('"')
+                    || json::is_list(template) =>
             {
                 Self::Json
             }

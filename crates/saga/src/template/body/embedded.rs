@@ -64,6 +64,9 @@ impl EmbeddedJson {
             (Start | BeforeFirstKey | Outside, b'"') if self.depth > 0 => {
                 (self.position, self.string) = (InString, Some(Box::default()));
             }
+            (Start, b']') | (BeforeFirstKey, b'}') if self.depth > 1 => {
+                (self.position, self.depth) = (Start, self.depth - 1);
+            }
             (Start, b',' | b'-' | b'.' | b'0'..=b'9') if self.depth > 0 => {}
             (Start, b't') if self.depth > 0 => self.position = InLiteral(b"rue"),
             (Start, b'f') if self.depth > 0 => self.position = InLiteral(b"alse"),

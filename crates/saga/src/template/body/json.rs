@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use serde_json::value::RawValue;
 
 use super::{BodyValue, EmbeddedJson, Syntax, Unfit, is_word_like};
+use crate::template::strings_in;
 
 const NEEDS_QUOTES: Unfit = "a text, and stands outside of quotes: put quotes around it";
 
@@ -28,6 +29,30 @@ impl Json {
     pub(super) fn new(is_graphql: bool) -> Self {
         Self { is_graphql, position: Position::Outside, string: EmbeddedJson::default() }
     }
+}
+
+/// Whether all of the author's text is a list of JSON with several items. `[1] {{note}}` and
+/// `[{{tag}}]` are ordinary texts.
+pub(super) fn is_list(template: &str) -> bool {
+    // The space in `[1, 2] {{note}}` is all that shows a value beside the list.
+    let has_string = template.contains('"');
+    let list = template.trim_matches(|it: char| it.is_whitespace() && (has_string || it != ' '));
+    if !list.starts_with('[') || !list.ends_with(']') {
+        return false;
+    }
+    let (mut without_strings, mut rest) = (String::new(), 0);
+    for place in strings_in(list) {
+        without_strings.extend([&list[rest..place.start], "0"]);
+        rest = place.end;
+    }
+    without_strings += &list[rest..];
+    let words = without_strings.split(|it: char| it.is_whitespace() || "[]{},:".contains(it));
+    let mut words = words.filter(|word| !word.is_empty()).peekable();
+    let is_scalar = |word: &str| {
+        matches!(word, "true" | "false" | "null")
+            || word.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))
+    };
+    without_strings.contains(',') && words.peek().is_some() && words.all(is_scalar)
 }
 
 pub(super) fn outside_of_quotes(value: BodyValue<'_>, is_graphql: bool) -> Result<String, Unfit> {
