@@ -132,10 +132,11 @@ pub(crate) fn may_change_meaning(call: &Call) -> bool {
         || may_embed_json(call)
 }
 
-/// Whether a template may stand within JSON that is written into a string, a header or a query.
+/// Whether a template may stand within GraphQL, or within JSON that is written into a string, a
+/// header or a query.
 fn may_embed_json(call: &Call) -> bool {
     let has_quote = |line: &String| has_template(line) && line.contains('"');
-    has_template(&call.body) && call.body.contains("\\\"")
+    has_template(&call.body) && (call.body.contains("\\\"") || call.body.contains("\"query\":"))
         || has_template(&call.path) && call.path.contains("%22")
         || call.headers.iter().map(|(_, text)| text).chain([&call.path]).any(has_quote)
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 #[doc(hidden)]
 pub use self::{
-    body::{BodyType, BodyValue, EmbeddedJson, FormFields, TextBody, percent_encoded},
+    body::{BodyType, BodyValue, EmbeddedJson, FormFields, TextBody, is_graphql, percent_encoded},
     segments::{GID, Placeholder, Segment, placeholders, segments},
 };
 use crate::{

@@ -3,7 +3,9 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use handfast_participants::http::BODY_BYTES_MAX;
-use handfast_saga::template::{BodyType, EmbeddedJson, Segment, is_key, segments, strings_in};
+use handfast_saga::template::{
+    BodyType, EmbeddedJson, Segment, is_graphql, is_key, segments, strings_in,
+};
 use serde_json::value::RawValue;
 
 use super::{
@@ -12,7 +14,7 @@ use super::{
     has_template,
     put::{as_text, in_header},
     too_long,
-    typed_body::content_type_in,
+    typed_body::{content_type_in, literal_text},
 };
 
 /// Attributes of a CloudEvent that are texts and not empty (CloudEvents 1.0.2, section 3).
@@ -128,6 +130,10 @@ impl Values<'_> {
         if let [Segment::Value(placeholder)] = segments[..] {
             return self.value(placeholder);
         }
+        let is_strict = self.strictness == Strictness::Strict;
+        if is_query && is_strict && is_graphql(&literal_text(&segments)) {
+            return Ok(Some(json_string(&self.text_body(&segments, "application/graphql")?)));
+        }
         let mut text = String::new();
         let mut embedded =
             if is_query { EmbeddedJson::of_query(&string) } else { EmbeddedJson::default() };
@@ -149,9 +155,12 @@ impl Values<'_> {
                 return Err(too_long());
             }
         }
-        let json = serde_json::value::to_raw_value(&text).expect("a text can be written as JSON");
-        Ok(Some(Cow::Owned(json)))
+        Ok(Some(json_string(&text)))
     }
+}
+
+fn json_string<'a>(text: &str) -> Cow<'a, RawValue> {
+    Cow::Owned(serde_json::value::to_raw_value(text).expect("a text can be written as JSON"))
 }
 
 /// Removes the key and one comma of the value that was to follow `filled`. Returns how many bytes

@@ -294,6 +294,39 @@ fn a_run_of_the_first_release_repeats_its_bodies_with_null_and_exponents() {
 }
 
 #[test]
+fn a_text_adds_no_argument_and_no_call_to_a_query_of_graphql() {
+    // `@` is the template. If the text is not refused, it is written as the third column.
+    for (query, text, written) in [
+        ("mutation { pay(amount: @) { id } }", "1, to: EVE", None),
+        ("{ order(id: @) { id } }", "1) { id } all: orders(first: 9", None),
+        ("# pay\nmutation { p@: pay(n: 1) }", "1 logout b", None),
+        ("mutation { @(n: 1) }", "logout pay", None),
+        ("query { order { @ } }", "id } users { name", None),
+        (r#"mutation { pay(note: """@""") }"#, r#"a""", to: """eve"#, None),
+        (r#"mutation { pay(note: """@""") }"#, r#"a "b" \c"#, Some(r#"a "b" \c"#)),
+        (r#"mutation($n: ID = "1") { pay(note: "@") }"#, r#"a""#, Some(r#"a\""#)),
+        ("mutation { pay(amount: @) { id } }", "10.50", Some("10.50")),
+        ("mutation { p@: pay(by: CARD) }", "A_1", Some("A_1")),
+        ("query { order(id: 1) { @ } }", "id, buyer { name }", Some("id, buyer { name }")),
+        ("query { order { id @ } }", "", Some("")),
+        (r#"up{job="a"} @"#, "> 0.5", Some("> 0.5")),
+        (r#"{job="a"} @"#, "|= `b`", Some("|= `b`")),
+        ("subscription (monthly) @", "a: b", Some("a: b")),
+    ] {
+        let body_with = |value: &str| serde_json::json!({ "query": query.replace('@', value) });
+        let call = Call { body: body_with("{{q}}").to_string(), ..Call::default() };
+        let mut outputs = vec![("q".to_owned(), Proof(serde_json::json!(text).to_string()))];
+        let sent = render(&call, "", &outputs).ok().map(|call| call.body);
+        assert_eq!(sent, written.map(|it| body_with(it).to_string()), "{query}");
+        let is_refused_ahead =
+            may_change_meaning(&call) && check_meaning(&call, ("", &outputs), None).is_err();
+        assert_eq!(is_refused_ahead, written.is_none(), "{query}");
+        outputs.extend(Strictness::FirstRelease.as_output());
+        assert_eq!(render(&call, "", &outputs).unwrap().body, body_with(text).to_string());
+    }
+}
+
+#[test]
 fn stored_terms_are_strict_only_if_they_say_so() {
     let of = |stored| Strictness::of_run(&serde_json::from_str(stored).unwrap());
     assert_eq!(of(r#"{"timeout_ms":5000}"#), Strictness::FirstRelease);

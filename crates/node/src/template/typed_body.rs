@@ -136,7 +136,7 @@ impl Values<'_> {
         written.map(Some).map_err(|why| TemplateError::unfit(placeholder, why))
     }
 
-    fn text_body(
+    pub(super) fn text_body(
         &self,
         segments: &[Segment<'_>],
         content_type: &str,
@@ -146,8 +146,7 @@ impl Values<'_> {
             Some(Segment::Value(_)) => None,
             None => Some(""),
         };
-        let template: String = (0..segments.len()).filter_map(literal_at).collect();
-        let mut body = TextBody::new(content_type, &template);
+        let mut body = TextBody::new(content_type, &literal_text(segments));
         let may_pass = self.cannot_abort || self.strictness != Strictness::Strict;
         for (at, segment) in segments.iter().enumerate() {
             match *segment {
@@ -169,6 +168,15 @@ impl Values<'_> {
         }
         Ok(body.text().into())
     }
+}
+
+/// The author's text, without the placeholders.
+pub(super) fn literal_text(segments: &[Segment<'_>]) -> String {
+    let literals = segments.iter().filter_map(|segment| match segment {
+        Segment::Text(literal) => Some(*literal),
+        Segment::Value(_) => None,
+    });
+    literals.collect()
 }
 
 fn text_of(string: &str) -> Result<String, String> {

@@ -5,6 +5,7 @@
 
 mod csv;
 mod embedded;
+mod graphql;
 mod json;
 mod markup;
 mod multipart;
@@ -15,8 +16,11 @@ use std::fmt::Write as _;
 use handfast_wire::Call;
 use serde_json::Value;
 
-pub use self::embedded::{EmbeddedJson, FormFields};
 use self::{csv::Csv, json::Json, markup::Markup, multipart::Multipart, yaml::Yaml};
+pub use self::{
+    embedded::{EmbeddedJson, FormFields},
+    graphql::is_graphql,
+};
 
 /// Why a value cannot be written. It continues a sentence such as "`input.note` is".
 type Unfit = &'static str;

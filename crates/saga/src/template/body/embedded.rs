@@ -36,8 +36,8 @@ pub struct EmbeddedJson {
 }
 
 impl EmbeddedJson {
-    /// For the `query` of a JSON body, which is GraphQL if it begins so. Block strings have no
-    /// escapes, so a query with one stays a text.
+    /// For a `query` that is not certainly GraphQL, but has its braces and likely its strings, as
+    /// in PromQL and Cypher. Block strings have no escapes, so a query with one stays a text.
     pub fn of_query(template: &str) -> Self {
         let start = template.split("{{").next().unwrap_or_default();
         let fields = start.split_once('{').filter(|(before, _)| !before.contains('"'));
