@@ -95,6 +95,8 @@ async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_i
         ("header", json!([step("head", json!({})), mail("response(head).headers['x-long']")])),
         ("if", json!([book, with(mail("book.id"), json!({ "if": "size(book.pdf) > 0" }))])),
         ("items", json!([step("book", items.clone()), mail("book.map(it, it.pdf)")])),
+        ("all-items", json!([step("book", items.clone()), mail("book")])),
+        ("optional-items", json!([step("book", items.clone()), mail("book?")])),
         ("try", json!([seat("book", json!({})), mail("book.pdf")])),
         ("own-confirm", json!([seat("book", json!({ "confirm": pdf }))])),
         ("item-confirm", json!([seat("book", with(items, json!({ "confirm": pdf })))])),
@@ -117,14 +119,42 @@ async fn a_value_that_is_not_kept_aborts_before_a_call_that_must_succeed_needs_i
 }
 
 #[tokio::test]
+async fn outputs_of_items_that_are_too_long_together_do_not_pass_for_null() {
+    let service = Service::start(|heard| match &*heard.call {
+        "POST /book" => (200, json!({ "id": 1, "pdf": "x".repeat(60_000) })),
+        _ => (200, Json::Null),
+    });
+    let service = service.await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let book = step("book", json!({ "for_each": "input.lines" }));
+    let input = json!({ "lines": vec![0; 18] });
+    let body =
+        |gid: &str, later: Json| json!({ "gid": gid, "input": input, "branches": [book, later] });
+    for (gid, later) in
+        [("step", step("pay", json!({ "do": send("book?") }))), ("delivery", mail("book.0.id?"))]
+    {
+        world.post("/v1/transactions", body(gid, later)).await;
+        ends(&world, gid, "aborted").await;
+    }
+    assert!(service.calls().iter().all(|call| !call.contains("/send")));
+
+    let pay = step("pay", json!({ "if": "book != null" }));
+    world.post("/v1/transactions", body("if", pay)).await;
+    ends(&world, "if", "committed").await;
+    assert_eq!(service.calls().last().unwrap(), "do POST /pay");
+}
+
+#[tokio::test]
 async fn a_value_that_is_not_kept_does_not_matter_unless_a_call_needs_it() {
     let (_service, world) = long_answers().await;
     let book = step("book", json!({}));
+    let books = step("book", json!({ "for_each": "[1]" }));
     let unwanted = with(mail("book.pdf"), json!({ "if": "book.id == 2" }));
     let no_items = json!({ "for_each": "[2].filter(it, it == book.id)" });
     for (gid, branches) in [
         ("short", json!([seat("book", json!({ "confirm": send("book.id") })), mail("book.id")])),
         ("unwanted", json!([book, unwanted])),
+        ("ids", json!([books, with(mail("item.id"), json!({ "for_each": "book" }))])),
         ("no-items", json!([book, with(mail("book.pdf"), no_items)])),
     ] {
         world.post("/v1/transactions", json!({ "gid": gid, "branches": branches })).await;

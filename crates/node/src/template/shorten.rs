@@ -101,6 +101,12 @@ pub(super) fn is_partial_text(json: &str) -> bool {
     json.starts_with(OMITTED.trim_end_matches('}'))
 }
 
+/// Whether a list, as that of the outputs of items, holds a value that lacks parts. Within a text,
+/// the marker's quotes would be escaped.
+pub(super) fn has_partial_item(value: &RawValue) -> bool {
+    value.get().starts_with('[') && value.get().contains(OMITTED.trim_end_matches('}'))
+}
+
 pub(super) fn not_kept(name: &Name<'_>) -> String {
     format!(
         "`{{{{{name}}}}}` is missing, or was not kept: of a text or JSON answer of up to \

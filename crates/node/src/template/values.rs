@@ -63,11 +63,11 @@ impl<'a> Values<'a> {
     fn resolve(&self, placeholder: Placeholder<'_>) -> Result<Option<Cow<'a, RawValue>>, String> {
         let by_name = placeholder.name().map(|name| self.find(&name));
         if let Some(Ok(value)) = by_name {
-            return Ok(Some(Cow::Borrowed(value)));
+            return self.kept_whole(placeholder, value);
         }
         let optional = placeholder.optional_name().map(|name| self.look_up(&name));
         if let Some(Ok(Some(value))) = optional {
-            return Ok(Some(Cow::Borrowed(value)));
+            return self.kept_whole(placeholder, value);
         }
         let calculated = placeholder.expression()?.map(|it| self.calculate(placeholder, &it));
         let needs_output = match calculated.transpose()? {
@@ -86,6 +86,21 @@ impl<'a> Values<'a> {
             (None, None, Some(Err(missing))) => Err(missing),
             _ => Err(format!("`{placeholder}` is missing: it needs a response that has not come")),
         }
+    }
+
+    /// `for_each` may name a list whose items are kept in part, but a call must not send it.
+    fn kept_whole(
+        &self,
+        placeholder: Placeholder<'_>,
+        value: &'a RawValue,
+    ) -> Result<Option<Cow<'a, RawValue>>, String> {
+        if self.strictness == Strictness::Strict
+            && shorten::has_partial_item(value)
+            && let Some(name) = placeholder.optional_name().or(placeholder.name())
+        {
+            return Err(shorten::not_kept(&name));
+        }
+        Ok(Some(Cow::Borrowed(value)))
     }
 
     /// As [`Self::value`], within a text: a number has no exponent, and an optional value that is

@@ -16,7 +16,7 @@ use handfast_core::{
     vote::{Proof, Refusal},
     work::{Sql, Work},
 };
-use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep};
+use handfast_participants::{Absent, Branch, LaterReply, ServiceCall, SqlStep, service::OMITTED};
 use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{fill_own_call, first_body, other_values};
@@ -69,6 +69,17 @@ fn cannot_abort(known: &Known) -> bool {
     known.decision.is_some() || point.is_some_and(is_done) && known.is_past_no_return()
 }
 
+/// The log has nothing of a list of outputs that is too long. It must not pass for null, as the
+/// output of a skipped branch is.
+fn mark_too_long_lists(outputs: &mut Vec<(Index, Proof)>, known: &Known, plan: &Plan) {
+    for (at, _) in plan.terms.rules.iter().filter(|(_, rules)| rules.for_each.is_some()) {
+        if known.output(*at).is_none() && items::has_too_long_outputs(known, *at) {
+            outputs.retain(|(of, _)| of != at);
+            outputs.push((*at, Proof(OMITTED.into())));
+        }
+    }
+}
+
 impl Filling {
     /// Reads the names of the branches from the transaction's recorded state in the partition.
     pub(crate) fn new(partition: &Partition<Transaction>, gid: &str, context: CallContext) -> Self {
@@ -87,6 +98,9 @@ impl Filling {
         let all = || (0..).zip(&plan.branches).map(|(at, _): (Index, _)| at);
         let is_null = |at: &Index| known.is_some_and(|known| known.has_null_output(*at));
         let null_outputs: Box<[_]> = all().filter(is_null).collect();
+        if let Some(known) = known.filter(|_| plan.terms.strict_values) {
+            mark_too_long_lists(&mut outputs, known, &plan);
+        }
         let is_partial = |at: &Index| {
             known.is_some_and(|known| known.has_partial_output(*at))
                 || outputs.iter().any(|(of, output)| of == at && output.is_partial())

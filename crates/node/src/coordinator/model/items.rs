@@ -5,6 +5,7 @@ use std::sync::Arc;
 use handfast_core::{
     limits::{ITEM_LIST_BYTES_MAX, ITEMS_MAX},
     plan::{Call, Calls},
+    transaction::{Index, Known},
     vote::Proof,
 };
 use handfast_saga::items::{AT_ONCE_MAX, INDEX, ITEM};
@@ -55,6 +56,16 @@ pub(crate) fn of(
 /// `item` and `index`, as templates name them.
 pub(crate) fn values(index: usize, item: Proof) -> [(String, Proof); 2] {
     [(ITEM.into(), item), (INDEX.into(), Proof(index.to_string()))]
+}
+
+/// Whether all items of a branch are done, and the list of their outputs was too long to be kept.
+pub(super) fn has_too_long_outputs(known: &Known, branch: Index) -> bool {
+    let all_done = known.items(branch).filter(|items| items.done() == items.values().len());
+    all_done.is_some_and(|items| {
+        let outputs = items.states().filter_map(|(_, state)| state.output.as_deref());
+        // Each has a comma or the last bracket after it.
+        "[".len() + outputs.map(|output| output.len() + 1).sum::<usize>() > ITEM_LIST_BYTES_MAX
+    })
 }
 
 fn check(call: &Call, input: &str, values: &[(String, Proof)]) -> Result<(), String> {
