@@ -304,7 +304,8 @@ fn evaluated<T>(
     let expression = Expression::compile(condition)?;
     let reads = |root: &'static str| expression.reads().iter().filter(move |it| it.root == root);
     let mut headers = response.headers();
-    for name in reads("headers").filter_map(|read| read.path.first()) {
+    let key_tests = expression.key_tests().iter().filter(|it| it.root == "headers");
+    for name in reads("headers").chain(key_tests).filter_map(|read| read.path.first()) {
         let value = headers.get(&name.to_ascii_lowercase()).cloned();
         headers.extend(value.map(|value| (name.clone(), value)));
     }

@@ -32,6 +32,17 @@ const OF_A_DO: &str = r#"
 {refused: ["has(body.error)"], done: [202]} ; 202 ; {"error": 1} ; service_refused
 {refused: ["has(body.error)"], done: [409]} ; 409 ; {"error": "sold"} ; service_refused
 {refused: ["has(body.error)"]} ; 409 ; {"error": "idempotency key in use"} ; step_timeout
+{refused: ["'Location' in headers"]} ; 200 ; {} ; service_refused
+"#;
+
+/// The rules are those of a do that gets 503.
+const OF_AN_UNDO: &str = r#"
+{refused: ["has(body.errors)"]} ; 200 ; {"errors": [1]} ; stuck
+{refused: ["body.ok == false"]} ; 200 ; {"ok": false} ; stuck
+{refused: ["body.ok == false"]} ; 200 ; {"id": 7} ; step_timeout
+{refused: ["has(body.errors)"]} ; 200 ; {"errors": []} ; step_timeout
+{refused: ["body.s != 'paid'"]} ; 200 ; {"s": "refunded"} ; step_timeout
+{refused: ["body.s == 'declined'"]} ; 200 ; {"s": "failed"} ; step_timeout
 "#;
 
 const OF_A_POLL: &str = r#"
