@@ -228,7 +228,8 @@ pub fn has_field_of(rules: &[Rule<'_>], response: &dyn Response) -> bool {
 }
 
 /// What the rules of a do or try say about the response to its undo, cancel or confirm: that it is
-/// unconfirmed, if no `done` rule matches and a field that one of them reads reports a failure.
+/// unconfirmed, if no `done` rule matches and a field that one of them reads reports a failure; or
+/// refused, if a `refused` condition holds and reads such a field.
 ///
 /// Nothing else carries over. A success of the do, such as 409 for "exists already", may not be one
 /// of the undo, and a state such as `refunded` is no failure though the do's condition is false.
@@ -241,11 +242,17 @@ pub fn failure_by_rules_of_act<'a>(
         return None;
     }
     let done = Vec::from_iter(of_act.iter().copied().filter(|it| it.meaning == Meaning::Done));
+    let reads_failure = |it: &Rule<'_>| fields_read(&[*it], response).iter().any(reports_failure);
     // Whatever 2xx they name: a do often responds with 201, and its undo with 200.
     let mut conditions = done.iter().copied().filter(Rule::defines_success);
-    let failed = conditions.find(|it| fields_read(&[*it], response).iter().any(reports_failure))?;
-    let is_confirmed = matches!(matching(&done, response, input), Some(Match::Rule(_)));
-    (!is_confirmed).then_some(Match::Unconfirmed(failed))
+    if let Some(failed) = conditions.find(|it| reads_failure(it))
+        && !matches!(matching(&done, response, input), Some(Match::Rule(_)))
+    {
+        return Some(Match::Unconfirmed(failed));
+    }
+    let mut refusals = of_act.iter().copied().filter(|it| it.meaning == Meaning::Refused);
+    let is_met = |it: &Rule<'_>| reads_failure(it) && holds(it.text, response, input) == Ok(true);
+    refusals.find(is_met).map(Match::Rule)
 }
 
 /// As in `{"ok": false}`, `{"status": "failed"}` and `{"error": "declined"}`.

@@ -98,6 +98,11 @@ fn a_rule_for_results_does_not_judge_a_foreign_response() {
 }
 
 #[test]
+fn an_undo_that_reports_the_failure_which_refuses_its_do_is_not_done() {
+    check(OF_AN_UNDO, "responses: RULES", "a.undo", &["--respond", "a=503"]);
+}
+
+#[test]
 fn a_poll_that_is_turned_away_does_not_end_its_job() {
     let accepted = r#"a={"status": 202, "headers": {"location": "/jobs/7"}}"#;
     check(OF_A_POLL, "poll: {responses: RULES}", "a.poll", &["--respond", accepted]);
