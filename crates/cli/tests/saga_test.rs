@@ -62,6 +62,7 @@ fn flags_choose_what_happens() {
         (&["--signal", "approved", "--lose", "ship"], 1, "ship needs an operator"),
         (&["--timeout", "card"], 1, "[step_timeout]"),
         (&["--refuse", "stock.9"], 1, "stock.9 was to fail, but is not reached"),
+        (&["--respond", "stock.9=503"], 1, "stock.9 was to fail, but is not reached"),
         (&["--refuse", "crad"], 2, "did you mean `card`?"),
         (&["--signal", "aproved"], 2, "did you mean `approved`?"),
         (&["--output", "card"], 2, "write card=JSON"),

@@ -471,13 +471,11 @@ impl<'a> Run<'a> {
         let is_reached = |(at, item): &Target| {
             reached().any(|it| it.0 == *at && (item.is_none() || it.1 == *item))
         };
-        let failures =
-            self.script.results.iter().filter(|(_, it)| !matches!(it, StepResult::Output(_)));
-        let failures = failures.map(|(target, _)| target).chain(&self.script.expired);
+        let failures = self.script.failures().into_iter();
         let unmet = self.script.unmet.iter().map(|at| (*at, None));
         let unmet =
             unmet.filter(|&target| !self.turns.contains(&Turn { target, stage: Stage::Check }));
-        let missed = failures.copied().filter(|target| !is_reached(target)).chain(unmet);
+        let missed = failures.filter(|target| !is_reached(target)).chain(unmet);
         missed.map(|target| name_of(self.branches(), target)).collect()
     }
 

@@ -219,6 +219,16 @@ impl Script {
         self.responses.get(&(target, role)).or_else(of_branch).map(Vec::as_slice)
     }
 
+    /// The steps, items and waits that are to fail.
+    pub(super) fn failures(&self) -> BTreeSet<Target> {
+        let results = self.results.iter().filter(|(_, it)| !matches!(it, StepResult::Output(_)));
+        let responses = self.responses.iter().filter(|((_, role), all)| {
+            *role == CallRole::Action && all.iter().any(|it| it.status >= 400)
+        });
+        let responses = responses.map(|((target, _), _)| target);
+        results.map(|(target, _)| target).chain(responses).chain(&self.expired).copied().collect()
+    }
+
     /// Whether it gives the output of a branch, so that none is made up.
     pub(super) fn has_data_of(&self, at: Index, branch: &Branch) -> bool {
         let is_its = |it: &Signal| it.data.is_some() && branch.signal_names().contains(&it.name);
