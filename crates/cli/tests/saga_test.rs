@@ -74,6 +74,22 @@ fn flags_choose_what_happens() {
 }
 
 #[test]
+fn a_case_may_name_a_list_for_its_items_and_write_an_amount_with_decimals() {
+    let saga = "name: s\nversion: 1\nbranches:\n\
+        - {name: a, resource: r, kind: step, for_each: input.lines, \
+           do: {call: POST /a, body: {sum: '{{item * 2}}'}}}\n\
+        - {name: b, resource: r, kind: step, do: POST /b}";
+    for (left, sum, code) in [("a", "3.00", 0), ("a.0", "3", 0), ("b", "3", 1), ("a", "3.01", 1)] {
+        let cases = "cases: [{name: c, input: {lines: [1.5]}, refuse: [b], expect: {\
+            outcome: aborted, not_undone: [LEFT], \
+            calls: [{call: do a.0, body: {sum: SUM}}, do b]}}]";
+        let cases = cases.replace("LEFT", left).replace("SUM", sum);
+        let (ended, out) = test(saga, &cases, &["--cases", "CASES"]);
+        assert_eq!(ended, code, "{left} {sum}\n{out}");
+    }
+}
+
+#[test]
 fn an_output_is_judged_as_a_node_judges_it() {
     let saga = "name: s\nversion: 1\nbranches:\n\
         - {name: card, resource: r, kind: step, do: POST /card, undo: DELETE /card, \

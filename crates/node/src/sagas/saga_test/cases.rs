@@ -143,12 +143,20 @@ impl TestCase {
             differences.push(format!("the reason is {code}, and not {reason}"));
         }
         differences.extend(report.not_reached.iter().map(|name| format!("{name} is not reached")));
-        let is_expected = |name: &&String| not_undone.contains(name) || *outcome == RunEnd::Stuck;
+        let is_expected = |name: &&String| {
+            *outcome == RunEnd::Stuck || not_undone.iter().any(|step| is_step_or_item(name, step))
+        };
         let left = report.not_undone.iter().filter(|name| !is_expected(name));
         differences.extend(left.map(|name| format!("{name} is not undone")));
         differences.extend(calls.as_ref().and_then(|calls| first_other_call(calls, report)));
         differences
     }
+}
+
+/// Whether a name is that of this step, or of one of its items.
+fn is_step_or_item(name: &str, step: &str) -> bool {
+    let item = name.strip_prefix(step).and_then(|rest| rest.strip_prefix('.'));
+    name == step || item.is_some_and(|item| item.parse::<usize>().is_ok())
 }
 
 fn first_other_call(expected: &[TextOr<ExpectedCall>], report: &Report) -> Option<String> {
@@ -185,6 +193,10 @@ fn contains(value: &Value, part: &Value) -> bool {
         }
         (Value::Array(all), Value::Array(same)) => {
             all.len() == same.len() && all.iter().zip(same).all(|(it, part)| contains(it, part))
+        }
+        // An expression sends 10.00 as 10.
+        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => {
+            one.as_f64() == other.as_f64()
         }
         _ => value == part,
     }
