@@ -11,7 +11,7 @@ import (
 	"handfast/internal/wire"
 )
 
-// All SDKs share these limits. docs/reference/session-leases.md has the procedure.
+// All SDKs share these limits. docs/internals/session-protocol.md has the procedure.
 const (
 	leasedDeadlineMin, leasedDeadlineMax = 4 * time.Second, time.Hour
 	leasedResourcesMax                   = 26

@@ -2,7 +2,7 @@
 //!
 //! The caller sends [`Open::headers`] with each call, and hands the response to [`Open::joined`].
 //! The called service works in [`Handfast::join`], or with axum behind `JoinLayer`.
-//! `docs/reference/joining.md` has the protocol.
+//! `docs/internals/session-protocol.md` has the protocol.
 
 mod account;
 #[cfg(feature = "barrier-axum")]

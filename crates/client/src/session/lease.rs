@@ -1,5 +1,5 @@
 //! Gids and statements that a client has leased, to begin blocks without a request.
-//! `docs/reference/session-leases.md` has the procedure.
+//! `docs/internals/session-protocol.md` has the procedure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

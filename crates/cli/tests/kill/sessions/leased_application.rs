@@ -1,4 +1,4 @@
-//! The same transfer under a leased name, as docs/reference/session-leases.md describes it.
+//! The same transfer under a leased name, as docs/internals/session-protocol.md describes it.
 
 use serde_json::{Value, json};
 

@@ -380,5 +380,5 @@ fn check_count(field: &str, count: usize, most: usize) -> Result<(), Problem> {
 }
 
 fn wrong_shape(detail: String) -> Problem {
-    Problem::new(&codes::WRONG_SHAPE, detail).cure("Follow docs/reference/session-leases.md.")
+    Problem::new(&codes::WRONG_SHAPE, detail).cure("Follow docs/internals/session-protocol.md.")
 }

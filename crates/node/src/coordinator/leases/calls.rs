@@ -190,5 +190,5 @@ fn place_in(lease: &Lease, resource: &str) -> Result<u8, Problem> {
 }
 
 fn wrong_shape(detail: String) -> Problem {
-    Problem::new(&codes::WRONG_SHAPE, detail).cure("Follow docs/reference/session-leases.md.")
+    Problem::new(&codes::WRONG_SHAPE, detail).cure("Follow docs/internals/session-protocol.md.")
 }

@@ -1,4 +1,4 @@
-"""A block that begins under a leased gid where it can, as session-leases.md has it."""
+"""A block that begins under a leased gid where it can, as session-protocol.md has it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gids and statements with which blocks begin without a request, as session-leases.md has them."""
+"""Gids and statements with which blocks begin without a request, as in session-protocol.md."""
 
 from __future__ import annotations
 
