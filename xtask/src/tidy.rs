@@ -4,6 +4,7 @@
 
 mod crates;
 mod docs;
+mod figures;
 mod modules;
 mod parts;
 mod paths;
@@ -19,6 +20,7 @@ pub fn run() -> Result<()> {
         source::check(file, &mut findings);
         docs::check(file, &files, &mut findings);
     }
+    figures::check(&files, &mut findings);
     modules::check(&files, &mut findings);
     parts::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;

@@ -101,7 +101,7 @@ fn normal(path: &Path) -> Option<PathBuf> {
 }
 
 /// The anchor of a heading.
-fn slug(heading: &str) -> String {
+pub fn slug(heading: &str) -> String {
     let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
     let text = heading.trim_start_matches('#').trim();
     text.chars().filter(kept).collect::<String>().to_lowercase().replace(' ', "-")
