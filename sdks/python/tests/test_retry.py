@@ -24,13 +24,20 @@ def world(worlds, kind):
 
 
 @pytest.mark.parametrize("kind", ["postgres", "mysql"])
-def test_the_victim_of_a_deadlock_runs_again(world):
+def test_the_victim_of_a_deadlock_runs_again(world, kind):
     database, _, hf, table = world
     engine, met = sa.create_engine(database.sqlalchemy()), threading.Barrier(2, timeout=60)
+    older_began, survivor_ended = threading.Event(), threading.Event()
 
     def transfer(first):
         def work(tx):
+            older_began.set()
+            # A quick retry could take its row back before the survivor wakes.
+            assert ":try" not in tx.gid or survivor_ended.wait(60)
             db = tx.join("db", orm.Session(engine))
+            if kind == "postgres" and first == 0:
+                # The node ends the younger block. PostgreSQL must not end the other one meanwhile.
+                db.execute(sa.text("SET LOCAL deadlock_timeout = '1min'"))
             for row in (first, 1 - first):
                 # MySQL drops the savepoint, and the error of its rollback hides the deadlock.
                 with db.begin_nested():
@@ -39,7 +46,10 @@ def test_the_victim_of_a_deadlock_runs_again(world):
                     met.wait()
             return tx.gid.partition(":")[2]
 
-        return hf.retry(f"{table}-{first}", work, sessions=["db"])
+        assert first == 0 or older_began.wait(60)
+        last_try = hf.retry(f"{table}-{first}", work, sessions=["db"])
+        survivor_ended.set()
+        return last_try
 
     with ThreadPoolExecutor(2) as pool:
         assert sorted(pool.map(transfer, [0, 1])) == ["", "try2"]
