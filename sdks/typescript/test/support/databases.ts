@@ -21,6 +21,15 @@ function needs(variable: string): { skip: string | false } {
 export const needsPostgres = needs("HANDFAST_TEST_POSTGRES");
 export const needsMysql = needs("HANDFAST_TEST_MYSQL");
 
+// A pool's `end` does not wait for its sockets. If the database is dropped before they have closed,
+// the server's last message is an error of the pool, which would fail the test.
+pg.Pool.prototype.end = new Proxy(pg.Pool.prototype.end, {
+  apply(end, pool: pg.Pool, args) {
+    pool.on("error", () => undefined);
+    return Reflect.apply(end, pool, args);
+  },
+});
+
 function place(variable: string, index: number): { server: string; name: string; url: string } {
   const server = process.env[variable]?.split(",")[index];
   if (!server) throw new Error(`${variable} needs at least ${index + 1} addresses`);
