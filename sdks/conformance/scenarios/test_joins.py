@@ -1,19 +1,14 @@
 """One transaction through services in different languages, each with its own database."""
 
 import json
-import os
 from dataclasses import replace
 
 import httpx
 import pytest
-from harness import PATIENCE, SCOPED_TOKEN, eventually
-from harness.databases import MySql, Postgres
-from harness.node import Node
+from harness import SCOPED_TOKEN, eventually
 from harness.program import LANGUAGES
-from harness.services import Network, Programs
+from harness.transfers import Transfer, World
 
-# No scenario waits for this: it moves the node's clock.
-DEADLINE_MS = 600_000
 RING = list(LANGUAGES)
 NEXT = dict(zip(RING, RING[1:] + RING[:1], strict=True))
 
@@ -21,105 +16,6 @@ NEXT = dict(zip(RING, RING[1:] + RING[:1], strict=True))
 # `commit` the caller has too.
 BEFORE_RESPONSE = ["caller-opened", "caller-joined", "opened", "joined", "worked"]
 STOPS = [*BEFORE_RESPONSE, "response", "caller-worked", "commit"]
-
-
-class World:
-    """Has a node of its own, whose clock scenarios can move, and which may end connections."""
-
-    def __init__(self, directory, service):
-        self.ledger = Postgres("ledger", os.environ["HANDFAST_TEST_POSTGRES"].split(",")[0])
-        self.shop = MySql("shop", os.environ["HANDFAST_TEST_MYSQL"])
-        resources = {"service": f"service+{service.url}"}
-        for database in (self.ledger, self.shop):
-            database.let_node_end_connections()
-            resources[database.resource] = database.node_url
-        self.service = service
-        self.node = Node(directory, resources)
-        self.network = Network(self.node.url)
-        self.programs = Programs(self.network.to_node.url, self.ledger.url)
-
-    def pass_deadlines(self):
-        self.node.advance(DEADLINE_MS + 1000)
-
-    def has_prepared(self):
-        ids = self.ledger.prepared() + self.shop.prepared()
-        return any(f"_{self.node.cluster}_" in id for id in ids)
-
-
-class Transfer:
-    """The caller takes 10 in its database. The called service adds 10, and sends a message."""
-
-    def __init__(self, world, gid, *, is_reversed=False):
-        self.world, self.gid = world, gid
-        self.source, self.target = (world.ledger, world.shop)[:: -1 if is_reversed else 1]
-        for database in (self.source, self.target):
-            database.account(gid)
-        tell = {"id": "tell", "do": "deliver", "resource": "service", "type": "Moved", "data": {}}
-        self.body = {"joins": [self.join(self.target, 10)], "actions": [tell]}
-        url = f"{world.network.to_callee.url}/joined"
-        self.call = {"id": "call", "do": "call", "url": url, "body": self.body}
-        self.fields = {"gid": gid, "deadline_ms": DEADLINE_MS, "timeout_ms": PATIENCE * 1000}
-        self.fields |= {"joins": [self.join(self.source, -10)], "actions": [self.call]}
-
-    def join(self, database, amount):
-        sql = [f"UPDATE account SET balance = balance + {amount} WHERE name = '{self.gid}'"]
-        return {"resource": database.resource, "database": database.url, "sql": sql}
-
-    def call_first(self, **body):
-        """Adds an earlier call, which goes to `/first`. Its service gets this body."""
-        url = f"{self.world.network.to_callee.url}/first"
-        first = {"id": "first", "do": "call", "url": url, "body": {"joins": []} | body}
-        self.fields["actions"].insert(0, first)
-        return first
-
-    def route(self, first=None, second=None):
-        """Sets the gateway's rules for the two calls. By default it passes them on."""
-
-        def rule(request):
-            chosen = (first if request.path == "/first" else second) or passed
-            return chosen(replace(request, path="/joined"))
-
-        passed = self.world.network.pass_to_callee
-        self.world.network.to_callee.rule = rule
-
-    def savepoint(self, *actions, **more):
-        """An action that is rolled back in the caller's database."""
-        own = {"id": "savepoint", "do": "savepoint", "join": self.source.resource, "fail": True}
-        return own | {"actions": list(actions)} | more
-
-    def run(self, caller, **more):
-        return caller.run("session", **self.fields | more)
-
-    def start(self, caller, stop):
-        self.caller, self.gate, network = caller, None, self.world.network
-        is_callers, self.place = stop.startswith("caller-"), stop.removeprefix("caller-")
-        if self.place == "joined":
-            self.place += f":{(self.source if is_callers else self.target).resource}"
-        if not is_callers:
-            self.gate = network.gate(self.gid, self.place)
-            self.body["stops_url"] = network.stops_url(self.gid)
-        caller.send("session", **self.fields, stops=[self.place] * is_callers)
-
-    def await_stop(self):
-        if self.gate:
-            eventually(lambda: self.gate.reached.is_set() or not self.caller.lines.empty())
-            assert self.gate.reached.is_set(), self.caller.read()
-        else:
-            assert self.caller.read() == {"at": self.place}
-
-    def go(self):
-        if self.gate:
-            self.gate.opened.set()
-        elif self.caller.is_running():
-            self.caller.write("{}")
-
-    def outcome(self):
-        """Fails unless both databases and the message agree with the node."""
-        state = self.world.node.ended(self.gid)["state"]
-        balances = self.source.balance(self.gid), self.target.balance(self.gid)
-        found = (state, *balances, bool(self.world.service.of(self.gid)))
-        assert found in [("committed", 90, 110, True), ("aborted", 100, 100, False)], self.gid
-        return state
 
 
 @pytest.fixture(scope="module")
