@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import re
 from collections.abc import Callable
 from datetime import timedelta
@@ -58,6 +59,9 @@ class Step(Generic[P, T]):
         self._in_workers = in_workers
         self._timeout: Duration | None = None
         self._saga: Saga | None = None
+        self._originals: list[Step[..., Any]] = []
+        """The steps that this one reuses, directly or not. It is among their `_copies`."""
+        self._copies: list[Step[..., Any]] = []
 
     def __call__(self, *arguments: P.args, **keywords: P.kwargs) -> T:
         return cast(T, self._functions["do"].work(*arguments, **keywords))
@@ -78,7 +82,7 @@ class Step(Generic[P, T]):
         if "undo" in self._functions:
             raise ValueError(f"`{self.name}` has an undo already")
         if self._saga:
-            self._saga._check_not_in_worker(f"the undo of `{self.name}`")
+            self._saga._check_not_sealed(f"the undo of `{self.name}`")
         null_if = "no attempt of the step has returned" if self._is_external else None
         output = Source(self._output_hint(), null_if, self._functions["do"].readers)
         sources = {**self._sources, "output": output}
@@ -94,6 +98,23 @@ class Step(Generic[P, T]):
             body["output"] = Template("{{" + name + "?}}")
         self._branch["undo"] = {**self._branch["do"], "body": body}
         return work
+
+    def _check_shared_undo(self) -> None:
+        """An undo that is declared after a reuse belongs to only one of the steps."""
+        if "undo" in self._functions or self._branch["kind"] != "step":
+            return
+        if self._branch.get("no_return"):
+            return
+        work = inspect.unwrap(self._functions["do"].work)
+        # While the function's name stands for this step, a copy has its own undo on purpose.
+        is_named = getattr(work, "__globals__", {}).get(getattr(work, "__name__", "")) is self
+        for other in self._originals + ([] if is_named else self._copies):
+            if "undo" in other._functions:
+                raise ValueError(
+                    f"`{self.name}` has an undo in `{other._saga}`, but none in `{self._saga}`: "
+                    "declare the step and its undo for one saga, and only then pass the step to "
+                    "the other. If they are meant to differ, pass the step's `__wrapped__`"
+                )
 
     def _output_hint(self) -> Any:
         hint = self._functions["do"].returns
@@ -180,7 +201,7 @@ class Saga(Adds[None]):
         self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
-        self._has_worker = False
+        self._sealed_by: str | None = None
 
     def __repr__(self) -> str:
         return f"{self.name}@{self.version}"
@@ -214,7 +235,7 @@ class Saga(Adds[None]):
 
     def add(self, branch: wire.Branch) -> None:
         name = branch["name"]
-        self._check_not_in_worker(f"`{name}`")
+        self._check_not_sealed(f"`{name}`")
         if not _NAME.fullmatch(name) or name in OWN_PARAMETERS:
             raise ValueError(
                 f"`{name}` is no name for a branch: use up to 64 letters, digits and . _ -, "
@@ -231,13 +252,19 @@ class Saga(Adds[None]):
         whole["branches"] = [exact(branch) for branch in whole["branches"]]
         return cast(wire.SagaDefinition, json.loads(json.dumps(whole)))
 
-    def _check_not_in_worker(self, declared: str) -> None:
+    def _check_not_sealed(self, declared: str) -> None:
         """A later branch or undo would be missing from the stored definition, and never run."""
-        if self._has_worker:
+        if self._sealed_by:
             raise RuntimeError(
-                f"{declared} is declared after `{self}` was given to a worker: declare the whole "
-                "saga, and import its modules, before `hf.worker`"
+                f"{declared} is declared after `{self}` was {self._sealed_by}: declare the whole "
+                "saga, and import its modules, before that"
             )
+
+    def _seal(self, cause: str) -> None:
+        """Ends the declaration. Raises `ValueError` if a reused step has missed its undo."""
+        for step in self._steps.values():
+            step._check_shared_undo()
+        self._sealed_by = self._sealed_by or cause
 
     def _earlier_definition(self) -> wire.SagaDefinition | None:
         """The definition that earlier SDKs have stored for the same code, if that is another."""
@@ -289,6 +316,9 @@ class Saga(Adds[None]):
             step._functions["do"].input_schema = self._fields.get("input")
         if earlier and "undo" in earlier._functions:
             step.undo(earlier._functions["undo"].work)
+        step._originals = [earlier, *earlier._originals] if earlier else []
+        for original in step._originals:
+            original._copies.append(step)
         return step
 
     def _call_of(self, name: str, version: int) -> str:

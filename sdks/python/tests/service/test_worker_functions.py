@@ -2,7 +2,9 @@
 
 import asyncio
 import concurrent.futures
+import dataclasses
 import functools
+import itertools
 import sys
 import threading
 from types import SimpleNamespace
@@ -13,6 +15,7 @@ import httpx
 import pytest
 from beds import Sqlite, install
 from recorder import ended, eventually
+from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from handfast import Aborted, Handfast, Refused, Saga, Unknown
@@ -110,6 +113,8 @@ def test_an_undo_or_a_delivery_may_return_any_object_but_a_failure(hf):
     saga, told = Saga("objects", version=1), []
     future, failed = concurrent.futures.Future(), httpx.Response(502)
     returned = [(one for one in "never run"), failed, {future: "line"}, {"line": failed}]
+    report = dataclasses.make_dataclass("Report", ["results"])([1, OSError()])
+    returned += [refuse, future.cancel, itertools.starmap(refuse, [()]), report]
     returned.append(httpx.Response(404))
     fast = {"first_ms": 1, "cap_ms": 1}
     saga.external(lambda: 1, name="charge", undo_retry=fast).undo(lambda: returned.pop(0))
@@ -229,3 +234,43 @@ def test_a_refusal_with_an_exception_has_its_message(hf):
     with hf.worker(saga), pytest.raises(Aborted) as aborted:
         hf.run_saga(saga)
     assert (aborted.value.code, aborted.value.body) == ("service_refused", "no credit")
+
+
+def test_nothing_can_be_declared_once_the_route_has_registered_the_saga(tmp_path, recorder):
+    saga = Saga("late", version=1, resource="shop")
+    charge = saga.external(lambda: 1, name="charge")
+    steps = Steps(create_engine(f"sqlite:///{tmp_path}/db"), secret=False)
+    steps.mount(fastapi.FastAPI(), saga)
+    resources = {"shop": f"service+{recorder.url}"}
+    with Node(resources) as node, Handfast(node.url, timeout=PATIENCE) as hf:
+        steps.register(hf)
+    with pytest.raises(RuntimeError, match="after `late@1` was registered"):
+        charge.undo(refuse)
+
+
+@pytest.mark.parametrize(("having", "lacking"), [(1, 2), (1, 3), (2, 1), (3, 1)])
+def test_a_shared_step_cannot_have_its_undo_in_only_one_version(hf, having, lacking):
+    sagas = {version: Saga("shared", version=version) for version in (1, 2, 3)}
+    steps = [lambda: 1]
+    for saga in sagas.values():
+        steps.append(saga.external(steps[-1], name="charge"))
+    steps[having].undo(refuse)
+    with pytest.raises(ValueError, match=f"in `shared@{having}`, but none in `shared@{lacking}`"):
+        hf.worker(sagas[lacking])
+
+
+without_undo = Saga("amended", version=1)
+
+
+@without_undo.external
+def send_invoice(): ...
+
+
+def test_a_new_version_can_add_an_undo_or_leave_it_out(hf):
+    second, third = Saga("amended", version=2), Saga("amended", version=3)
+    amended = second.external(send_invoice)
+    amended.undo(refuse)
+    third.external(amended.__wrapped__)
+    sagas = (without_undo, second, third)
+    hf.worker(*sagas)
+    assert ["undo" in saga.definition()["branches"][0] for saga in sagas] == [False, True, False]

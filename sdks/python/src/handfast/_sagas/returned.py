@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import concurrent.futures
+import dataclasses
 import inspect
 from collections import deque
 from collections.abc import ValuesView
@@ -32,6 +33,20 @@ def may_be_unfinished(result: Any, *, is_undo: bool) -> bool:
         return True
     if inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.isawaitable(result):
         return True
+    if inspect.isfunction(result) or inspect.ismethod(result):
+        return True
+    if type(result).__module__ == "itertools" or _has_error_field(result):
+        return True
     status = getattr(result, "status_code", None) or getattr(result, "status", None)
     is_gone = is_undo and status in (404, 410)
     return isinstance(status, int) and status >= 400 and not is_gone
+
+
+def _has_error_field(result: Any) -> bool:
+    """It looks no deeper, and loads no field, because the dataclass may be a row of an ORM."""
+    fields = getattr(result, "__dict__", {}) if dataclasses.is_dataclass(result) else {}
+    return any(
+        isinstance(one, BaseException)
+        for field in fields.values()
+        for one in (field if isinstance(field, list | tuple) else [field])
+    )

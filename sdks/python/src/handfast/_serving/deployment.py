@@ -19,6 +19,8 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
     """Checks first, so that a process that does not start has stored nothing."""
     if not sagas:
         raise RuntimeError("no saga is mounted: call `mount` first")
+    for saga in sagas:
+        saga._seal("registered")
     lines = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
     known = {resource["name"] for resource in await link.json("GET", "/v1/resources")}

@@ -62,7 +62,7 @@ class Functions:
         for source in self.barrier_sources:
             watch_other_connections(source)
         for saga in sagas:
-            saga._has_worker = True
+            saga._seal("given to a worker")
 
     async def install_barrier(self, source: Any) -> None:
         """Needs no right to create tables if a migration has created this one."""
