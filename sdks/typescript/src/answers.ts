@@ -143,15 +143,52 @@ export function refuseGenerator(returned: unknown): void {
   }
 }
 
+/** An error of another realm is no `Error` here. */
+function isError(value: unknown): boolean {
+  return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
+}
+
+/** Checks an item of a returned list, which may come from `Promise.allSettled`. */
+function checkItem(item: unknown, kind: CallKind, isOutput: boolean): void {
+  checkReturned(item, kind, isOutput);
+  if (typeof item !== "object" || item === null || !("status" in item)) return;
+  if (Object.keys(item).length !== 2) return;
+  if (item.status === "fulfilled" && "value" in item) checkReturned(item.value, kind, isOutput);
+  // An output may be data of the same form, such as the verdicts on a list of claims.
+  if (item.status === "rejected" && "reason" in item && (!isOutput || isError(item.reason))) {
+    throw new UsageError(
+      "the function returns a rejection from `Promise.allSettled`: throw its `reason`, or leave " +
+        "it out if the failure does not matter",
+      { cause: item.reason },
+    );
+  }
+}
+
 /** Returns the value of a function, unless it shows that the work was not done. */
-export function checkReturned(value: unknown, kind: CallKind): unknown {
+export function checkReturned(
+  value: unknown,
+  kind: CallKind,
+  isOutput = kind === "do" || kind === "try",
+): unknown {
+  if (Array.isArray(value)) for (const item of value) checkItem(item, kind, isOutput);
   if (value instanceof Refusal) throw new UsageError("the function returns a `Refusal`: throw it");
   const type = Object.prototype.toString.call(value);
-  // As after `.catch((error) => error)`. An error of another realm is no `Error` here.
-  if (value instanceof Error || type === "[object Error]") {
+  // As after `.catch((error) => error)`.
+  if (isError(value)) {
     throw new UsageError("the function returns an error, which is no output: throw it");
   }
   refuseGenerator(value);
+  if (typeof value === "function") throw new UsageError("the function returns a function: call it");
+  const { error, subscribe, lift } = Object(value) as Record<string, unknown>;
+  // As in `{ data, error }`. In an output, a later step can look at it.
+  if (!isOutput && isError(error)) {
+    throw new UsageError("the function's result has an `error`: throw it", { cause: error });
+  }
+  if (typeof subscribe === "function" && typeof lift === "function") {
+    throw new UsageError(
+      "the function returns an Observable, which nobody runs: use `lastValueFrom`",
+    );
+  }
   // Libraries have their own classes for the result of `fetch`.
   if (type !== "[object Response]") return value;
   const { status } = value as Response;

@@ -26,6 +26,8 @@ const RETRY = { attempts: 10, within_ms: 900_000 };
 const TIMEOUT_MS_MAX = 86_400_000;
 /** The start of a function that has no parameter, or only takes fields out of it. */
 const PARAMETER_FIELDS = /^[^(){}=]*\(\s*(\{[^{}]*(?:\{[^{}]*\}[^{}]*)*\})?[\s,]*\)/;
+/** The start of a function whose only parameter has a name. */
+const NAMED_PARAMETER = /^[^(){}=]*?\(?\s*(\w+)\s*(?:\)|=>)/;
 
 /** A function branch as its user has written it. */
 export type Declared = Pick<Served, "do" | "undo"> &
@@ -128,7 +130,9 @@ export class Declaration {
   }
 
   addFunction(name: string, kind: Served["kind"], declared: Declared): void {
-    const { do: work, undo, needs = [], ...fields } = this.#withTimeouts(name, declared);
+    // A spread leaves out the methods of a class.
+    const whole = { ...declared, do: declared.do, undo: declared.undo, needs: declared.needs };
+    const { do: work, undo, needs = [], ...fields } = this.#withTimeouts(name, whole);
     if (typeof work !== "function" || !["function", "undefined"].includes(typeof undo)) {
       throw this.#mistake(`\`do\` and \`undo\` of \`${name}\` must be functions`);
     }
@@ -149,7 +153,7 @@ export class Declaration {
       kind === "delivery" ? { kind: "deliver" } : { kind: "step", retry, undo: undo && undoCall };
     const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
-    this.functions.set(name, { kind, needs, do: work, undo, checksInput, faults: {} });
+    this.functions.set(name, { kind, needs, do: work, undo, declared, checksInput, faults: {} });
   }
 
   /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
@@ -170,7 +174,8 @@ export class Declaration {
   /** Whether a function may get this step's output. */
   isRead(name: string): boolean {
     // An undo always gets the output, and only its source shows whether it takes it.
-    if (/\boutput\b/.test(String(this.functions.get(name)?.undo))) return true;
+    const undo = this.functions.get(name)?.undo;
+    if (undo && mayTakeOutput(undo) && !readsOnlyOtherFields(String(undo))) return true;
     return [...this.functions.values()].some(({ needs }) => needs.includes(name));
   }
 
@@ -262,6 +267,14 @@ function mayTakeOutput(undo: NonNullable<Served["undo"]>): boolean {
   if (start === undefined) return true;
   if (fields === undefined) return /\barguments\b|\[native code\]/.test(source);
   return /\boutput\b|\.\.\./.test(fields);
+}
+
+/** Whether a function uses its parameter only as in `call.key`, and never for `output`. */
+function readsOnlyOtherFields(source: string): boolean {
+  const [start, name] = NAMED_PARAMETER.exec(source) ?? [];
+  if (start === undefined) return false;
+  const otherUse = new RegExp(String.raw`\b(?:output|arguments|${name}(?!\??\.))\b`);
+  return !otherUse.test(source.slice(start.length));
 }
 
 function outputOf(name: string, mayBeMissing: boolean): Template {

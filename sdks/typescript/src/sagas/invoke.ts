@@ -121,17 +121,11 @@ async function invoke(
     const work = served[kind];
     const hasOutput = kind === "do" && served.kind !== "delivery";
     const run = async (more: object) => {
-      const returned: unknown = await work?.({ ...given, ...more } as never);
-      if (Array.isArray(returned)) {
-        // As in `items.map(refund)`. In an output, a promise is refused.
-        for (const one of hasOutput ? returned : await Promise.all(returned)) {
-          checkReturned(one, kind);
-        }
-      }
-      return returned;
+      const returned: unknown = await work?.call(served.declared, { ...given, ...more } as never);
+      // In an output, a promise is refused.
+      return checkReturned(hasOutput ? returned : await awaitItems(returned), kind, hasOutput);
     };
     const value = await withFault(served.faults[kind], () => around(run));
-    checkReturned(value, kind);
     if (value === LATER) return value;
     if (!hasOutput) return null;
     if (value === undefined) return saga.outputForUndefined(name);
@@ -139,6 +133,12 @@ async function invoke(
   });
   if (result.result === "accepted") throw new UsageError(NO_LATER);
   return result;
+}
+
+/** Waits for the promises in lists, as `items.map(refund)` makes them. */
+async function awaitItems(returned: unknown): Promise<unknown> {
+  const value: unknown = await returned;
+  return Array.isArray(value) ? Promise.all(value.map(awaitItems)) : value;
 }
 
 /** The body with its declared types. No retry would make it fit, so a mismatch is a refusal. */

@@ -151,6 +151,8 @@ export interface Served {
   readonly needs: readonly string[];
   readonly do: (call: never) => unknown;
   readonly undo?: ((call: never) => unknown) | undefined;
+  /** The `this` of both functions. */
+  readonly declared?: object;
   /** Whether no other function may have accepted the input before this one. */
   readonly checksInput: boolean;
   readonly faults: { do?: Fault; undo?: Fault };

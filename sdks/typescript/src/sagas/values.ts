@@ -15,6 +15,12 @@ export interface WrittenInput {
   readonly made: Path[];
 }
 
+/** A part that JSON would lose. `why` has the cure too. */
+interface Loss {
+  readonly path: Path;
+  readonly why: string;
+}
+
 /** Marks an output that was too long, and of which the node has nothing or only a part. */
 export const OMITTED = "handfast.omitted";
 
@@ -63,6 +69,36 @@ function lossOf(value: unknown): string | undefined {
   return isBinary && !Buffer.isBuffer(value) ? "binary: send it as Base64" : undefined;
 }
 
+/** The first loss in a value or its fields, also those of a class, as JSON would write them. */
+function findLoss(value: unknown, path: Path, seen = new Set<unknown>()): Loss | undefined {
+  const why = lossOf(value);
+  if (why) return { path, why };
+  if (typeof value !== "object" || seen.has(value) || Buffer.isBuffer(value)) return undefined;
+  seen.add(value);
+  const written = afterToJson(value, path.at(-1));
+  if (typeof written !== "object" || written === null) return undefined;
+  if (hasOnlyGetters(written)) return { path, why: "a class with only getters: give it `toJSON`" };
+  for (const [key, field] of Object.entries(written)) {
+    // A Map with `toJSON`, as in Mongoose, loses nothing.
+    const isCollection = types.isMap(field) || types.isSet(field);
+    const loss = findLoss(isCollection ? afterToJson(field, key) : field, [...path, key], seen);
+    if (loss) return loss;
+  }
+  return undefined;
+}
+
+function afterToJson(value: unknown, key = ""): unknown {
+  const { toJSON } = Object(value) as { toJSON?: unknown };
+  return typeof toJSON === "function" ? toJSON.call(value, key) : value;
+}
+
+/** Whether it is of an application's class that keeps all its data in private fields. */
+function hasOnlyGetters(value: object): boolean {
+  if (isTree(value) || Symbol.toStringTag in value || Object.keys(value).length > 0) return false;
+  const members = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(value));
+  return Object.values(members).some((member) => "get" in member);
+}
+
 /** Without its exponent, a large `number` would be read as a `bigint`. */
 function exactNumber(value: unknown): unknown {
   const isLarge = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
@@ -77,8 +113,8 @@ function exactNumber(value: unknown): unknown {
  */
 export function writeOutput(value: unknown, name: string, isRead: boolean): unknown {
   return mapParts(value ?? null, (part, path) => {
-    const loss = (isRead || path.length > 0) && lossOf(part);
-    if (loss) throw new UsageError(`\`${nameOf(name, path)}\` is no JSON, but ${loss}`);
+    const loss = (isRead || (path.length > 0 && lossOf(part))) && findLoss(part, path);
+    if (loss) throw new UsageError(`\`${nameOf(name, loss.path)}\` is no JSON, but ${loss.why}`);
     return exactNumber(part);
   });
 }
@@ -92,9 +128,9 @@ function jsonOf(value: unknown, isTyped: boolean, at: Path = []): unknown {
       if (isTyped && typeof part === "bigint" && BigInt.asIntN(64, part) !== part) {
         return BigInt.asUintN(64, part) === part ? part : String(part);
       }
-      const loss = lossOf(part);
-      if (loss) throw new SchemaMismatch(`${nameOf("input", path)}: it is no JSON, but ${loss}`);
-      return part;
+      const loss = findLoss(part, path);
+      if (!loss) return part;
+      throw new SchemaMismatch(`${nameOf("input", loss.path)}: it is no JSON, but ${loss.why}`);
     },
     at,
   );

@@ -41,6 +41,7 @@ for (const [name, output, message] of [
   ["lazy-field", { row: lazy }, /`charge.row` is no JSON, but a Promise/],
   ["errors", [1, new Error("declined")], /returns an error/],
   ["responses", [new Response(null, { status: 500 })], /the status 500/],
+  ["settled", [{ status: "rejected", reason: new Error("declined") }], /allSettled/],
 ] as const) {
   test(`a step is not done if a part of its output shows that: ${name}`, async () => {
     const order = saga(name, V1).external("charge", { retry: { attempts: 1 }, do: () => output });
@@ -87,4 +88,83 @@ test("a caller that gives up sees the last error", async () => {
     const error = await run.result({ timeoutMs: 100 }).catch(String);
     return typeof error === "string" && error.includes("`charge`: RangeError: no such card");
   });
+});
+
+const later = () => Promise.reject(new Error("later"));
+for (const [name, fail] of Object.entries({
+  "settled-error": () => Promise.allSettled([Promise.resolve(), later()]),
+  "settled-text": () => [{ status: "rejected", reason: "later" }],
+  "settled-response": () => [{ status: "fulfilled", value: new Response(null, { status: 503 }) }],
+  "nested-lists": () => [[later().catch((error: unknown) => error)]],
+  uncalled: () => later,
+  "error-field": () => ({ data: null, error: new Error("later") }),
+  observable: () => ({ subscribe: later, lift: later }),
+})) {
+  test(`an undo is repeated if its result shows no success: ${name}`, async () => {
+    const results = [fail, () => Promise.allSettled([Promise.resolve()])];
+    const order = saga(name, V1).external("charge", {
+      do: () => Promise.reject(new Refusal("no")),
+      undo: () => results.shift()?.(),
+    });
+    await node.worker(order, QUIET);
+    await node.client.startSaga(order, { gid: name, input: {} });
+    assert.equal((await node.settle(name)).state, "aborted");
+    assert.deepEqual(results, []);
+  });
+}
+
+class Receipt {
+  charges = new Map([["book", "c1"]]);
+}
+
+class PrivateReceipt {
+  readonly #id = "c1";
+
+  get id(): string {
+    return this.#id;
+  }
+}
+
+for (const [name, output, message] of [
+  ["map", new Receipt().charges, /`charge` is no JSON, but a Map/],
+  ["class", [new Receipt()], /`charge.0.charges` is no JSON, but a Map/],
+  ["to-json", { toJSON: () => new Receipt() }, /`charge.charges` is no JSON, but a Map/],
+  ["private", new PrivateReceipt(), /`charge` is no JSON, but a class with only getters/],
+] as const) {
+  test(`an output does not reach an undo as an empty object: ${name}`, async () => {
+    const order = saga(name, V1).external("charge", {
+      retry: { attempts: 1 },
+      do: () => output,
+      undo: (call) => Object.values(call),
+    });
+    await node.worker(order, QUIET);
+    await assert.rejects(node.client.saga(order, { gid: name, input: {} }), message);
+  });
+}
+
+test("a by-product, and data that looks like a rejection, are outputs", async () => {
+  const verdicts = [{ status: "rejected", reason: "fraud" }];
+  const order = saga("by-product", V1)
+    .external("charge", { retry: { attempts: 1 }, do: () => new Receipt(), undo: (it) => it.key })
+    .external("check", { retry: { attempts: 1 }, do: () => verdicts });
+  await node.worker(order, QUIET);
+  const run = await node.client.saga(order, { gid: "by-product", input: {} });
+  assert.deepEqual(run.output("check"), verdicts);
+});
+
+test("an undo can be a method of a class", async () => {
+  const books: string[] = [];
+  class Charge {
+    readonly #books = books;
+    do = () => Promise.reject(new Refusal("no"));
+
+    undo(): void {
+      this.#books.push("refund");
+    }
+  }
+  const order = saga("method", V1).external("charge", new Charge());
+  await node.worker(order, QUIET);
+  await node.client.startSaga(order, { gid: "method", input: {} });
+  assert.equal((await node.settle("method")).state, "aborted");
+  assert.deepEqual(books, ["refund"]);
 });
