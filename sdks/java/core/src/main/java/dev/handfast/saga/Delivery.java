@@ -5,6 +5,7 @@ import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
+import java.io.Serializable;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.Objects;
@@ -19,13 +20,13 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
   private final Action<I> action;
 
   @FunctionalInterface
-  public interface Action<I> {
+  public interface Action<I> extends Serializable {
     void run(Connection connection, SagaCall<I> call) throws Exception;
   }
 
   private Delivery(Saga<I> saga, Branch plain, Database database, Action<I> action) {
     super(saga, plain.name(), plain, Void.class, database);
-    this.action = Objects.requireNonNull(action, "action");
+    this.action = DroppedResult.check(action, plain.name());
   }
 
   static <I> Delivery<I> inDatabase(
@@ -34,7 +35,7 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
   }
 
   static <I> Delivery<I> withoutDatabase(Saga<I> saga, Branch plain, Effect<I> action) {
-    Objects.requireNonNull(action, "action");
+    DroppedResult.check(action, plain.name());
     return new Delivery<>(saga, plain, null, (connection, call) -> action.run(call));
   }
 

@@ -6,6 +6,7 @@ import dev.handfast.internal.barrier.ExternalAttempt;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
+import java.io.Serializable;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
@@ -29,7 +30,7 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   }
 
   @FunctionalInterface
-  public interface Undo<I, O> {
+  public interface Undo<I, O> extends Serializable {
     /** Without an output, look for the effect by the key, and accept that there may be none. */
     void run(SagaCall<I> call, Optional<O> output) throws Exception;
   }
@@ -40,15 +41,15 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   }
 
   public ExternalStep<I, O> undo(Undo<I, O> undo) {
-    saga.checkNotServed();
-    this.undo = Objects.requireNonNull(undo, "undo");
+    checkHasNoUndo();
+    this.undo = DroppedResult.check(undo, name);
     undoTakesOutput = true;
     return this;
   }
 
   /** Sets an undo that needs no output. It looks for the effect by the key, and may find none. */
   public ExternalStep<I, O> undo(Effect<I> undo) {
-    Objects.requireNonNull(undo, "undo");
+    DroppedResult.check(undo, name);
     undo((call, output) -> undo.run(call));
     undoTakesOutput = false;
     return this;

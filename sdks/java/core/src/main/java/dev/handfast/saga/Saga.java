@@ -213,7 +213,7 @@ public final class Saga<I> {
   /** Appends a step that changes the database and nothing else. */
   public TransactionStep<I, Void> transaction(
       String name, Database database, Delivery.Action<I> action) {
-    Objects.requireNonNull(action, "action");
+    DroppedResult.check(action, name);
     return transaction(
         name,
         Void.class,
@@ -244,7 +244,7 @@ public final class Saga<I> {
 
   /** Appends a step with any effect, and no output. It needs workers. */
   public ExternalStep<I, Void> external(String name, Effect<I> action) {
-    Objects.requireNonNull(action, "action");
+    DroppedResult.check(action, name);
     return external(
         name,
         Void.class,

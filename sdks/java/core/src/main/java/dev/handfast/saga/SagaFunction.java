@@ -99,6 +99,14 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     return time;
   }
 
+  /** A second undo would replace the first, which would never run. */
+  final void checkHasNoUndo() {
+    saga.checkNotServed();
+    if (hasUndo()) {
+      throw new IllegalArgumentException("`" + name + "` has an undo already: do both in one");
+    }
+  }
+
   final void addNeeds(Output<?>[] outputs) {
     saga.checkNotServed();
     needs.addAll(List.of(outputs));
@@ -132,6 +140,9 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
 
   /** As in {@code lines.stream().map(provider::chargeAsync).toList()}. */
   private static Collection<?> itemsOf(Object output) {
+    if (output instanceof Map<?, ?> fields) {
+      return fields.values();
+    }
     if (output instanceof Object[] items) {
       return Arrays.asList(items);
     }

@@ -5,6 +5,7 @@ import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
+import java.io.Serializable;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.Objects;
@@ -25,7 +26,7 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
   }
 
   @FunctionalInterface
-  public interface Undo<I, O> {
+  public interface Undo<I, O> extends Serializable {
     void run(Connection connection, SagaCall<I> call, O output) throws Exception;
   }
 
@@ -36,8 +37,8 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
   }
 
   public TransactionStep<I, O> undo(Undo<I, O> undo) {
-    saga.checkNotServed();
-    this.undo = Objects.requireNonNull(undo, "undo");
+    checkHasNoUndo();
+    this.undo = DroppedResult.check(undo, name);
     return this;
   }
 

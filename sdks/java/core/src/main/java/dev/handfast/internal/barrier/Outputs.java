@@ -6,6 +6,7 @@ import java.util.Map;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
+import java.util.stream.Stream;
 
 /** Keeps a value that stands for unfinished or failed work from being taken for an output. */
 public final class Outputs {
@@ -20,6 +21,19 @@ public final class Outputs {
 
   private static final String RESPONSE_ENTITY = "org.springframework.http.ResponseEntity";
 
+  private static final ClassValue<Boolean> IS_ASYNCHRONOUS =
+      new ClassValue<>() {
+        @Override
+        protected Boolean computeValue(Class<?> type) {
+          return type == Future.class
+              || type == CompletionStage.class
+              || type == Flow.Publisher.class
+              || type.getName().equals("org.reactivestreams.Publisher")
+              || (type.getSuperclass() != null && get(type.getSuperclass()))
+              || Stream.of(type.getInterfaces()).anyMatch(this::get);
+        }
+      };
+
   private Outputs() {}
 
   public static boolean isNothing(Object tree) {
@@ -33,12 +47,15 @@ public final class Outputs {
 
   /** A codec would write these as JSON, and the call would be done before or without its work. */
   public static boolean showsNoSuccess(Object value) {
-    return value instanceof Future
-        || value instanceof CompletionStage
-        || value instanceof Flow.Publisher
+    return (value != null && isAsynchronous(value.getClass()))
         || value instanceof Throwable
         || (value instanceof Handler.Response response && response.status() >= 400)
         || isSpringError(value);
+  }
+
+  /** Whether a value of this type stands for work that ends later, or has not begun. */
+  public static boolean isAsynchronous(Class<?> type) {
+    return IS_ASYNCHRONOUS.get(type);
   }
 
   private static boolean isSpringError(Object value) {

@@ -1,0 +1,79 @@
+package dev.handfast.tests.sagas;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import dev.handfast.saga.SagaCall;
+import dev.handfast.service.Database;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.ForkJoinPool;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** Functions that would count as done before or without their work. */
+class DroppedWorkTest extends WorkerTestBase {
+  private final Database unused = Database.of(new PGSimpleDataSource());
+
+  private CompletableFuture<Boolean> sendAsync(SagaCall<Job> call) {
+    return CompletableFuture.completedFuture(seen.add(call.key()));
+  }
+
+  @Test
+  void aFunctionWithoutAnOutputCannotReturnAFuture() {
+    ExecutorService pool = ForkJoinPool.commonPool();
+    var external = saga.external("a", call -> {});
+    var transaction = saga.transaction("b", unused, (db, call) -> {});
+    List<Executable> declarations =
+        List.of(
+            () -> saga.external("c", this::sendAsync),
+            () -> saga.external("c", call -> sendAsync(call)),
+            () -> saga.afterCommit("c", call -> pool.submit(() -> 5_000_000_000L)),
+            () -> saga.afterAbort("c", call -> CompletableFuture.runAsync(seen::clear)),
+            () -> saga.afterCommit("c", unused, (db, call) -> sendAsync(call)),
+            () -> saga.transaction("c", unused, (db, call) -> sendAsync(call)),
+            () -> transaction.undo((db, call, output) -> sendAsync(call)),
+            () -> external.undo(this::sendAsync),
+            () ->
+                external.undo(
+                    (call, output) ->
+                        sendAsync(call)
+                            .thenApply(String::valueOf)
+                            .thenAccept(seen::add)
+                            .thenRun(seen::clear)
+                            .exceptionally(error -> null)));
+    for (Executable declare : declarations) {
+      assertHas(assertThrows(IllegalArgumentException.class, declare), "Future, for which nobody");
+    }
+  }
+
+  @Test
+  void aFunctionCanWaitForAFutureOrLeaveItInABlock() {
+    saga.external("waits", call -> sendAsync(call).join());
+    saga.external(
+        "leaves",
+        call -> {
+          sendAsync(call);
+        });
+    node.worker(saga);
+    submit().await();
+    assertEquals(2, seen.stream().distinct().count());
+  }
+
+  @Test
+  void aMapOfFuturesIsNoOutput() {
+    saga.external("charge", Map.class, call -> Map.of("book", begun)).with(WorkerTestBase::once);
+    assertHas(abort(), "CompletableFuture, which is no output");
+  }
+
+  @Test
+  void aSecondUndoDoesNotReplaceTheFirst() {
+    var external = saga.external("a", call -> {}).undo(call -> {});
+    assertThrows(IllegalArgumentException.class, () -> external.undo(call -> {}));
+    var transaction = saga.transaction("b", unused, (db, call) -> {}).undo((db, call, it) -> {});
+    assertThrows(IllegalArgumentException.class, () -> transaction.undo((db, call, it) -> {}));
+  }
+}
