@@ -91,7 +91,25 @@ func checkOutput(output any) error {
 	if err != nil && (value.Kind() != reflect.Pointer || !value.IsNil()) {
 		return mistake("the output is an error of type %T: return it as the second result", err)
 	}
+	if hasErrorItem(reflect.ValueOf(output)) {
+		return mistake("the output has an error among its items: return errors.Join of them as " +
+			"the second result")
+	}
 	return nil
+}
+
+// hasErrorItem reports whether the value is a slice or map of errors that are not all nil.
+func hasErrorItem(items reflect.Value) bool {
+	isCollection := items.Kind() == reflect.Slice || items.Kind() == reflect.Map
+	if !isCollection || items.Type().Elem() != reflect.TypeFor[error]() {
+		return false
+	}
+	for _, item := range items.Seq2() {
+		if !item.IsNil() {
+			return true
+		}
+	}
+	return false
 }
 
 // AskHandler serves the Ask of [Database.Outbox], on the same database.

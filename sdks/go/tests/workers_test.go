@@ -420,3 +420,19 @@ func TestAfterAnAbortAnOutputWithADotMayBeMissing(t *testing.T) {
 	definition := string(must(saga.Definition()))
 	check(t, strings.Contains(definition, `{{outputs[\"card.charge\"]?}}`), definition)
 }
+
+func TestCollectedErrorsAreNoOutput(t *testing.T) {
+	run := func(output any) error {
+		saga, name := workerSaga()
+		handfast.WorkerStep(saga, branch{Name: "a", Retry: once}, returning(output), nil)
+		node.Worker(t, quietWorker, saga)
+		_, err := saga.Run(t.Context(), hf, name, order{})
+		return err
+	}
+	must(0, run([]error{nil}))
+	declined := errors.New("declined")
+	for _, output := range []any{[]error{nil, declined}, map[string]error{"book": declined}} {
+		err := run(output)
+		check(t, err != nil && strings.Contains(err.Error(), "among its items"), err)
+	}
+}
