@@ -19,6 +19,9 @@ pub(crate) const SPREAD: u32 = 2;
 /// The format of a store that a node or an administrator makes.
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
+/// Adds the triggers that refuse nodes from before session leases, where they are missing.
+pub(crate) const VERSION_TRIGGERS: &str = include_str!("schema/versions.sql");
+
 /// The statements of format 1, in order. `{s}` stands for the schema.
 const FILES: &[&str] = &[
     include_str!("schema/tables.sql"),
@@ -28,6 +31,7 @@ const FILES: &[&str] = &[
     include_str!("schema/import.sql"),
     include_str!("schema/events.sql"),
     include_str!("schema/event_writes.sql"),
+    VERSION_TRIGGERS,
 ];
 
 /// The statements that make format 2 of format 1, in one transaction.
@@ -36,6 +40,7 @@ pub(crate) const SPREAD_FILES: &[&str] = &[
     include_str!("schema/shares.sql"),
     include_str!("schema/shared_logs.sql"),
     include_str!("schema/spread_end.sql"),
+    VERSION_TRIGGERS,
 ];
 
 const CREATE_WITHIN: Duration = Duration::from_secs(30);

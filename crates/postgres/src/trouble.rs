@@ -104,6 +104,9 @@ impl Trouble {
                 cure: "Somebody has changed its tables while this node ran. Start it again.".into(),
             },
             "HF007" => refused("See `handfast cluster status`, and upgrade or stop older nodes."),
+            "HF008" => refused(
+                "Let the schema's owner run the last `DO` statement of `handfast store schema`.",
+            ),
             // PgBouncer has one code for all its errors.
             "28P01" | "08P01"
                 if code == "28P01" || is_login.iter().any(|it| message.contains(it)) =>

@@ -24,6 +24,7 @@ mod shares;
 mod spreading;
 mod status;
 mod take_over;
+mod versions;
 
 /// A schema that is dropped at the end.
 struct Bed {

@@ -145,6 +145,22 @@ impl Store {
         let _ = watcher.link.query(sql, &[arg(&name), arg(&address)], Wait::up_to(LEAVE_WITHIN));
     }
 
+    /// Makes sure that the store refuses nodes from before session leases, once it has had one.
+    ///
+    /// # Errors
+    /// The store does not answer, or an older program has made it and this role may not change it.
+    #[doc(hidden)]
+    pub fn add_version_triggers(&self) -> Result<(), LogError> {
+        let database = &self.0.database;
+        let script = format!(
+            "SELECT {{s}}.durable({}); SET LOCAL lock_timeout = '500ms';\n{}",
+            database.settings().accept_unreplicated,
+            schema::VERSION_TRIGGERS
+        );
+        let added = database.pooled(|link| link.script(&script, Wait::up_to(ANSWER_WITHIN)));
+        added.map_err(|trouble| database.error(trouble))
+    }
+
     /// Polls once. A standby calls it every [`WATCH_EVERY`], and so does every node of a spread
     /// store.
     ///

@@ -1,13 +1,18 @@
 //! A cluster gives out no session leases while it has a node that does not know them.
 //!
 //! The SDKs take leases by themselves. Such a node would refuse their commits, and as the owner it
-//! would roll back what a database has decided.
+//! would roll back what a database has decided. After the first lease, the store keeps it out.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
+use handfast_log::LogError;
+use handfast_postgres::Store;
 use tokio::{sync::Mutex, time::Instant};
 
-use super::state::State;
+use super::{life::call, state::State};
 use crate::http::{Problem, codes};
 
 /// The first version with leases.
@@ -30,8 +35,21 @@ impl VersionCheck {
         if let Some(old) = members.iter().find(|member| is_before_leases(&member.version)) {
             return Err(no_lease(format!("node `{}` has version {}", old.name, old.version)));
         }
+        if passed_at.is_none() {
+            let store = state.store.get().expect("an owner has connected");
+            let added = call(store, Store::add_version_triggers).await;
+            added.inspect_err(warn_once).map_err(|error| no_lease(error.to_string()))?;
+        }
         *passed_at = Some(Instant::now());
         Ok(())
+    }
+}
+
+/// The SDKs go on without a lease, so no operator would see the refusal.
+fn warn_once(error: &LogError) {
+    static WARNING: Once = Once::new();
+    if matches!(error, LogError::Unusable { .. }) {
+        WARNING.call_once(|| tracing::warn!(%error, "the cluster gives out no session leases"));
     }
 }
 
