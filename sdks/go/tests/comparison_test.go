@@ -100,6 +100,21 @@ func TestGormBehavesAsInItsOwnTransaction(t *testing.T) {
 	})
 }
 
+func TestThePoolBehindAGormHandleIsRefused(t *testing.T) {
+	onBoth(t, func(t *testing.T, s *server, gid string) {
+		database := must(handfastgorm.New(s.gorm(&gorm.Config{})))
+		block := func(ctx context.Context, tx *handfast.Tx) error {
+			pool := must(must(database.Join(ctx, tx, s.resource)).DB())
+			_, err := pool.Exec(insert(gid, 1))
+			check(t, err != nil, "it has run")
+			return nil
+		}
+		_, err := hf.Transaction(t.Context(), handfast.Request{GID: gid}, block)
+		check(t, is[*handfast.AbortedError](err), err)
+		s.expect(t, gid, "aborted")
+	})
+}
+
 func TestEachJoinOfGormHasItsOwnContext(t *testing.T) {
 	database := must(handfastgorm.New(postgres.gorm(&gorm.Config{})))
 	bothWays(t, postgres, func(ctx context.Context, tx *handfast.Tx) error {

@@ -170,6 +170,17 @@ func (g *Guard) Forbid(action string) error {
 	return g.forbid(action)
 }
 
+// Fail makes the transaction fail with err, and returns that or an earlier reason.
+func (g *Guard) Fail(err error) error {
+	g.awaitTurn()
+	defer g.endTurn()
+	if earlier := g.refusal(); earlier != nil {
+		return earlier
+	}
+	g.failure = err
+	return err
+}
+
 // OnRollback calls the hook if a savepoint that is open now is rolled back, and reports whether
 // there is one. The hook runs in the goroutine that rolls back, and must not block.
 func (g *Guard) OnRollback(hook func()) bool {

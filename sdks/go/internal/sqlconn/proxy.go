@@ -4,14 +4,20 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
+	"sync/atomic"
 
 	"handfast/internal/conn"
 )
 
+var errPoolOfHandle = errors.New("handfast: DB() and Connection of a joined *gorm.DB do not lead " +
+	"to your pool: work on the handle itself, or outside the transaction on the original *gorm.DB")
+
 // proxy is a driver, its only connection, and the transaction on that.
 type proxy struct {
-	real  *sql.Conn
-	guard *conn.Guard
+	real    *sql.Conn
+	guard   *conn.Guard
+	isTaken atomic.Bool
 }
 
 // IsProxy reports whether db is the pool of a transaction that this package has made.
@@ -20,13 +26,21 @@ func IsProxy(db *sql.DB) bool {
 	return is
 }
 
-func (p *proxy) Connect(context.Context) (driver.Conn, error) { return p, nil }
-func (p *proxy) Open(string) (driver.Conn, error)             { return p, nil }
-func (p *proxy) Driver() driver.Driver                        { return p }
-func (p *proxy) Begin() (driver.Tx, error)                    { return p, nil }
-func (p *proxy) Close() error                                 { return nil }
-func (p *proxy) Commit() error                                { return p.guard.Forbid("Commit") }
-func (p *proxy) Rollback() error                              { return p.guard.Forbid("Rollback") }
+// Connect serves only the transaction. GORM can reach the pool behind that, and whoever asks for a
+// second connection expects its work to commit by itself.
+func (p *proxy) Connect(context.Context) (driver.Conn, error) {
+	if p.isTaken.Swap(true) {
+		return nil, p.guard.Fail(errPoolOfHandle)
+	}
+	return p, nil
+}
+
+func (p *proxy) Open(string) (driver.Conn, error) { return p.Connect(context.Background()) }
+func (p *proxy) Driver() driver.Driver            { return p }
+func (p *proxy) Begin() (driver.Tx, error)        { return p, nil }
+func (p *proxy) Close() error                     { return nil }
+func (p *proxy) Commit() error                    { return p.guard.Forbid("Commit") }
+func (p *proxy) Rollback() error                  { return p.guard.Forbid("Rollback") }
 
 // CheckNamedValue leaves each argument to the real driver, which may know more types.
 func (p *proxy) CheckNamedValue(*driver.NamedValue) error { return nil }
