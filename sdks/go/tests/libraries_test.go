@@ -203,7 +203,7 @@ func TestGormWorksWithHooksAndNestedTransactions(t *testing.T) {
 					return errOwn
 				}))
 				var inside, outside []Account
-				must(0, db.Find(&inside, "id LIKE ?", id+"%").Error)
+				must(0, db.Order("id").Find(&inside, "id LIKE ?", id+"%").Error)
 				must(0, orm.Find(&outside, "id LIKE ?", id+"%").Error)
 				check(t, len(inside) == 2 && len(outside) == 0, inside, outside)
 				return errors.Join(db.Delete(&inside[0]).Error, deliver(ctx, tx, "yes"))
