@@ -1,13 +1,15 @@
 /**
  * Sees the requests of `fetch` that have had no response. Otherwise a `Handfast-Joined: none` could
  * count for a lost repeat of its request, or, if it names no call, for another call.
+ * It also sees the redirects of `fetch`, and of all clients on `node:http`.
  */
 
 import { subscribe } from "node:diagnostics_channel";
+import type { ClientRequest, IncomingMessage } from "node:http";
 
 import { JOIN, JOINED } from "./headers.js";
 
-/** What `fetch` has done with the headers of one call. Other clients leave all false. */
+/** What `fetch` has done with the headers of one call. `node:http` notes only redirects. */
 export interface FetchProgress {
   isSent: boolean;
   hasJoined: boolean;
@@ -23,6 +25,7 @@ interface Exchange {
   response?: { headers: unknown; statusCode?: number };
 }
 
+const REDIRECTS_TO_GET = [301, 302, 303];
 const JOIN_VALUE = new RegExp(String.raw`(?:^|[\n,])${JOIN}[:,] ?([\w.:/-]+)`, "i");
 
 const watched = new Map<string, FetchProgress>();
@@ -37,7 +40,7 @@ function note(message: unknown): void {
   if (progress && response) {
     progress.hasJoined ||=
       !Array.isArray(headers) || headers.some((one) => String(one).toLowerCase() === JOINED);
-    const isRedirect = [301, 302, 303].includes(response.statusCode ?? 0);
+    const isRedirect = REDIRECTS_TO_GET.includes(response.statusCode ?? 0);
     progress.redirectedMethod = isRedirect ? request.method : undefined;
   } else if (progress) {
     [progress.isSent, progress.hasJoined] = [true, false];
@@ -45,10 +48,21 @@ function note(message: unknown): void {
   }
 }
 
+function noteHttpResponse(message: unknown): void {
+  if (watched.size === 0) return;
+  const { request, response } = message as { request: ClientRequest; response: IncomingMessage };
+  const progress = watched.get(String(request.getHeader(JOIN)));
+  if (!progress) return;
+  progress.hasBecomeGet ||= (progress.redirectedMethod ?? request.method) !== request.method;
+  const isRedirect = REDIRECTS_TO_GET.includes(response.statusCode ?? 0);
+  progress.redirectedMethod = isRedirect ? request.method : undefined;
+}
+
 /** Follows the requests with this value of `Handfast-Join`, until {@link forgetFetches}. */
 export function watchFetches(join: string): FetchProgress {
   if (!isSubscribed) {
     for (const event of ["create", "headers"]) subscribe(`undici:request:${event}`, note);
+    subscribe("http.client.response.finish", noteHttpResponse);
     isSubscribed = true;
   }
   const progress = { isSent: false, hasJoined: false, hasBecomeGet: false };
