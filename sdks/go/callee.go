@@ -44,6 +44,10 @@ func (c *Client) Joining(next http.Handler) http.Handler {
 			badCall("`Handfast-Join` is missing, or is not GID/SECRET/CALL").write(w)
 			return
 		}
+		if hasBecomeGet(r.Header.Get(headerJoinMethod), r) {
+			badCall("a redirect has turned the call into a GET: correct its address").write(w)
+			return
+		}
 		header := http.Header{headerJoin: {ticket}, "Handfast-Owner": {rand.Text()}}
 		called := &callee{client: c, gid: parts[1], call: parts[2], header: header}
 		held := &heldResponse{header: w.Header().Clone()}

@@ -15,6 +15,8 @@ const (
 	// It says to which call a `none` belongs, for callers that are given only the response.
 	headerJoinedCall = "Handfast-Joined-Call"
 	noBranches       = "none"
+	// The method that was sent, from callers that cannot see the redirects of their HTTP client.
+	headerJoinMethod = "Handfast-Join-Method"
 )
 
 // noReport is the error of a call whose response does not say which branches it has added.
@@ -59,6 +61,11 @@ func (c *joinCall) isContinuedBy(request *http.Request) bool {
 		reflect.ValueOf(c.request.Header).UnsafePointer()
 	return request.URL == c.request.URL && hasSameHeader && labelOf(request) == c.label &&
 		request.URL.RawQuery == c.query && request.ContentLength == c.request.ContentLength
+}
+
+// hasBecomeGet reports whether a GET has taken the place of a request with another method.
+func hasBecomeGet(sentMethod string, last *http.Request) bool {
+	return last.Method == http.MethodGet && sentMethod != "" && sentMethod != http.MethodGet
 }
 
 func labelOf(request *http.Request) string {

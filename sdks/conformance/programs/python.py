@@ -324,7 +324,7 @@ def serve_flask(hf: Any, source: Any, secret: bytes) -> int:
     def _(gid: str) -> str:
         return steps.finish(hf, handfast.Call.loads(JOBS[gid]), callback(step)).state
 
-    @app.post("/joined")
+    @app.route("/joined", methods=["GET", "POST"])
     @joins(hf)
     def called(tx: handfast.Joined) -> tuple[Any, int]:
         return run_blocking(joined(tx, flask.request.json, flask.request.headers))
@@ -349,7 +349,7 @@ def serve_fastapi(hf: Any, source: Any, secret: bytes) -> int:
     async def job(gid: str) -> str:
         return (await steps.finish_async(hf, handfast.Call.loads(JOBS[gid]), step)).state
 
-    @app.post("/joined")
+    @app.api_route("/joined", methods=["GET", "POST"])
     @joins(hf)
     async def called(tx: handfast.AsyncJoined, request: fastapi.Request) -> fastapi.Response:
         body, status = await joined(tx, await request.json(), request.headers)

@@ -344,6 +344,25 @@ def test_a_redirect_without_branches_has_not_joined(caller, transfer):
     assert told(transfer.run(caller)) == transfer.outcome() == "aborted"
 
 
+@pytest.mark.parametrize(("method", "expected"), [("POST", "committed"), ("GET", "aborted")])
+def test_a_service_refuses_a_post_that_has_become_a_get(
+    world, language, caller, transfer, method, expected
+):
+    # Java's middleware is that of Spring, which has its own test. Its block is given no method.
+    if NEXT[language] == "java":
+        return
+
+    def follow(request):
+        headers = request.headers | {"handfast-join-method": "POST"}
+        return world.network.pass_to_callee(replace(request, method=method, headers=headers))
+
+    transfer.route(second=follow)
+    assert told(transfer.run(caller)) == transfer.outcome() == expected
+    if method == "GET":
+        response = world.network.responses[transfer.gid]
+        assert (response.status_code, response.json()["code"]) == (400, "bad_call")
+
+
 def test_branches_under_the_status_of_an_error_abort(world, caller, transfer):
     def fail(request):
         return gateway(422, world.network.pass_to_callee(request).headers["handfast-joined"])(None)

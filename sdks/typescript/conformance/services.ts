@@ -130,7 +130,7 @@ export async function serve(hf: Handfast, { database, secret }: Command): Promis
     await localTransaction(pool, (db) => runAll(db, request.body.sql));
     response.status(201).json({ nonce: crypto.randomUUID() });
   });
-  app.post("/joined", express.json(), joining(hf, joined));
+  app.all("/joined", express.json(), joining(hf, joined));
   const server = app.listen(0, "127.0.0.1");
   await once(server, "listening");
   return { port: (server.address() as AddressInfo).port };

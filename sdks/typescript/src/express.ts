@@ -77,7 +77,7 @@ export function joining<R extends IncomingMessage, S extends ServerResponse>(
       return whole;
     };
     let isUntouched = false;
-    respondJoined(hf.transport, request.headers, work, () => (isUntouched = true))
+    respondJoined(hf.transport, request, work, () => (isUntouched = true))
       .then((answered) => outgoing.send(answered))
       .catch((error: unknown) => {
         outgoing.discard();

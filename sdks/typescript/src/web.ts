@@ -45,7 +45,7 @@ export function joining<R extends Request, Rest extends unknown[]>(
   handler: (tx: CalledTransaction, request: R, ...rest: Rest) => Response | Promise<Response>,
 ): (request: R, ...rest: Rest) => Promise<Response> {
   return (request, ...rest) =>
-    respondJoined(hf.transport, request.headers, async (tx) =>
+    respondJoined(hf.transport, request, async (tx) =>
       buffered(await handler(tx, request, ...rest)),
     );
 }

@@ -13,7 +13,7 @@ use axum_core::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::BoxFuture;
-use hyper::{Request, http::request::Parts};
+use hyper::{Method, Request, http::request::Parts};
 use tower_layer::Layer;
 use tower_service::Service;
 
@@ -22,9 +22,13 @@ use crate::{
     Handfast,
     wire::{
         axum::problem,
+        header::BadCall,
         join::{JOINED, NO_BRANCHES},
     },
 };
+
+/// The request header with the method that the caller has sent, before any redirect.
+const JOIN_METHOD: &str = "handfast-join-method";
 
 /// Runs each request as [`Handfast::join`] does. Handlers take a [`Callee`], and fail with any
 /// status from 400. After a 4xx of a handler that has added no branch, the caller can go on.
@@ -69,7 +73,9 @@ where
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let reached = HandlerReached::default();
-        let started = HandlerRun::start(&self.handfast, request.headers()).map(|run| {
+        let started = check_method(&request)
+            .and_then(|()| HandlerRun::start(&self.handfast, request.headers()));
+        let started = started.map(|run| {
             request.extensions_mut().insert(reached.clone());
             request.extensions_mut().insert(run.callee.clone());
             (run, self.service.call(request))
@@ -85,6 +91,17 @@ where
             Ok(respond(run, response, reached.0.load(Ordering::Relaxed)).await)
         })
     }
+}
+
+/// After a 301, 302 or 303, a GET takes the place of a POST, and does not do its work.
+fn check_method<B>(request: &Request<B>) -> Result<(), BadCall> {
+    let sent = request.headers().get(JOIN_METHOD);
+    if request.method() == Method::GET && sent.is_some_and(|it| it != "GET") {
+        let must = "the request's method, but a redirect has turned the call into a GET: correct \
+                    the call's address";
+        return Err(BadCall::Invalid { name: JOIN_METHOD, must });
+    }
+    Ok(())
 }
 
 /// Whether a handler has taken its [`Callee`]. Otherwise a 4xx may be that of a wrong route.

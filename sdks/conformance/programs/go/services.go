@@ -25,7 +25,7 @@ func (c *command) serve(ctx context.Context, hf *handfast.Client) (any, error) {
 	}
 	all := &routes{http.NewServeMux(), hf, service}
 	databaseAt(c.Database).serveSteps(all)
-	all.Handle("POST /joined", hf.Joining(http.HandlerFunc(joined)))
+	all.Handle("/joined", hf.Joining(http.HandlerFunc(joined)))
 	return c.listen(ctx, recovering(all, http.StatusInternalServerError))
 }
 

@@ -157,7 +157,7 @@ def joins(hf: Handfast, database: str = "default") -> Callable[[View], View]:
 
             mark_later = functools.partial(mark_error_response, request)
             with RequestAtomic(view, database) as request_atomic:
-                return block(respond(hf, request.headers, handle, refuse, mark_later))
+                return block(respond(hf, request, handle, refuse, mark_later))
 
         # `wraps` has shared this set with the view, whose own exemptions must stay known.
         vars(joined)["_non_atomic_requests"] = set(getattr(view, "_non_atomic_requests", ()))

@@ -223,7 +223,7 @@ async def _run_joined(
         return response
 
     mark_later = functools.partial(mark_error_response, request)
-    response = await respond(hf, request.headers.items(), handle, _response, mark_later)
+    response = await respond(hf, request, handle, _response, mark_later)
     return values[0] if values and response is defaults else response
 
 

@@ -141,8 +141,7 @@ def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Re
                 vars(response)["close"] = tx._run.late_work.running()(response.close)
                 return response
 
-            headers = flask.request.headers.items()
-            return block(respond(hf, headers, handle, _response, flask.after_this_request))
+            return block(respond(hf, flask.request, handle, _response, flask.after_this_request))
 
         return joined
 

@@ -6,15 +6,17 @@ import { type Outcome, outcomeOf } from "../outcome.js";
 import { type RunOptions, VOTES_MS } from "../request.js";
 import type { Call, Transport } from "../transport.js";
 import type * as wire from "../wire.js";
-import { type AnyHeaders, JOIN, OWNER, headerOf, parseJoin } from "./headers.js";
+import { type AnyHeaders, JOIN, JOIN_METHOD, OWNER, headerOf, parseJoin } from "./headers.js";
 
 /** The call cannot take part in the caller's transaction. Respond with `status` and `problem`. */
 export class JoinRefused extends ProblemError {
   override name = "JoinRefused";
 }
 
-function badHeader(detail: string): JoinRefused {
-  const cure = "Call this route inside a transaction's block, with `tx.headers()`.";
+function badHeader(
+  detail: string,
+  cure = "Call this route inside a transaction's block, with `tx.headers()`.",
+): JoinRefused {
   const title = "The request is no valid call.";
   return new JoinRefused({
     type: "about:blank",
@@ -24,6 +26,13 @@ function badHeader(detail: string): JoinRefused {
     detail,
     cure,
   });
+}
+
+/** After a 301, 302 or 303, a GET takes the place of a POST, and does not do its work. */
+export function checkMethod(method: string | undefined, headers: AnyHeaders): void {
+  if (method === "GET" && (headerOf(headers, JOIN_METHOD) ?? "GET") !== "GET") {
+    throw badHeader("a redirect has turned the call into a GET", "Correct the call's address.");
+  }
 }
 
 /** The error for a call that is repeated, late or without a valid ticket. */

@@ -1,6 +1,7 @@
 /** The headers with which a transaction passes from one service to another. */
 
 export const JOIN = "handfast-join";
+export const JOIN_METHOD = "handfast-join-method";
 export const JOINED = "handfast-joined";
 export const JOINED_CALL = "handfast-joined-call";
 export const OWNER = "handfast-owner";

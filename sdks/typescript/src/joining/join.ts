@@ -6,7 +6,7 @@ import type { RunOptions } from "../request.js";
 import { Run } from "../run.js";
 import type { CalledTransaction } from "../transaction.js";
 import type { Transport } from "../transport.js";
-import { Callee, JoinRefused } from "./callee.js";
+import { Callee, JoinRefused, checkMethod } from "./callee.js";
 import { isRefusal } from "./calls.js";
 import { type AnyHeaders, JOINED, formatJoined, joinedNone } from "./headers.js";
 
@@ -64,7 +64,7 @@ export async function buffered(response: Response): Promise<Response> {
  */
 export async function respondJoined(
   transport: Transport,
-  headers: AnyHeaders,
+  { method, headers }: { method?: string | undefined; headers: AnyHeaders },
   work: (tx: CalledTransaction) => Promise<Response>,
   onUntouched?: () => void,
 ): Promise<Response> {
@@ -78,6 +78,7 @@ export async function respondJoined(
     throw new Error(`the handler has responded with ${response.status}`);
   };
   try {
+    checkMethod(method, headers);
     const prepared = await runCalled(transport, headers, block, {}, () => (isUntouched = true));
     const { value: response } = prepared;
     if (prepared.headers[JOINED] === formatJoined([])) return withoutBranches(response, headers);

@@ -13,6 +13,7 @@ Headers = Mapping[str, str] | Iterable[tuple[str, str]] | Iterable[tuple[bytes, 
 """The headers of any framework or client."""
 
 JOIN = "Handfast-Join"
+JOIN_METHOD = "Handfast-Join-Method"
 JOINED = "Handfast-Joined"
 JOINED_CALL = "Handfast-Joined-Call"
 NO_BRANCHES = "none"
@@ -30,6 +31,13 @@ def by_name(headers: Any) -> dict[str, str]:
         name = name.lower()
         found[name] = f"{found[name]},{value}" if name in found else value
     return found
+
+
+def check_method(method: str | None, headers: Mapping[str, str]) -> None:
+    """After a 301, 302 or 303, a GET takes the place of a POST, and does not do its work."""
+    if method == "GET" and headers.get(JOIN_METHOD, "GET") != "GET":
+        detail = "a redirect has turned the call into a GET"
+        raise JoinRefused(400, "bad_call", detail, "Correct the call's address.")
 
 
 @dataclass(frozen=True)

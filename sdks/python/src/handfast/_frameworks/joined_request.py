@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar, cast
 
 from .. import json
-from .._blocks.join_headers import JOINED, JOINED_CALL, NO_BRANCHES, Headers
+from .._blocks.join_headers import JOINED, JOINED_CALL, NO_BRANCHES, check_method
 from .._http import Response
 from ..client import AsyncHandfast, Handfast
 from ..errors import JoinRefused
@@ -23,7 +23,7 @@ class _ErrorResponse(Exception):
 
 async def respond(
     hf: Handfast | AsyncHandfast,
-    headers: Headers,
+    request: Any,
     handle: Callable[[Joined | AsyncJoined], Awaitable[R]],
     convert: Callable[[Response], R],
     mark_later: Callable[[_Mark], object],
@@ -34,7 +34,8 @@ async def respond(
     the framework's response to the exception passes through that.
     """
     try:
-        tx = hf.join(headers)
+        check_method(request.method, request.headers)
+        tx = hf.join(request.headers)
         mark = functools.partial(_mark_declined, tx._run.call)
         await tx._run.enter()
         try:

@@ -22,6 +22,11 @@ final class JoinFilter extends OncePerRequestFilter {
       {"status":500,"code":"not_prepared","title":"The work was not prepared.",\
       "detail":"see the log of this service"}\
       """;
+  private static final String BECAME_GET =
+      """
+      {"status":400,"code":"bad_call","title":"The request is no valid call.",\
+      "detail":"a redirect has turned the call into a GET: correct the call's address"}\
+      """;
 
   // As names, because an application may lack Spring MVC.
   private static final String MVC_EXCEPTION =
@@ -57,6 +62,11 @@ final class JoinFilter extends OncePerRequestFilter {
   protected void doFilterInternal(
       HttpServletRequest request, HttpServletResponse response, FilterChain chain)
       throws IOException {
+    String sentMethod = request.getHeader(JoinInterceptor.METHOD_HEADER);
+    if (request.getMethod().equals("GET") && sentMethod != null && !sentMethod.equals("GET")) {
+      respond(response, 400, BECAME_GET);
+      return;
+    }
     JoinedTransaction joined;
     try {
       joined = client.get().join(request.getHeader(JoinCall.JOIN_HEADER));

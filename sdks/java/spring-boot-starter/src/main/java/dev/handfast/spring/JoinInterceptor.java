@@ -15,6 +15,9 @@ import org.springframework.http.client.ClientHttpResponse;
  * made from a builder that is one. Add it yourself to any other.
  */
 public final class JoinInterceptor implements ClientHttpRequestInterceptor {
+  /** A request factory follows redirects unseen, so only the service can notice a new method. */
+  static final String METHOD_HEADER = "Handfast-Join-Method";
+
   private static final String UNJOINED = UnjoinedCall.class.getName();
 
   private final JoinedServices services;
@@ -39,6 +42,7 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
             ? earlier.call()
             : global.call();
     call.headers().forEach(request.getHeaders()::set);
+    request.getHeaders().set(METHOD_HEADER, request.getMethod().name());
     ClientHttpResponse response = null;
     try {
       response = execution.execute(request, body);

@@ -216,6 +216,40 @@ class JoinTest extends ShopTestBase {
     assertCallFails(500);
   }
 
+  private void redirectAtGateway(int status) {
+    routes.innerWork = this::take;
+    routes.work =
+        () -> {
+          response().setStatus(status);
+          response().setHeader("Location", "/stock/inner");
+        };
+  }
+
+  @Test
+  void aPostThatARedirectTurnsIntoAGetHasNotJoined() {
+    for (int status : List.of(301, 302, 303)) {
+      redirectAtGateway(status);
+      Work work =
+          () -> {
+            debitBySql();
+            http.post().uri("/stock-gateway").exchange((request, response) -> "ignored");
+          };
+      assertThrows(UnexpectedRollbackException.class, () -> in.required(work));
+    }
+    assertBooks(100, 10);
+  }
+
+  @Test
+  void aGetAndARedirectThatKeepsTheMethodJoin() throws Exception {
+    redirectAtGateway(307);
+    in.required(
+        () -> {
+          assertEquals("listed", http.get().uri("/stock/inner").retrieve().body(String.class));
+          post("/stock-gateway");
+        });
+    assertBooks(100, 9);
+  }
+
   @Test
   void anAsynchronousControllerIsRefused() {
     assertThrows(HttpServerErrorException.class, () -> in.required(() -> post("/stock/async")));
