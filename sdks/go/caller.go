@@ -78,6 +78,14 @@ func (t *joinTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		tx.fail(call.mistake("has had no response: %w", err))
 		return nil, err
 	}
+	// A base transport with a client of its own follows redirects by itself.
+	last := response.Request
+	if last != nil && last.Response != nil && hasBecomeGet(request.Method, last) {
+		_ = response.Body.Close()
+		err := call.mistake("was turned into a GET by a redirect: correct its address")
+		tx.fail(err)
+		return nil, err
+	}
 	// The application may log the response's request.
 	response.Request = request
 	if err := tx.noteResponse(call, response); err != nil {

@@ -81,6 +81,19 @@ func TestOnlyAFollowedRedirectWithTheSameMethodJoins(t *testing.T) {
 	expectWhole(t, false, asGet, func(r *http.Request) { send(follows, r) })
 }
 
+// followingTransport has a client of its own, as the transport of go-retryablehttp does.
+type followingTransport struct{ http.Client }
+
+func (f *followingTransport) RoundTrip(r *http.Request) (*http.Response, error) { return f.Do(r) }
+
+func TestARedirectInTheBaseTransportMustKeepTheMethod(t *testing.T) {
+	client := &http.Client{Transport: must(handfast.JoinTransport(&followingTransport{}, shopURL))}
+	for status, commits := range map[int]bool{302: false, 307: true} {
+		moved := serve(http.RedirectHandler(serveJoined(addTwo), status))
+		expectWhole(t, commits, moved, func(r *http.Request) { send(client, r) })
+	}
+}
+
 func TestOnlyTheSameRequestMakesUpForAGatewaysError(t *testing.T) {
 	var status atomic.Int32
 	client, target := joiningClient(), strings.TrimPrefix(serveJoined(addTwo), shopURL)
