@@ -1,6 +1,7 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
 import { Decimal } from "./json.js";
+import { writeOutput } from "./sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
 import type * as wire from "./wire.js";
 
@@ -66,6 +67,15 @@ function mapStrings(given: unknown, write: (text: string | Template) => unknown)
   return Object.fromEntries(Object.entries(value).map(([key, v]) => [key, mapStrings(v, write)]));
 }
 
+/** Throws if JSON would lose a part of a value that may hold templates. */
+function refuseLosses(value: unknown, path: string): void {
+  if (!isObject(value) || typeof value.toJSON === "function") return;
+  const fields = Object.entries(value);
+  // Only for objects that hold no template, which would itself count as a loss.
+  if (fields.length === 0 || Symbol.toStringTag in value) writeOutput(value, path, true);
+  for (const [key, field] of fields) refuseLosses(field, `${path}.${key}`);
+}
+
 /** Keeps the strings in a value from being read as templates, whatever the client's option is. */
 export function asText(value: unknown): unknown {
   const isRisky = (text: unknown): text is string =>
@@ -117,6 +127,7 @@ export class Strings {
     const calls = ["do", "undo", "try", "confirm", "cancel"].map(
       (field) => [field, (call: unknown) => this.#call(call, field)] as const,
     );
+    refuseLosses(branch.events, "events");
     const data = (value: unknown) => mapStrings(value, (text) => this.#inEvent(text));
     return mapFields(branch, {
       ...Object.fromEntries(calls),

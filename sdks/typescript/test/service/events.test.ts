@@ -40,6 +40,16 @@ test("events are read page by page, with their digits", async () => {
   await assert.rejects(append("read", { seats: new Set(["12a"]) }), /a Map or Set/);
 });
 
+test("a transaction refuses an event of which JSON would lose a part", async () => {
+  const events = [{ stream: "seats", type: "A", data: { seats: new Set(["12a"]) } }];
+  for (const literalStrings of [false, true]) {
+    const hf = new Handfast(node.url, { literalStrings });
+    const block = hf.transaction(`seats-${literalStrings}`, (tx) => tx.events("note", { events }));
+    await assert.rejects(block, /a Map or Set/);
+  }
+  assert.deepEqual(await dataOf(node.client.events.read({ prefix: "seats" })), []);
+});
+
 test("an append whose response is lost is unknown, and is stored once", async () => {
   const lossy: typeof fetch = (url, init) =>
     fetch(url, init).then(() => Promise.reject(new Error("lost")));
