@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 
 import { Backoff } from "./backoff.js";
 import { ProblemError, UnknownError, messageOf } from "./errors.js";
+import { warn } from "./log.js";
 import { type Call, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -113,8 +114,11 @@ export class Lease implements AsyncDisposable {
     return (this.#released ??= this.held ? this.#letGo() : Promise.resolve(false));
   }
 
+  /** Releases the lock, and warns if it was lost: to throw would hide the block's own error. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+    const isReported = this.#released !== undefined;
+    const wasHeld = await this.release();
+    if (!wasHeld && !isReported) warn("HANDFAST_LOCK_LOST", messageOf(this.#lost.signal.reason));
   }
 
   async #letGo(): Promise<boolean> {

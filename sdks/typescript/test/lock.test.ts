@@ -42,6 +42,19 @@ test("work under a lock fails if only the release shows the loss", async () => {
   );
 });
 
+test("`await using` warns of a loss, and keeps the block's own error", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  const work = async (isLost: boolean) => {
+    await using lease = await hf.lock("using");
+    if (isLost) await takeAway(lease.lock);
+    throw new RangeError();
+  };
+  await assert.rejects(work(false), RangeError);
+  assert.equal(warn.mock.callCount(), 0);
+  await assert.rejects(work(true), RangeError);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /the lock `using` is lost/);
+});
+
 test("a blocked process knows of its loss before any timer runs", async () => {
   const lease = await hf.lock("blocked", { ttlMs: 1000 });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
