@@ -14,7 +14,7 @@ import pytest
 
 from handfast import AsyncHandfast, Handfast
 from handfast._http import Request
-from handfast.idempotency import AsgiMiddleware, Rule, WsgiMiddleware
+from handfast.idempotency import AsgiMiddleware, Rule, StepNotRecorded, WsgiMiddleware
 from handfast.idempotency._fingerprint import fingerprint
 from handfast.testing import Node, binary
 
@@ -143,6 +143,20 @@ def test_a_new_run_skips_recorded_steps(node):
     service = Service("wsgi", node.url, Rule(if_unknown="run"), work=work)
     assert code(service.send()) == (500, "key_unknown")
     assert [service.send().text] == keys
+
+
+def test_a_step_reports_a_result_that_a_new_run_would_get_changed(node, caplog):
+    def work(run):
+        with pytest.raises(StepNotRecorded, match=r"`charge\.wei` has more digits"):
+            run.step("charge", lambda key: {"wei": 2**70 + 1})
+        run.step("plain", lambda key: {"a": [1, 0.1, None, ("b", True)]})
+        assert "resumed request" not in caplog.text
+        for name, value in [("keys", {7: "a"}), ("id", [uuid.uuid4()])]:
+            assert run.step(name, lambda key, value=value: value) is value
+            assert f"`{name}` is not plain JSON" in caplog.text
+        return 200, [b""]
+
+    assert Service("wsgi", node.url, work=work).send().status_code == 200
 
 
 def test_a_large_response_is_sent_and_not_stored(kind, node):

@@ -7,6 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { Backoff, TIMER_MS_MAX } from "../backoff.js";
 import { ProblemError, UnknownError } from "../errors.js";
 import { parseJson, stringifyJson } from "../json.js";
+import { refuseRounding } from "../request.js";
 import { hasCode, mayPass, persist } from "../retry.js";
 import { type CallOptions, escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
@@ -149,6 +150,7 @@ export class Run implements KeyRun {
       this.#over.signal.throwIfAborted();
       // Through JSON, so that the first run gets the same value as a later one.
       const data = parseJson(stringifyJson((await work(this.key(name))) ?? null));
+      refuseRounding(data, name);
       const record = (): Promise<unknown> => this.#tell("checkpoint", { point: { name, data } });
       await persist(record, undefined, new Backoff(50, 5000, this.grant.lease_ms));
       return data as T;

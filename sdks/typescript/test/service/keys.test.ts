@@ -207,6 +207,13 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
       assert.deepEqual(keys, Array(3).fill(keys[0]));
     });
 
+    test("a step refuses a number that a second run would get rounded", async () => {
+      await using service = await start({}, async (_, run) => ({
+        body: await run!.step("charge", () => ({ wei: 2n ** 70n + 1n })).then(() => "", String),
+      }));
+      assert.match(await (await service.post()).text(), /round the number in `charge.wei`/);
+    });
+
     test("without the node nothing runs, and a response is stored later", async () => {
       const work = async () => (await node.kill(), { body: "paid" });
       await using service = await start({}, work, new Handfast(node.url, { timeoutMs: 0 }));

@@ -7,6 +7,7 @@ import logging
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Mapping
+from decimal import Decimal
 from typing import Any
 
 from .._db.connection import blocking, resolved
@@ -14,6 +15,7 @@ from .._http import Request, Response
 from .._io import Backoff, block
 from .._link.lease_renewal import Renewal, may_pass
 from .._link.node_calls import Link, escape, present
+from ..branches import refuse_rounded
 from ..errors import HandfastError, ProblemError, Unknown
 from ._answers import NOT_STORED, End, end_of, refusal, stored
 from ._fingerprint import sized
@@ -26,6 +28,28 @@ KEEP_TRYING = 600
 
 class StepNotRecorded(Exception):
     """The step may have been done, and its result is not recorded. Let the request fail."""
+
+
+def _is_plain_json(value: object) -> bool:
+    if isinstance(value, Mapping):
+        return all(isinstance(key, str) and _is_plain_json(item) for key, item in value.items())
+    if isinstance(value, (list, tuple)):
+        return all(map(_is_plain_json, value))
+    return value is None or isinstance(value, (str, int, float, Decimal))
+
+
+def _check_result(name: str, result: object) -> None:
+    """A later run gets the result as the node has stored it."""
+    try:
+        refuse_rounded(result, name)
+    except ValueError as error:
+        raise StepNotRecorded(f"the result of `{name}` is not recorded: {error}") from error
+    if not _is_plain_json(result):
+        log.warning(
+            "the result of the step `%s` is not plain JSON, so a resumed request gets other types: "
+            "return only str, numbers, lists, and dicts with str keys",
+            name,
+        )
 
 
 class Run:
@@ -79,6 +103,7 @@ class Run:
         except BaseException:
             self._steps.discard(name)
             raise
+        _check_result(name, result)
         body = {**self._owner, "point": {"name": name, "data": result}}
         try:
             await self._link.json(
