@@ -1,10 +1,13 @@
 package dev.handfast.spring;
 
+import java.sql.Connection;
 import java.sql.SQLException;
 import javax.sql.DataSource;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.jdbc.CannotGetJdbcConnectionException;
+import org.springframework.jdbc.datasource.ConnectionHandle;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.support.JdbcUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -15,7 +18,10 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * <p>It leaves the thread at the commit, so that a callback after it gets a plain connection.
  */
 final class BoundConnection implements ThreadResource {
+  /** The managed DataSource, or a lazy proxy in front of it. */
   private final DataSource source;
+
+  private final ManagedDataSource managed;
   private final ManagedTransaction transaction;
 
   /** The plain connection of a callback after the last commit, or null. */
@@ -24,7 +30,7 @@ final class BoundConnection implements ThreadResource {
   /** What to put back on the thread, which may be a private manager's holder; or null. */
   private Object unbound;
 
-  BoundConnection(DataSource source, ManagedTransaction transaction) {
+  BoundConnection(DataSource source, ManagedDataSource managed, ManagedTransaction transaction) {
     earlier = TransactionSynchronizationManager.getResource(source);
     if (earlier != null && isInTransaction(earlier)) {
       throw new IllegalTransactionStateException(
@@ -32,11 +38,11 @@ final class BoundConnection implements ThreadResource {
               + "@Transactional method cannot join: give its code the bean `transactionManager`");
     }
     this.source = source;
+    this.managed = managed;
     this.transaction = transaction;
     TransactionSynchronizationManager.unbindResourceIfPossible(source);
-    var holder = new ActiveHolder(source, transaction);
+    var holder = new ActiveHolder(new Handle());
     transaction.applyTimeout(holder);
-    transaction.noteBound(source);
     unbound = holder;
     bind();
     transaction.whenEnded(this::unbind);
@@ -71,17 +77,42 @@ final class BoundConnection implements ThreadResource {
     }
   }
 
+  @Override
+  public boolean isSuspendedFor(DataSource used) {
+    if (used != managed) {
+      return false;
+    }
+    Object holder = TransactionSynchronizationManager.getResource(source);
+    // A lazy proxy connects after the private manager has bound its own holder.
+    return source == managed ? holder == null : !(holder instanceof ActiveHolder);
+  }
+
+  private final class Handle implements ConnectionHandle {
+    @Override
+    public Connection getConnection() {
+      try {
+        Connection connection = source.getConnection();
+        if (source != managed && managed.isIn(transaction)) {
+          transaction.resources().forEach(resource -> resource.beforeJdbc(managed));
+          // Until it has connected, it reports autocommit, and keeps settings to itself.
+          connection.createStatement().close();
+        }
+        return connection;
+      } catch (SQLException e) {
+        throw new CannotGetJdbcConnectionException("Failed to obtain JDBC Connection", e);
+      }
+    }
+
+    /** The transaction's connection ignores this, but a router's own query gets a plain one. */
+    @Override
+    public void releaseConnection(Connection connection) {
+      JdbcUtils.closeConnection(connection);
+    }
+  }
+
   private static final class ActiveHolder extends ConnectionHolder {
-    ActiveHolder(DataSource source, ManagedTransaction transaction) {
-      super(
-          () -> {
-            transaction.resources().forEach(resource -> resource.beforeJdbc(source));
-            try {
-              return source.getConnection();
-            } catch (SQLException e) {
-              throw new CannotGetJdbcConnectionException("Failed to obtain JDBC Connection", e);
-            }
-          });
+    ActiveHolder(ConnectionHandle handle) {
+      super(handle);
       setSynchronizedWithTransaction(true);
     }
 

@@ -3,19 +3,21 @@ package dev.handfast.spring;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.RollbackException;
+import java.util.Objects;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import javax.sql.DataSource;
 import org.hibernate.FlushMode;
 import org.hibernate.SessionEventListener;
 import org.hibernate.engine.jdbc.spi.JdbcCoordinator;
-import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -42,20 +44,21 @@ final class BoundEntityManager implements ThreadResource {
 
   private final EntityManagerHolder holder;
   private final SessionImplementor session;
-  private final SuspendedSession suspension;
+  private final ManagedDataSource source;
   private final boolean isOwn;
   private final Object dialectState;
 
   /** The flush mode from before the changes were held, or null. */
   private FlushMode heldMode;
 
+  /** Whether the running method would have opened its session for another tenant. */
+  private boolean hasWrongTenant;
+
   BoundEntityManager(
-      HandfastTransactionManager manager,
-      EntityManagerFactory factory,
-      ManagedDataSource source,
-      ManagedTransaction transaction) {
+      EntityManagerFactory factory, ManagedDataSource source, ManagedTransaction transaction) {
     var info = (EntityManagerFactoryInfo) factory;
     this.factory = factory;
+    this.source = source;
     this.dialect = info.getJpaDialect();
     this.transaction = transaction;
     earlier = (EntityManagerHolder) TransactionSynchronizationManager.getResource(factory);
@@ -68,9 +71,7 @@ final class BoundEntityManager implements ThreadResource {
       throw new CannotCreateTransactionException(
           "The persistence unit `" + info.getPersistenceUnitName() + "` needs the type JTA");
     }
-    suspension = new SuspendedSession(manager, transaction);
-    session.addEventListeners(suspension);
-    prepareConnection(source);
+    prepareConnection();
     session.addEventListeners(new Counter(statements, flushes, isUsedSinceFlush));
     boolean isReadOnly = transaction.branches().isReadOnly();
     dialectState = dialect.prepareTransaction(entities, isReadOnly, null);
@@ -81,6 +82,7 @@ final class BoundEntityManager implements ThreadResource {
         new EntityManagerHolder(entities) {
           @Override
           public EntityManager getEntityManager() {
+            checkTenant();
             isUsedSinceFlush.set(true);
             return entities;
           }
@@ -91,41 +93,55 @@ final class BoundEntityManager implements ThreadResource {
     bind();
   }
 
-  private void prepareConnection(ManagedDataSource source) {
+  private void prepareConnection() {
     JdbcCoordinator jdbc = session.getJdbcCoordinator();
-    Branches branches = transaction.branches();
-    if (!isOwn && !branches.isReadOnly() && !branches.isCalledMethod()) {
-      // A result that is still open has kept a connection that commits each statement.
-      jdbc.getLogicalConnection().afterTransaction();
-    }
     if (transaction.hasTimeout()) {
       // Spring limits only queries, and not a flush or `find`.
       long seconds = transaction.timeoutSeconds() + STATEMENT_GRACE_SECONDS;
       jdbc.setTransactionTimeOut((int) Math.min(seconds, Integer.MAX_VALUE));
     }
-    if (session.getTenantIdentifierValue() != null && choosesConnections(session.getFactory())) {
+    if (SessionConnection.isChosenByTenant(session)) {
       var connection = new SessionConnection(session, transaction, source);
       session.addEventListeners(connection);
       transaction.add(connection);
     }
   }
 
-  /** Tenants that differ only by a column share the DataSource's connections as they are. */
-  private static boolean choosesConnections(SessionFactoryImplementor unit) {
-    return unit.getSessionFactoryOptions().isMultiTenancyEnabled()
-        || unit.getProperties().containsKey("hibernate.multi_tenant.schema_mapper");
+  @Override
+  public void noteMethod(boolean isRunning) {
+    var resolver = session.getFactory().getCurrentTenantIdentifierResolver();
+    hasWrongTenant =
+        isRunning
+            && isOwn
+            && resolver != null
+            && !Objects.equals(
+                resolver.resolveCurrentTenantIdentifier(), session.getTenantIdentifierValue());
+  }
+
+  @Override
+  public void beforeJdbc(DataSource used) {
+    if (hasWrongTenant && used == source && SessionConnection.isChosenByTenant(session)) {
+      checkTenant();
+    }
+  }
+
+  private void checkTenant() {
+    if (hasWrongTenant) {
+      throw transaction.fail(
+          new IllegalTransactionStateException(
+              "The tenant has changed since the block or handler began, whose methods share one "
+                  + "session: set the tenant before it, or use REQUIRES_NEW to commit without it"));
+    }
   }
 
   @Override
   public void bind() {
     TransactionSynchronizationManager.bindResource(factory, holder);
-    suspension.setSuspended(false);
   }
 
   @Override
   public void unbind() {
     TransactionSynchronizationManager.unbindResource(factory);
-    suspension.setSuspended(true);
   }
 
   @Override
@@ -196,6 +212,7 @@ final class BoundEntityManager implements ThreadResource {
 
   @Override
   public void release() {
+    hasWrongTenant = false;
     unbind();
     if (earlier != null) {
       TransactionSynchronizationManager.bindResource(factory, earlier);

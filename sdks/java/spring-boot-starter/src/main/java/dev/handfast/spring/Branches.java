@@ -11,6 +11,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.IdentityHashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -18,6 +19,7 @@ import java.util.Objects;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import javax.sql.DataSource;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.dao.CannotAcquireLockException;
 import org.springframework.dao.ConcurrencyFailureException;
@@ -42,6 +44,7 @@ final class Branches {
   private final PoolWaits waits = new PoolWaits();
   private final Savepoints savepoints = new Savepoints();
   private Map<ManagedDataSource, Connection> sessions = new LinkedHashMap<>();
+  private Map<Connection, DataSource> routerTargets = new IdentityHashMap<>();
 
   /** The transaction of the only local connection, if that belongs to a resource. */
   private PooledTransaction first;
@@ -76,6 +79,9 @@ final class Branches {
   static Branches on(ManagedDataSource source, LocalConnection connection) {
     Branches branches = local();
     branches.locals.put(source, connection);
+    if (source.router() != null) {
+      branches.noteTarget(connection.handle(), source.router().choose());
+    }
     return branches;
   }
 
@@ -88,6 +94,7 @@ final class Branches {
   Branches forMethod(boolean isReadOnly, int isolation) {
     var method = new Branches(null, isReadOnly, isolation, global);
     method.sessions = sessions;
+    method.routerTargets = routerTargets;
     method.sharesSessions = true;
     method.isGivenOut = isGivenOut;
     return method;
@@ -168,14 +175,21 @@ final class Branches {
     return sharesSessions;
   }
 
-  Connection connection(ManagedDataSource source, Supplier<Duration> timeLeft) throws SQLException {
+  /** Returns the router's target that was first noted for the connection. */
+  DataSource noteTarget(Connection connection, DataSource target) {
+    return routerTargets.computeIfAbsent(connection, unknown -> target);
+  }
+
+  Connection connection(
+      ManagedDataSource source, Supplier<DataSource> pool, Supplier<Duration> timeLeft)
+      throws SQLException {
     LocalConnection local = locals.get(source);
     Connection known = local == null ? sessions.get(source) : local.handle();
     if (known != null) {
       return known;
     }
     boolean mayHaveBranches = mayHaveBranches();
-    Connection added = addConnection(source, timeLeft);
+    Connection added = addConnection(source, pool.get(), timeLeft);
     if (writeRefusal != null) {
       refuseWrites(writeRefusal);
     }
@@ -183,10 +197,10 @@ final class Branches {
     return added;
   }
 
-  private Connection addConnection(ManagedDataSource source, Supplier<Duration> timeLeft)
-      throws SQLException {
+  private Connection addConnection(
+      ManagedDataSource source, DataSource pool, Supplier<Duration> timeLeft) throws SQLException {
     if (isReadOnly || (global == null && locals.isEmpty())) {
-      return beginAlone(source, timeLeft);
+      return beginAlone(source, pool, timeLeft);
     } else if (source.resource() == null) {
       throw cannotMix(source, "the other work of this transaction", whyLocal());
     }
@@ -194,8 +208,7 @@ final class Branches {
     Transaction transaction = global(resource, timeLeft.get());
     Connection session;
     try {
-      session =
-          waits.time(source, () -> transaction.join(resource, resource, source.pool(), isolation));
+      session = waits.time(source, () -> transaction.join(resource, resource, pool, isolation));
     } catch (RuntimeException e) {
       throw new CannotCreateTransactionException("`" + resource + "` could not join", e);
     }
@@ -206,10 +219,10 @@ final class Branches {
     return session;
   }
 
-  private Connection beginAlone(ManagedDataSource source, Supplier<Duration> timeLeft)
-      throws SQLException {
+  private Connection beginAlone(
+      ManagedDataSource source, DataSource pool, Supplier<Duration> timeLeft) throws SQLException {
     PooledTransaction pooled =
-        waits.time(source, () -> PooledTransaction.take(source.pool(), isReadOnly, isolation));
+        waits.time(source, () -> PooledTransaction.take(pool, isReadOnly, isolation));
     if (!isReadOnly && node != null && source.resource() != null) {
       if (pooled.mustJoinAtStart() && !source.isLocalFirst()) {
         try {

@@ -4,7 +4,10 @@ import dev.handfast.service.Database;
 import java.sql.SQLException;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -19,6 +22,7 @@ import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializingSingleton {
   private final ListableBeanFactory beans;
   private final HandfastProperties properties;
+  private final Set<String> sourceNames = ConcurrentHashMap.newKeySet();
 
   DataSourcePostProcessor(ListableBeanFactory beans, HandfastProperties properties) {
     this.beans = beans;
@@ -39,6 +43,15 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
 
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
+    Object replacement = replace(bean, name);
+    if (replacement instanceof DataSource source && ManagedDataSource.isBehind(source)) {
+      sourceNames.add(name);
+      LazyProxy.manage(beans.getBean(HandfastTransactionManager.class), source);
+    }
+    return replacement;
+  }
+
+  private Object replace(Object bean, String name) {
     if (bean instanceof DataSource pool
         && !ManagedDataSource.isBehind(pool)
         && !properties.ignoredDataSources().contains(name)) {
@@ -67,6 +80,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
 
   @Override
   public void afterSingletonsInstantiated() {
+    sourceNames.forEach(this::prepareLazyProxy);
     for (String name : properties.resources().keySet()) {
       if (managed("resources", name).resource() == null) {
         throw new IllegalStateException(
@@ -79,6 +93,23 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
         Database.of(managed("install-tables", name)).install();
       } catch (SQLException e) {
         throw new IllegalStateException("The tables were not made in `" + name + "`", e);
+      }
+    }
+  }
+
+  /** A later post-processor may have added the proxy. */
+  private void prepareLazyProxy(String name) {
+    if (beans.containsBean(name)
+        && beans.isSingleton(name)
+        && beans.getBean(name) instanceof DataSource source) {
+      var lazy = LazyProxy.manage(beans.getBean(HandfastTransactionManager.class), source);
+      try {
+        if (lazy != null) {
+          // In a transaction, it would note for ever that the pool has autocommit off.
+          lazy.checkDefaultConnectionProperties();
+        }
+      } catch (RuntimeException e) {
+        LogFactory.getLog(getClass()).debug("`" + name + "` gives no connection at the start", e);
       }
     }
   }

@@ -8,8 +8,10 @@ import dev.handfast.Result;
 import dev.handfast.Transaction;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import org.jspecify.annotations.NullMarked;
@@ -36,7 +38,8 @@ import org.springframework.transaction.support.TransactionTemplate;
 @SuppressWarnings("serial") // Spring's base class is Serializable; this one is never serialized.
 public final class HandfastTransactionManager extends AbstractPlatformTransactionManager {
   private final NodeLink node;
-  private final List<ThreadResource.Factory> factories = new CopyOnWriteArrayList<>();
+  private final Set<ThreadResource.Factory> factories = new CopyOnWriteArraySet<>();
+  private final List<ManagedDataSource> sources = new CopyOnWriteArrayList<>();
   private final List<Consumer<ManagedTransaction>> observers = new CopyOnWriteArrayList<>();
   private final ThreadLocal<Scope> scopes = new ThreadLocal<>();
 
@@ -73,6 +76,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
 
   void manage(ThreadResource.Factory factory) {
     factories.add(factory);
+    if (factory instanceof ManagedDataSource source) {
+      sources.add(source);
+    }
   }
 
   /** The observer gets each transaction that has ended. */
@@ -161,7 +167,7 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     try {
       // MyBatis and private transaction managers commit a connection that they do not find bound.
       for (ThreadResource.Factory factory : factories) {
-        if (factory instanceof ManagedDataSource) {
+        if (factory instanceof ManagedDataSource || factory instanceof LazyProxy) {
           request.add(factory.open(request));
         }
       }
@@ -217,6 +223,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     }
     scopes.set(scope);
     try {
+      if (scope.origin == Origin.SPRING) {
+        scope.transaction.routers().beginMethod(sources);
+      }
       for (ThreadResource.Factory factory : factories) {
         scope.transaction.add(factory.open(scope.transaction));
       }
@@ -262,7 +271,7 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
         transaction.requireIsolation(definition.getIsolationLevel());
       }
       handleOf(status).isOutermostMethod =
-          transaction.methods().begin(definition, determineTimeout(definition));
+          transaction.methods().begin(definition, determineTimeout(definition), sources);
     }
     super.prepareSynchronization(status, definition);
     if (!status.isNewSynchronization()) {

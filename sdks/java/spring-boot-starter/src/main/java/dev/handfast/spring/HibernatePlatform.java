@@ -9,8 +9,10 @@ import jakarta.transaction.SystemException;
 import jakarta.transaction.Transaction;
 import jakarta.transaction.TransactionManager;
 import jakarta.transaction.UserTransaction;
+import javax.sql.DataSource;
 import javax.transaction.xa.XAResource;
 import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.TransactionDefinition;
 
 /**
@@ -23,10 +25,18 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
 
   private final HandfastTransactionManager manager;
   private final ManagedDataSource source;
+  private final boolean isTransactionAware;
 
-  HibernatePlatform(HandfastTransactionManager manager, ManagedDataSource source) {
+  HibernatePlatform(HandfastTransactionManager manager, DataSource ofUnit) {
     this.manager = manager;
-    this.source = source;
+    this.source = ManagedDataSource.wrappedBy(ofUnit);
+    this.isTransactionAware =
+        ManagedDataSource.wrapperIn(ofUnit, TransactionAwareDataSourceProxy.class) != null;
+  }
+
+  /** Whether each session gets the running method's connection, also without the starter. */
+  boolean isTransactionAware() {
+    return isTransactionAware;
   }
 
   HandfastTransactionManager manager() {

@@ -24,8 +24,9 @@ final class JpaPostProcessor implements BeanPostProcessor {
         && ManagedDataSource.wrappedBy(unit.getDataSource()) != null) {
       unit.setJtaDataSource(unit.getDataSource());
       Map<String, Object> settings = unit.getJpaPropertyMap();
-      var source = ManagedDataSource.wrappedBy(unit.getDataSource());
-      settings.put(HibernatePlatform.SETTING, new HibernatePlatform(manager.get(), source));
+      LazyProxy.manage(manager.get(), unit.getDataSource());
+      settings.put(
+          HibernatePlatform.SETTING, new HibernatePlatform(manager.get(), unit.getDataSource()));
       // A connection that is held from before the transaction would commit by itself.
       settings.put(
           "hibernate.connection.handling_mode", "DELAYED_ACQUISITION_AND_RELEASE_AFTER_STATEMENT");
@@ -44,10 +45,7 @@ final class JpaPostProcessor implements BeanPostProcessor {
                 + "a called service does not learn the outcome, so the cache would be stale");
       }
       var source = ManagedDataSource.wrappedBy(unit.getDataSource());
-      manager
-          .get()
-          .manage(
-              transaction -> new BoundEntityManager(manager.get(), factory, source, transaction));
+      manager.get().manage(transaction -> new BoundEntityManager(factory, source, transaction));
     } else if (bean instanceof LocalContainerEntityManagerFactoryBean unit) {
       EntityManagerFactory factory = unit.getObject();
       manager.get().manage(transaction -> new IgnoredEntityManager(factory, transaction));

@@ -20,6 +20,7 @@ final class ManagedDataSource extends DelegatingDataSource
   private final String beanName;
   private final String resource;
   private final boolean isLocalFirst;
+  private final Router router;
 
   ManagedDataSource(
       HandfastTransactionManager manager,
@@ -31,6 +32,7 @@ final class ManagedDataSource extends DelegatingDataSource
     this.beanName = beanName;
     this.resource = properties.resources().get(beanName);
     this.isLocalFirst = properties.localFirst().contains(beanName);
+    this.router = Router.behind(manager, this);
   }
 
   /** Returns the managed DataSource that this one is, or passes its calls on to; or null. */
@@ -43,6 +45,16 @@ final class ManagedDataSource extends DelegatingDataSource
     }
     return source instanceof DelegatingDataSource outer
         ? behind(outer.getTargetDataSource())
+        : null;
+  }
+
+  /** Returns Spring's wrapper of this type on the way to the managed DataSource, or null. */
+  static <T> T wrapperIn(DataSource source, Class<T> type) {
+    if (type.isInstance(source)) {
+      return type.cast(source);
+    }
+    return source instanceof DelegatingDataSource outer && !(outer instanceof ManagedDataSource)
+        ? wrapperIn(outer.getTargetDataSource(), type)
         : null;
   }
 
@@ -80,6 +92,11 @@ final class ManagedDataSource extends DelegatingDataSource
     }
   }
 
+  /** Returns null unless the pool is a routing DataSource, or wraps one. */
+  Router router() {
+    return router;
+  }
+
   String beanName() {
     return beanName;
   }
@@ -102,9 +119,17 @@ final class ManagedDataSource extends DelegatingDataSource
   @Override
   public Connection getConnection() throws SQLException {
     ManagedTransaction transaction = manager.active();
-    return transaction == null || transaction.isSuspendedFor(this) && !manager.isChosenByHibernate()
-        ? borrow(pool()::getConnection)
-        : transaction.connection(this);
+    if (transaction == null || !isIn(transaction)) {
+      return borrow(pool()::getConnection);
+    }
+    transaction.resources().forEach(resource -> resource.beforeJdbc(this));
+    return transaction.connection(this);
+  }
+
+  /** Whether it gives this thread the connection of that transaction now. */
+  boolean isIn(ManagedTransaction transaction) {
+    return manager.active() == transaction
+        && (manager.isChosenByHibernate() || !transaction.isSuspendedFor(this));
   }
 
   @Override
@@ -139,6 +164,6 @@ final class ManagedDataSource extends DelegatingDataSource
 
   @Override
   public ThreadResource open(ManagedTransaction transaction) {
-    return new BoundConnection(this, transaction);
+    return new BoundConnection(this, this, transaction);
   }
 }

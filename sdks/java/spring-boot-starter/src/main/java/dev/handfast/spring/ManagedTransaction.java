@@ -8,6 +8,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.locks.ReentrantLock;
 import javax.sql.DataSource;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -21,7 +22,6 @@ import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.TransactionTimedOutException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.ResourceHolderSupport;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** One transaction of one thread: its deadline, its flushes, and the order of its end. */
 final class ManagedTransaction {
@@ -33,7 +33,10 @@ final class ManagedTransaction {
   private final List<ThreadResource> resources = new ArrayList<>();
   private final List<CompletionListener> listeners = new ArrayList<>();
   private final List<Runnable> endActions = new ArrayList<>();
-  private final List<DataSource> boundSources = new ArrayList<>();
+  private final RouterChoices routers = new RouterChoices(this);
+  private final Thread thread = Thread.currentThread();
+  // A lazy load on another thread must not add a connection that nobody would end.
+  private final ReentrantLock connecting = new ReentrantLock();
   private final long createdNanos = System.nanoTime();
   private int timeoutSeconds;
   private long beganNanos = createdNanos;
@@ -44,7 +47,9 @@ final class ManagedTransaction {
   private AbortedException aborted;
   private TransactionTimedOutException timedOut;
   private RuntimeException failedFlush;
-  private Outcome outcome;
+  private boolean isUnbound;
+  private boolean isEnding;
+  private volatile Outcome outcome;
 
   ManagedTransaction(Branches branches, int timeoutSeconds) {
     this.branches = branches;
@@ -81,7 +86,9 @@ final class ManagedTransaction {
   boolean isRollbackOnly() {
     // A library's private transaction manager marks the holder.
     for (ResourceHolderSupport holder : holders) {
-      isRollbackOnly |= holder.isRollbackOnly() && !hasPassedDeadline(holder);
+      if (holder.isRollbackOnly() && !hasPassedDeadline(holder)) {
+        isRollbackOnly = true;
+      }
     }
     return isRollbackOnly;
   }
@@ -100,13 +107,23 @@ final class ManagedTransaction {
     return System.nanoTime() - createdNanos;
   }
 
-  void noteBound(DataSource source) {
-    boundSources.add(source);
+  RouterChoices routers() {
+    return routers;
+  }
+
+  /** Whether its connections are those of a block, a handler or a called service. */
+  boolean isSharedByMethods() {
+    return methods != null || branches.isCalledService();
+  }
+
+  /** Whether it is suspended, or belongs to another thread. */
+  boolean isOffThread() {
+    return thread != Thread.currentThread() || isUnbound;
   }
 
   /** Whether a library's private transaction manager has suspended it for this DataSource. */
   boolean isSuspendedFor(DataSource source) {
-    return boundSources.contains(source) && !TransactionSynchronizationManager.hasResource(source);
+    return resources.stream().anyMatch(resource -> resource.isSuspendedFor(source));
   }
 
   void setRollbackOnly() {
@@ -134,10 +151,12 @@ final class ManagedTransaction {
   }
 
   void bindResources() {
+    isUnbound = false;
     resources.forEach(ThreadResource::bind);
   }
 
   void unbindResources() {
+    isUnbound = true;
     resources.forEach(ThreadResource::unbind);
   }
 
@@ -151,20 +170,30 @@ final class ManagedTransaction {
   }
 
   Connection connection(ManagedDataSource source) throws SQLException {
-    connectionRequests++;
-    if (outcome != null) {
+    connecting.lock();
+    if (isEnding) {
+      connecting.unlock();
       throw new SQLException("The transaction has ended");
     }
     try {
+      connectionRequests++;
       checkTimeout();
-      Connection connection = branches.connection(source, this::timeLeft);
+      Connection connection = routers.connection(source, this::timeLeft);
       // The time may have run out at the pool, which Spring's own check would not say.
       checkTimeout();
       return connection;
     } catch (SQLException | RuntimeException e) {
       fail(e);
       throw e;
+    } finally {
+      connecting.unlock();
     }
+  }
+
+  private void stopConnecting() {
+    connecting.lock();
+    isEnding = true;
+    connecting.unlock();
   }
 
   Transaction global() {
@@ -263,11 +292,13 @@ final class ManagedTransaction {
   void commit() {
     boolean hasAsked = false;
     try {
+      routers.beginCommit();
       finishWork();
       if (!branches.isGlobal() && branches.connections().isEmpty()) {
         // Nothing else commits, so its failure is that of the whole transaction.
         resources.forEach(ThreadResource::commitAlone);
       }
+      stopConnecting();
       hasAsked = true;
       branches.commit();
     } catch (RuntimeException | Error e) {
@@ -365,6 +396,7 @@ final class ManagedTransaction {
     Outcome known = Outcome.UNKNOWN;
     try {
       resources.forEach(ManagedTransaction::releaseBeforeRollback);
+      stopConnecting();
       aborted = branches.rollBack(failure == null ? branches.cutOff() : failure);
       known = Outcome.ROLLED_BACK;
       // A block throws this very exception, whose message is fixed.

@@ -23,8 +23,12 @@ final class OutermostMethods {
     this.resources = transaction.resources();
   }
 
+  boolean isRunning() {
+    return running != null;
+  }
+
   /** Returns whether the method is an outermost one, which must then commit or roll back here. */
-  boolean begin(TransactionDefinition method, int timeoutSeconds) {
+  boolean begin(TransactionDefinition method, int timeoutSeconds, List<ManagedDataSource> sources) {
     boolean needsNoTransaction =
         method.getPropagationBehavior() == TransactionDefinition.PROPAGATION_SUPPORTS
             && !method.isReadOnly();
@@ -37,9 +41,11 @@ final class OutermostMethods {
     }
     running = method;
     try {
+      transaction.routers().beginMethod(sources);
       if (method.isReadOnly()) {
         beginReading();
       }
+      resources.forEach(resource -> resource.noteMethod(true));
     } catch (RuntimeException | Error e) {
       transaction.fail(e);
       rollBack();
@@ -86,6 +92,8 @@ final class OutermostMethods {
 
   private void leave() {
     running = null;
+    transaction.routers().endMethod();
+    resources.forEach(resource -> resource.noteMethod(false));
     transaction.limit(TransactionDefinition.TIMEOUT_DEFAULT);
     transaction.branches().refuseWrites(null);
     TransactionSynchronizationManager.setCurrentTransactionReadOnly(false);

@@ -24,6 +24,7 @@ final class SessionConnection implements ThreadResource, SessionEventListener {
   private boolean isAcquiring;
   private boolean isChecked;
   private boolean isHeld;
+  private boolean isReleasing;
 
   SessionConnection(
       SharedSessionContractImplementor session,
@@ -32,6 +33,14 @@ final class SessionConnection implements ThreadResource, SessionEventListener {
     this.connection = session.getJdbcCoordinator().getLogicalConnection();
     this.transaction = transaction;
     this.source = source;
+  }
+
+  /** Tenants that differ only by a column share the DataSource's connections as they are. */
+  static boolean isChosenByTenant(SharedSessionContractImplementor session) {
+    var unit = session.getFactory();
+    return session.getTenantIdentifierValue() != null
+        && (unit.getSessionFactoryOptions().isMultiTenancyEnabled()
+            || unit.getProperties().containsKey("hibernate.multi_tenant.schema_mapper"));
   }
 
   /** Takes the connection of the thread's transaction, and keeps it until that ends. */
@@ -67,7 +76,7 @@ final class SessionConnection implements ThreadResource, SessionEventListener {
   /** Under JpaTransactionManager, JdbcTemplate gets the connection with the tenant's schema. */
   @Override
   public void beforeJdbc(DataSource used) {
-    if (used == source && !isHeld && !isAcquiring) {
+    if (used == source && !isHeld && !isAcquiring && !isReleasing) {
       hold();
     }
   }
@@ -96,7 +105,20 @@ final class SessionConnection implements ThreadResource, SessionEventListener {
   }
 
   @Override
+  public void jdbcConnectionReleaseStart() {
+    isReleasing = true;
+  }
+
+  @Override
+  public void jdbcConnectionReleaseEnd() {
+    isReleasing = false;
+  }
+
+  @Override
   public void jdbcPrepareStatementEnd() {
-    check();
+    // The statements for a table of ids run on another connection.
+    if (connection.isPhysicallyConnected()) {
+      check();
+    }
   }
 }

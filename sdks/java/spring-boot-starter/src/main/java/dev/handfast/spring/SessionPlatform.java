@@ -10,8 +10,10 @@ import jakarta.transaction.TransactionManager;
 import jakarta.transaction.UserTransaction;
 import org.hibernate.SessionEventListener;
 import org.hibernate.boot.registry.StandardServiceRegistryBuilder;
+import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.SharedSessionContractImplementor;
 import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
+import org.hibernate.resource.jdbc.internal.LogicalConnectionProvidedImpl;
 import org.hibernate.resource.jdbc.spi.PhysicalConnectionHandlingMode;
 import org.hibernate.resource.transaction.backend.jta.internal.JtaTransactionCoordinatorImpl;
 import org.hibernate.resource.transaction.spi.TransactionCoordinator;
@@ -23,7 +25,8 @@ import org.springframework.transaction.TransactionDefinition;
 /**
  * JTA as one session sees it. A transaction that the application begins on the session belongs to
  * the session, as without the starter. On the thread, it would take in the work of other code, and
- * would stay there for ever if nobody ended it.
+ * would stay there for ever if nobody ended it. Likewise, a session takes part in a method's
+ * transaction only if it asks to.
  */
 @SuppressWarnings("serial") // Hibernate's services are Serializable, but are never serialized.
 final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEventListener {
@@ -33,6 +36,10 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
   /** The last transaction that the application has begun on the session, or null. */
   private JtaTransaction own;
 
+  /** The last transaction of a thread that the session has joined, or null. */
+  private JtaTransaction joined;
+
+  private boolean isAskingToJoin;
   private int timeoutSeconds;
 
   private SessionPlatform(HibernatePlatform unit, SharedSessionContractImplementor session) {
@@ -40,8 +47,74 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
     this.session = session;
   }
 
+  private static boolean isRunning(JtaTransaction transaction) {
+    return transaction != null && transaction.scope().transaction().outcome() == null;
+  }
+
   private boolean hasOwn() {
-    return own != null && own.scope().transaction().outcome() == null;
+    return isRunning(own);
+  }
+
+  /** Returns the transaction that the session is in, or is about to join; or null. */
+  private JtaTransaction transaction() {
+    if (hasOwn()) {
+      return own;
+    } else if (isRunning(joined)) {
+      return joined;
+    }
+    JtaTransaction ofThread = unit.getTransaction();
+    return ofThread != null && (isAskingToJoin || joinsUnasked(ofThread.scope())) ? ofThread : null;
+  }
+
+  /** A block or a handler takes all work outside of its methods. */
+  private boolean joinsUnasked(Scope scope) {
+    OutermostMethods methods = scope.transaction().methods();
+    return methods != null && !methods.isRunning()
+        || unit.isTransactionAware()
+        || hasGivenConnection(session)
+        // That of `getCurrentSession`, which nobody else would flush or close.
+        || session instanceof SessionImplementor stateful && stateful.isAutoCloseSessionEnabled();
+  }
+
+  private static boolean hasGivenConnection(SharedSessionContractImplementor session) {
+    return session.getJdbcCoordinator().getLogicalConnection()
+        instanceof LogicalConnectionProvidedImpl;
+  }
+
+  private Scope scopeForConnection(Scope ofThread) {
+    if (unit.manager().isChosenByHibernate()) {
+      return ofThread;
+    } else if (isRunning(joined)) {
+      ManagedTransaction transaction = joined.scope().transaction();
+      return transaction.isOffThread() || transaction.isSuspendedFor(unit.source())
+          ? new Scope(transaction, Origin.HIBERNATE, null, null)
+          : ofThread;
+    } else if (ofThread == null || ofThread.origin() == Origin.CALLER || joinsUnasked(ofThread)) {
+      return ofThread;
+    }
+    // Only the shared connection shows what earlier methods have written. But a tenant's provider
+    // would change its schema under the running method.
+    return ofThread.transaction().isSharedByMethods()
+            && !SessionConnection.isChosenByTenant(session)
+        ? ofThread
+        : null;
+  }
+
+  private void join(Runnable joining) {
+    boolean hadJoined = isRunning(joined);
+    isAskingToJoin = true;
+    try {
+      joining.run();
+    } finally {
+      isAskingToJoin = false;
+    }
+    if (!hadJoined && isRunning(joined) && !hasGivenConnection(session)) {
+      Branches branches = joined.scope().transaction().branches();
+      if (!branches.isReadOnly() && !branches.isCalledMethod()) {
+        // A result that is still open has kept a connection that commits each statement.
+        session.getJdbcCoordinator().getLogicalConnection().afterTransaction();
+      }
+    }
   }
 
   @Override
@@ -87,16 +160,16 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
 
   @Override
   public void setRollbackOnly() {
-    if (hasOwn()) {
-      own.setRollbackOnly();
-    } else {
-      unit.setRollbackOnly();
+    JtaTransaction transaction = transaction();
+    if (transaction != null) {
+      transaction.setRollbackOnly();
     }
   }
 
   @Override
   public int getStatus() {
-    return hasOwn() ? own.getStatus() : unit.getStatus();
+    JtaTransaction transaction = transaction();
+    return transaction == null ? Status.STATUS_NO_TRANSACTION : transaction.getStatus();
   }
 
   @Override
@@ -109,7 +182,10 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
 
   @Override
   public void registerSynchronization(Synchronization synchronization) {
-    (hasOwn() ? own : unit.getTransaction()).registerSynchronization(synchronization);
+    if (!hasOwn()) {
+      joined = unit.getTransaction();
+    }
+    transaction().registerSynchronization(synchronization);
   }
 
   /**
@@ -165,14 +241,24 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
       if (!(owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session)) {
         // Hibernate reads the database's metadata without a session.
         return new JtaTransactionCoordinatorImpl(this, owner, joins, unit, false, false);
+      } else if (hasGivenConnection(session) && unit.manager().active() == null) {
+        // No DataSource is asked for this connection, so Hibernate itself must commit it.
+        return new org.hibernate.resource.transaction.backend.jdbc.internal
+                .JdbcResourceLocalTransactionCoordinatorBuilderImpl()
+            .buildTransactionCoordinator(owner, options);
       }
+      var platform = new SessionPlatform(unit, session);
+      session
+          .getEventListenerManager()
+          .addListener(new SessionScope(unit.manager(), platform::scopeForConnection));
+      boolean tracksThread = session.getFactory().getSessionFactoryOptions().isJtaTrackByThread();
       return new JtaTransactionCoordinatorImpl(
-          this,
-          owner,
-          joins,
-          new SessionPlatform(unit, session),
-          /* preferUserTransactions= */ true,
-          session.getFactory().getSessionFactoryOptions().isJtaTrackByThread());
+          this, owner, joins, platform, /* preferUserTransactions= */ true, tracksThread) {
+        @Override
+        public void explicitJoin() {
+          platform.join(super::explicitJoin);
+        }
+      };
     }
 
     @Override

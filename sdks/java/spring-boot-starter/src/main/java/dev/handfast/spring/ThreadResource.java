@@ -9,10 +9,18 @@ interface ThreadResource {
 
   default void unbind() {}
 
+  /** Whether a library's private transaction manager has taken it off the thread. */
+  default boolean isSuspendedFor(DataSource source) {
+    return false;
+  }
+
   /** Returns what Spring must suspend with the transaction, or null. */
   default TransactionSynchronization synchronization() {
     return null;
   }
+
+  /** Is called when an outermost method of a block or a handler begins or ends. */
+  default void noteMethod(boolean isRunning) {}
 
   /** Is called before JdbcTemplate or the like gets the transaction's connection. */
   default void beforeJdbc(DataSource source) {}

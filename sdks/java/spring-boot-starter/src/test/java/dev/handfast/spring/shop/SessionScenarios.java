@@ -8,6 +8,8 @@ import dev.handfast.spring.clinic.Pet;
 import dev.handfast.spring.shop.Methods.Work;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import java.util.concurrent.FutureTask;
+import org.hibernate.SessionFactory;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
 /** Scenarios of {@link ComparisonTest} in which a session is not that of the running method. */
@@ -61,6 +63,91 @@ final class SessionScenarios {
           trial.attempt(
               () -> with(PROPAGATION_REQUIRES_NEW, ShopTestBase.thenFail(query::getResultList)));
         });
+  }
+
+  public void anotherThreadLoadsWhatTheMethodHasWritten() throws Exception {
+    trial.register();
+    write(
+        () -> {
+          trial.owner().pets.add(new Pet("Rex"));
+          entities.flush();
+          entities.clear();
+          var size = new FutureTask<>(trial.owner().pets::size);
+          new Thread(size).start();
+          trial.visit(size.get());
+        });
+  }
+
+  private void visitIn(EntityManager own, int number) {
+    own.createNativeQuery("INSERT INTO visit VALUES ('%s', %d)".formatted(trial.id, number))
+        .executeUpdate();
+  }
+
+  public void aSessionInAMethodCommitsAndRollsBackAlone() throws Exception {
+    Work work =
+        () -> {
+          try (var own = unit.createEntityManager()) {
+            own.getTransaction().begin();
+            visitIn(own, 1);
+            own.getTransaction().rollback();
+            own.getTransaction().begin();
+            visitIn(own, 2);
+            trial.visit(3);
+            own.getTransaction().commit();
+          }
+        };
+    write(ShopTestBase.thenFail(work));
+  }
+
+  public void aSessionInAMethodReadsCommittedRowsAndSavesNothing() throws Exception {
+    trial.register();
+    write(
+        () -> {
+          trial.owner().credit = 5;
+          entities.flush();
+          try (var own = unit.createEntityManager()) {
+            Owner old = own.createQuery(ownerQuery, Owner.class).getSingleResult();
+            trial.seen.add(old.credit);
+            old.credit = 99;
+          }
+        });
+  }
+
+  public void aSessionJoinsIfItAsksTo() throws Exception {
+    Work work =
+        () -> {
+          try (var own = unit.createEntityManager()) {
+            own.joinTransaction();
+            visitIn(own, 1);
+            own.persist(new Owner(trial.id));
+          }
+        };
+    trial.attempt(() -> write(ShopTestBase.thenFail(work)));
+    write(work);
+  }
+
+  public void aSessionInACalledMethodReadsWhatAnEarlierOneHasWritten() throws Exception {
+    Work read =
+        () -> {
+          try (var own = unit.createEntityManager()) {
+            trial.visit(own.createQuery(ownerQuery).getResultList().size());
+          }
+        };
+    trial.clinic.inRequest(
+        () -> {
+          trial.register();
+          write(read);
+        });
+  }
+
+  public void aSessionRollsBackTheConnectionThatItWasGiven() throws Exception {
+    try (var connection = trial.clinic.sql.getDataSource().getConnection();
+        var own =
+            unit.unwrap(SessionFactory.class).withOptions().connection(connection).openSession()) {
+      own.beginTransaction();
+      visitIn(own, 1);
+      own.getTransaction().rollback();
+    }
   }
 
   /** As Spring Batch's JpaCursorItemReader. */

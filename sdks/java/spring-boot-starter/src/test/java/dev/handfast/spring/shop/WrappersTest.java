@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.zaxxer.hikari.HikariDataSource;
+import dev.handfast.Handfast;
+import dev.handfast.Request;
 import dev.handfast.spring.HandfastTransactionManager;
 import dev.handfast.spring.shop.Methods.Work;
 import dev.handfast.spring.stock.Entry;
@@ -12,8 +14,10 @@ import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import javax.sql.DataSource;
 import org.hibernate.context.spi.CurrentTenantIdentifierResolver;
@@ -23,17 +27,20 @@ import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Loggers, routers and tenants' providers, which stand between the application and its pool. */
 class WrappersTest extends ShopTestBase {
   private final String debit = "UPDATE account SET balance = balance - 30 WHERE id = '" + id + "'";
   private final DataSource plain = new DriverManagerDataSource(shop.ledger.jdbcUrl());
+  private String tenant = "tenant";
 
   private AnnotationConfigApplicationContext start(
       Consumer<AnnotationConfigApplicationContext> addBeans) {
@@ -63,17 +70,21 @@ class WrappersTest extends ShopTestBase {
     return type.cast(Proxy.newProxyInstance(loader, new Class<?>[] {type}, handler));
   }
 
-  private static DataSource routed(DataSource target) {
+  private static DataSource router(Supplier<Object> key, Map<Object, Object> targets) {
     var router =
         new AbstractRoutingDataSource() {
           @Override
           protected Object determineCurrentLookupKey() {
-            return "primary";
+            return key.get();
           }
         };
-    router.setTargetDataSources(Map.of("primary", target));
+    router.setTargetDataSources(targets);
     router.afterPropertiesSet();
-    return new LazyConnectionDataSourceProxy(router);
+    return router;
+  }
+
+  private static DataSource routed(DataSource target) {
+    return new LazyConnectionDataSourceProxy(router(() -> "primary", Map.of("primary", target)));
   }
 
   /** One of three debits rolls back, one is local, and one goes through the node. */
@@ -155,7 +166,7 @@ class WrappersTest extends ShopTestBase {
         LocalContainerEntityManagerFactoryBean.class,
         () -> {
           var unit = new LocalContainerEntityManagerFactoryBean();
-          unit.setDataSource(source(beans, "source"));
+          unit.setDataSource(outermost(beans));
           unit.setPackagesToScan(Entry.class.getPackageName());
           unit.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
           unit.setJpaPropertyMap(settings.of(unit.getDataSource()));
@@ -207,9 +218,176 @@ class WrappersTest extends ShopTestBase {
     assertBooks(70, 10);
   }
 
+  private static void addLazyProxy(AnnotationConfigApplicationContext beans) {
+    beans.registerBean(
+        "lazy", DataSource.class, () -> new LazyConnectionDataSourceProxy(source(beans, "source")));
+  }
+
+  private static DataSource outermost(AnnotationConfigApplicationContext context) {
+    return source(context, context.containsBean("lazy") ? "lazy" : "source");
+  }
+
+  private void noteSchema(AnnotationConfigApplicationContext context) {
+    heard.add(
+        new JdbcTemplate(outermost(context)).queryForObject("SHOW search_path", String.class));
+  }
+
+  private static void inBlock(AnnotationConfigApplicationContext context, Work work) {
+    context.getBean(Handfast.class).transaction(Request.create(), tx -> work.run());
+  }
+
+  /** Each key leads to a pool with the schema of that name. */
+  private DataSource schemaRouter(Supplier<Object> key) {
+    String url = shop.ledger.jdbcUrl() + "&currentSchema=";
+    return router(
+        key,
+        Map.of(
+            "tenant",
+            new DriverManagerDataSource(url + "tenant,public"),
+            "other",
+            new DriverManagerDataSource(url + "other,public")));
+  }
+
+  private AnnotationConfigApplicationContext startWith(DataSource source, boolean isLazy) {
+    return start(
+        beans -> {
+          beans.registerBean("source", DataSource.class, () -> source);
+          if (isLazy) {
+            addLazyProxy(beans);
+          }
+        });
+  }
+
+  private void changeKeyInAMethod(DataSource source, boolean isLazy) throws Exception {
+    tenant = "tenant";
+    try (var context = startWith(source, isLazy)) {
+      write(
+          context,
+          () -> {
+            tenant = "other";
+            noteSchema(context);
+          });
+    }
+  }
+
+  @Test
+  void aRouterChoosesAtTheBeginUnlessItIsBehindALazyProxy() throws Exception {
+    DataSource router = schemaRouter(() -> tenant);
+    changeKeyInAMethod(router, false);
+    changeKeyInAMethod(router, true);
+    changeKeyInAMethod(new LazyConnectionDataSourceProxy(router), false);
+    assertEquals(List.of("tenant,public", "other,public", "other,public"), heard);
+    DataSource wrapped = logged(DataSource.class, router);
+    assertSays(
+        "set it before the method",
+        assertThrows(RuntimeException.class, () -> changeKeyInAMethod(wrapped, false)));
+  }
+
+  private void assertRefusesASecondTenant(AnnotationConfigApplicationContext context, String cure) {
+    Work work =
+        () -> {
+          write(context, () -> debitByJdbc(context));
+          tenant = "other";
+          write(context, () -> debitByJdbc(context));
+        };
+    assertSays(cure, assertThrows(RuntimeException.class, () -> inBlock(context, work)));
+    assertBooks(100, 10);
+  }
+
+  private void debitByJdbc(AnnotationConfigApplicationContext context) {
+    new JdbcTemplate(outermost(context)).update(debit.replace("account", "public.account"));
+  }
+
+  @Test
+  void aBlockRefusesASecondTargetOfARouter() {
+    try (var context = startWith(schemaRouter(() -> tenant), false)) {
+      assertRefusesASecondTenant(context, "keep one key");
+    }
+  }
+
+  @Test
+  void aReaderInABlockStaysOnThePrimary() {
+    Supplier<Object> key =
+        () -> TransactionSynchronizationManager.isCurrentTransactionReadOnly() ? "other" : "tenant";
+    try (var context = startWith(schemaRouter(key), true)) {
+      var manager = context.getBean(HandfastTransactionManager.class);
+      inBlock(
+          context,
+          () -> {
+            debitByJdbc(context);
+            Trial.run(manager, options -> options.setReadOnly(true), () -> noteSchema(context));
+          });
+    }
+    assertEquals(List.of("tenant,public"), heard);
+  }
+
+  @Test
+  void aRouterMayLookItsKeyUpInADatabase() throws Exception {
+    try (var pool = new HikariDataSource()) {
+      pool.setJdbcUrl(shop.ledger.jdbcUrl());
+      pool.setMaximumPoolSize(1);
+      Consumer<AnnotationConfigApplicationContext> addBeans =
+          beans -> {
+            Supplier<Object> key =
+                () ->
+                    new JdbcTemplate(source(beans, "keys"))
+                        .queryForObject("SELECT 'other'", String.class);
+            beans.registerBean("keys", DataSource.class, () -> pool);
+            beans.registerBean("source", DataSource.class, () -> schemaRouter(key));
+          };
+      try (var context = start(addBeans)) {
+        inBlock(context, () -> debitByJdbc(context));
+        assertEquals(0, pool.getHikariPoolMXBean().getActiveConnections());
+      }
+    }
+  }
+
+  @Test
+  void aLazyProxyShowsTheTransactionToLibraries() throws Exception {
+    try (var context = startWith(plain, true)) {
+      var library = new DataSourceTransactionManager(outermost(context));
+      Work debiting = () -> debitByJdbc(context);
+      Work work =
+          () -> {
+            Trial.run(
+                library,
+                options -> options.setPropagationBehaviorName("PROPAGATION_REQUIRES_NEW"),
+                debiting);
+            Trial.run(library, options -> {}, debiting);
+          };
+      assertThrows(Failure.class, () -> write(context, thenFail(work)));
+      assertThrows(Failure.class, () -> Trial.run(library, options -> {}, thenFail(debiting)));
+    }
+    assertBooks(70, 10);
+  }
+
+  private AnnotationConfigApplicationContext startTenantsBehindALazyProxy() {
+    return start(
+        beans -> {
+          beans.registerBean("source", DataSource.class, () -> plain);
+          addLazyProxy(beans);
+          addUnit(beans, source -> new Tenants(source).settings());
+        });
+  }
+
+  @Test
+  void aTenantsSchemaHoldsForJdbcBehindALazyProxy() throws Exception {
+    try (var context = startTenantsBehindALazyProxy()) {
+      write(context, () -> noteSchema(context));
+    }
+    assertEquals(List.of("tenant"), heard);
+  }
+
+  @Test
+  void aBlockRefusesASecondTenantOfHibernate() {
+    try (var context = startTenantsBehindALazyProxy()) {
+      assertRefusesASecondTenant(context, "set the tenant before");
+    }
+  }
+
   /** A schema for each tenant, as tutorials show it. */
   @SuppressWarnings("serial")
-  private static final class Tenants
+  private final class Tenants
       implements MultiTenantConnectionProvider<String>, CurrentTenantIdentifierResolver<String> {
     private final DataSource source;
 
@@ -263,7 +441,7 @@ class WrappersTest extends ShopTestBase {
 
     @Override
     public String resolveCurrentTenantIdentifier() {
-      return "tenant";
+      return tenant;
     }
 
     @Override
