@@ -41,6 +41,7 @@ final class OutermostMethods {
     }
     running = method;
     try {
+      MyBatisSessions.flushAndClear();
       transaction.routers().beginMethod(sources);
       if (method.isReadOnly()) {
         beginReading();
@@ -66,6 +67,7 @@ final class OutermostMethods {
   void commit() {
     try {
       transaction.checkTimeout();
+      MyBatisSessions.flushAndClear();
       if (!running.isReadOnly()) {
         flush();
         transaction.checkTimeout();
