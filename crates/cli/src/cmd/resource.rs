@@ -126,7 +126,11 @@ fn differing(name: &str, all: &Reconciled) -> String {
     let Reconciled { dry_run, asked, untold, found, .. } = all;
     let mut text = format!("{name}: {asked} branches compared, {} differ", found.len());
     if *untold > 0 {
-        let _ = write!(text, "; {untold} branches have no mark, so they cannot be checked");
+        let _ = write!(
+            text,
+            "; {untold} branches have no mark, so they cannot be checked. Those that committed a \
+             write may be lost: marks prove nothing after 22 hours, or in a new marker table"
+        );
     }
     text.push('\n');
     if found.is_empty() {

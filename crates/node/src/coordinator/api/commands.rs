@@ -232,7 +232,9 @@ impl Api {
         let here = lost.filter(|branch| at.is_none_or(|at| branch.resource == at));
         let lost: Vec<_> = here.map(|branch| branch.name).collect();
         match lost.is_empty() {
-            true => Err(Rejected::WrongState("no branch of it is lost there".into())),
+            true => Err(Rejected::WrongState(
+                "no branch of it can run again there; correct a lost session by hand".into(),
+            )),
             false => Ok(lost),
         }
     }

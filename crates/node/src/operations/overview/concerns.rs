@@ -15,6 +15,8 @@ pub const FAILURES_MIN: u64 = 3;
 /// Runs count as failing for this long after the last one, unless they work again.
 const FAILING_FOR_MS: u64 = 15 * 60_000;
 const IN_DOUBT_MAX_MS: u64 = 10_000;
+const IN_DOUBT: &str = "a branch is not finished, and may lock rows; if no open transaction has \
+                        it, run `handfast resource check`";
 /// How long a projection may be silent or behind.
 const STALE_AFTER_MS: u64 = 60_000;
 
@@ -39,7 +41,7 @@ pub(super) fn of_resources(resources: &[wire::Resource], now_ms: u64) -> Vec<Con
         let may_lock = resource.prepared > Some(0) || resource.health == wire::Health::Down;
         let in_doubt = age_ms.filter(|_| may_lock).map(|age_ms| Concern {
             oldest_at_ms: Some(now_ms.saturating_sub(age_ms)),
-            ..Concern::new(ConcernKind::InDoubt, "a branch is not finished, and may lock rows", 1)
+            ..Concern::new(ConcernKind::InDoubt, IN_DOUBT, 1)
         });
         let named = |concern| Concern { resource: Some(resource.name.clone()), ..concern };
         all.extend(fault.into_iter().chain(in_doubt).map(named));
