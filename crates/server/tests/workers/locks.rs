@@ -76,6 +76,22 @@ async fn a_restart_keeps_the_locks_and_the_lease() {
     assert_eq!(poll(&world, json!({ "running": [call["lease"]] })).await["stop"], json!([]));
 }
 
+/// An overtaken attempt of its step may still run, and the new node has not heard of it yet.
+#[tokio::test]
+async fn a_run_that_ends_just_after_a_restart_keeps_its_locks() {
+    let service = Service::start(|_| (0, Json::Null)).await;
+    let world = world(&service, LONG_MS);
+    let step =
+        json!({ "name": "a", "resource": "workers", "kind": "step", "do": "RUN /order/1/a" });
+    let begin = json!({ "gid": "g", "locks": ["g"], "wait": "none", "branches": [step] });
+    assert_eq!(world.post("/v1/transactions", begin).await.status, 202);
+    let call = take(&world, "do a").await;
+    let world = world.restart().await;
+    done(&world, &call, Json::Null).await;
+    ended(&world, "g", "committed").await;
+    assert_held(&world, "g").await;
+}
+
 #[tokio::test]
 async fn after_a_restart_the_locks_end_with_the_lease_and_the_time_limit() {
     let service = Service::start(|_| (0, Json::Null)).await;

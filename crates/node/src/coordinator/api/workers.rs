@@ -135,7 +135,7 @@ impl Api {
         let reported = Vec::from_iter(results.iter().map(|it| it.lease.clone()));
         let (table, (receipt, mut receipts)) = (self.runs.table(), mpsc::channel(1));
         let is_taken_over = |gid: &str, run| match table.gid(run) {
-            Some(own) => *own == *gid && table.is_taken_over(run),
+            Some(own) => *own == *gid && table.has_begun_elsewhere(run),
             None => self.isolation.may_keep_locks(gid),
         };
         let context = PollContext {

@@ -143,7 +143,7 @@ impl Isolation {
                 return true;
             }
             let known = partition.look(gid).ok().flatten().and_then(|(saved, _)| saved.known);
-            known.is_some_and(|known| self.keeps_locks(gid, &known, Origin::EndedElsewhere))
+            known.is_some_and(|known| self.keeps_locks(gid, &known, Origin::Elsewhere))
         });
     }
 
@@ -170,7 +170,7 @@ impl Isolation {
             NamedLocks::Here(_) => known.run.epoch == self.runs.table().epoch,
             NamedLocks::AtOwner(locks) => locks.table.were_taken_here(gid),
         };
-        if has_begun_here { Origin::Here } else { Origin::BegunElsewhere }
+        if has_begun_here { Origin::Here } else { Origin::Elsewhere }
     }
 
     /// Whether a step of an ended transaction may still run. If so, its locks are released later.

@@ -47,9 +47,10 @@ pub(crate) struct StepCall<'a> {
 pub(super) enum Origin {
     /// Only in this process, which so knows all of its calls.
     Here,
-    BegunElsewhere,
-    /// An earlier node or share has ended it, and has not released its locks.
-    EndedElsewhere,
+    /// Also at an earlier node or share, whether it has ended there or here.
+    Elsewhere,
+    /// No longer known. Its end or an earlier sweep has begun any wait for its functions.
+    Forgotten,
 }
 
 /// A step that an earlier node or share may have called.
@@ -112,8 +113,8 @@ impl RunningSteps {
     fn inherited(&self, known: &Known, origin: Origin) -> Vec<InheritedStep> {
         match origin {
             Origin::Here => Vec::new(),
-            Origin::BegunElsewhere => self.in_doubt(known),
-            Origin::EndedElsewhere => {
+            Origin::Forgotten => self.in_doubt(known),
+            Origin::Elsewhere => {
                 // The log does not show a function that has outrun its timeout, if a later attempt
                 // has ended its step.
                 let resources =

@@ -108,10 +108,9 @@ impl LocksAtOwner {
         if self.table.were_taken_here(gid) {
             return Origin::Here;
         }
-        // Later sweeps find its steps awaited already.
         let table = self.table.lock();
-        let has_come_ended = !table.known.holds(gid) && !table.unswept.contains(gid);
-        if has_come_ended { Origin::EndedElsewhere } else { Origin::BegunElsewhere }
+        let is_first_sweep = !table.known.holds(gid) || table.unswept.contains(gid);
+        if is_first_sweep { Origin::Elsewhere } else { Origin::Forgotten }
     }
 
     /// The locks of those transactions that are not open. On the partition's thread, so that no run

@@ -42,6 +42,13 @@ impl RunTable {
         self.lock().awake.len()
     }
 
+    /// As [`Self::is_taken_over`], but also for a run that sleeps.
+    pub(crate) fn has_begun_elsewhere(&self, run: RunId) -> bool {
+        let table = self.lock();
+        table.awake.get(&run).is_some_and(|open| !open.is_ours)
+            || table.asleep.get(&run).is_some_and(|sleeper| !sleeper.is_measured)
+    }
+
     /// Notes that a run does nothing but wait. It leaves `open_max` for good, so that timers which
     /// fire together cannot keep new transactions out.
     pub(crate) fn rests(&self, run: RunId) {
