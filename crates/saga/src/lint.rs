@@ -24,7 +24,7 @@ use crate::{
 
 /// The errors of [`validate`], or, if there are none, the warnings.
 pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
-    let errors = validate(definition);
+    let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
     let Ok(definition) = &crate::expanded(definition) else { return errors };
     let Ok(order) = Order::of(&definition.branches) else { return errors };
     if !errors.is_empty() {
@@ -34,6 +34,8 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(risks(&definition.branches, &order));
     warnings.extend(definition.branches.iter().filter_map(needs_output));
     warnings.extend(definition.branches.iter().filter_map(services::unknown_results));
+    let unapplied_rule = |branch| services::unapplied_rule(branch, defaults);
+    warnings.extend(definition.branches.iter().filter_map(unapplied_rule));
     warnings.extend(definition.branches.iter().filter_map(items_without_undo));
     warnings.extend(unhandled_refusals(&definition.branches));
     warnings.extend(held(&definition.branches, &order));

@@ -29,6 +29,21 @@ fn lint_warns_of_rules_that_hide_an_unknown_result() {
 }
 
 #[test]
+fn lint_warns_of_a_default_rule_that_does_not_apply_to_a_reply() {
+    let command = "{message: {type: Charge, to: payments}}";
+    for (call, rule, expected) in [
+        (command, "body.status == 'declined'", &[("rule_not_applied", "a")][..]),
+        (command, "402", &[]),
+        ("POST /", "body.status == 'declined'", &[]),
+    ] {
+        let mut definition = saga(&[&format!("{{name: a, resource: r, kind: step, do: {call}}}")]);
+        let defaults = json!({ "responses": { "refused": [rule] } });
+        definition.defaults = serde_json::from_value(defaults).unwrap();
+        assert_eq!(codes(&lint(&definition), FindingLevel::Warning), expected, "{call}: {rule}");
+    }
+}
+
+#[test]
 fn lint_proposes_to_continue_without_an_output() {
     let ship = "{name: a, resource: r, kind: step, do: POST /, undo: 'DELETE /{{a.id}}'}";
     assert!(lint(&saga(&[ship]))[0].better.contains("`without_output: continue`"));

@@ -1,10 +1,10 @@
 //! Warnings about the rules and time limits of calls to services.
 
-use handfast_wire::{Branch, SagaDefinition, SagaFinding};
+use handfast_wire::{Branch, Defaults, SagaDefinition, SagaFinding};
 
 use super::warning;
 use crate::{
-    responses::{all_of, hidden_unknown, rules_of},
+    responses::{Meaning, Rule, all_of, hidden_unknown, rules_of},
     span,
 };
 
@@ -16,6 +16,21 @@ pub(super) fn unknown_results(branch: &Branch) -> Option<SagaFinding> {
                       such as `status == 500 && body.code == 'no_stock'`";
         Some(warning("rule_hides_unknown", Some(branch), message, better))
     })
+}
+
+/// Warns of a step at a broker that is done by a reply which a default rule seems to reject.
+pub(super) fn unapplied_rule(branch: &Branch, defaults: Option<&Defaults>) -> Option<SagaFinding> {
+    branch.act.as_ref()?.message.as_ref()?;
+    let reads_content =
+        |rule: &Rule<'_>| Rule { meaning: Meaning::Done, ..*rule }.defines_success();
+    let rule = rules_of(defaults?.responses.as_ref()?).into_iter().find(reads_content)?;
+    let message = format!(
+        "`{rule}` of `defaults` does not apply to a reply through a broker, so the step is done \
+         whatever the body says"
+    );
+    let better = "move the rule to the HTTP calls; let this service reply with `Handfast-Answer: \
+                  refused`, or check its output with `require`";
+    Some(warning("rule_not_applied", Some(branch), message, better))
 }
 
 /// Warns of calls that their resources cut off earlier than the definition says. `limit_ms` gives
