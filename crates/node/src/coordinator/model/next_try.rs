@@ -97,7 +97,8 @@ pub(crate) fn has_taken_signal(run: &wire::Transaction) -> bool {
 pub(crate) fn has_step_without_undo(run: &wire::Transaction) -> bool {
     let never = [BranchState::Skipped, BranchState::NotDone, BranchState::Refused];
     run.branches.iter().any(|branch| {
-        let is_called = branch.kind == BranchKind::Step && !branch.wait;
+        let has_empty_list = branch.items.as_ref().is_some_and(|items| items.count == 0);
+        let is_called = branch.kind == BranchKind::Step && !branch.wait && !has_empty_list;
         let has_undo = branch.calls.iter().any(|call| call.verb == "undo");
         is_called && !has_undo && !never.contains(&branch.state)
     })
