@@ -80,6 +80,22 @@ impl<'a> RetriedRuns<'a> {
         }
     }
 
+    /// The last try that is known.
+    pub async fn find_last(&mut self) -> Result<Option<wire::Transaction>, Problem> {
+        self.go_to_known((1..=TRIES_MAX).rev().collect()).await?;
+        self.find().await
+    }
+
+    /// As [`Self::find_last`], once that try is no longer [`Fate::Open`].
+    pub async fn wait_for_last(&mut self) -> Result<Option<wire::Transaction>, Problem> {
+        let mut last = self.find_last().await?;
+        while last.as_ref().is_some_and(|run| matches!(fate(run), Fate::Open)) {
+            self.backoff.wait().await;
+            last = self.find().await?;
+        }
+        Ok(last)
+    }
+
     /// Waits until there is something to do. `check` gets each view of a run, and whether this walk
     /// has begun one.
     pub async fn next<E: From<Problem>>(
@@ -146,4 +162,10 @@ pub(crate) fn fate(run: &wire::Transaction) -> Fate {
         State::Aborting if !run.stuck => Fate::Open,
         _ => Fate::Blocked(format!("{gid} aborted, and is not undone: {why}")),
     }
+}
+
+/// Why a run has failed, if another would do and undo the same steps until the cause is corrected.
+pub(crate) fn permanent_failure(run: &wire::Transaction) -> Option<String> {
+    let (Fate::Again(why) | Fate::Blocked(why)) = fate(run) else { return None };
+    run.reason.as_ref().is_some_and(|reason| !reason.retryable).then_some(why)
 }

@@ -78,6 +78,17 @@ async fn a_slow_run_is_held_and_nats_goes_on() {
 
 #[cfg(feature = "nats")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_of_nats_is_parked_at_once_after_a_permanent_failure() {
+    let Some(bus) = Bus::new("HANDFAST_TEST_NATS") else { return };
+    let world = bus.world("gid = 'o-{{data.o}}', attempts = 3").await;
+    world.apply_with_missing_output().await;
+    bus.send(&bus.name, &[], r#"{"o": 1, "n": "one"}"#).await;
+    world.assert_one_run_for_each_retry("run").await;
+    world.node.close(std::time::Duration::ZERO).await;
+}
+
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_number_of_parked_messages_of_nats_blocks_no_other() {
     let Some(bus) = Bus::new("HANDFAST_TEST_NATS") else { return };
     let world = bus.world("attempts = 1").await;

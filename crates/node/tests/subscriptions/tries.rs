@@ -37,6 +37,25 @@ impl World {
         self.node.sagas().run("order", run, &Trace::default(), &Unlimited).await.unwrap();
     }
 
+    /// Stores a saga that lacks an output after its first step.
+    pub(super) async fn apply_with_missing_output(&self) {
+        let ship = json!({ "name": "ship", "resource": "desk", "kind": "step",
+            "do": "POST /ship/{{book.id}}", "undo": "POST /undo" });
+        self.apply(1, &[ship]).await;
+    }
+
+    /// A message for that saga has one run, and one more for each retry of an operator.
+    pub(super) async fn assert_one_run_for_each_retry(&self, name: &str) {
+        assert_each(&self.settled(name, 1).await, &["o-1 aborted: missing_output"]);
+        assert_eq!(self.done(), ["one"]);
+        self.retry(name).await;
+        assert_each(&self.settled(name, 1).await, &["o-1:try2 aborted: missing_output"]);
+        self.apply(2, &[]).await;
+        self.retry(name).await;
+        assert_eq!(self.outcome("o-1:try3").await, Outcome::Committed);
+        assert_eq!(self.done(), ["one"; 3]);
+    }
+
     /// How many keys are parked, once the subscription has nothing to do.
     async fn parked(&self) -> u64 {
         self.group("orders", |it| it.lag + it.resuming == 0 && it.leases.is_empty()).await.parked
@@ -81,6 +100,27 @@ async fn a_message_is_parked_if_its_run_lacks_a_value() {
         let reasons = world.settled("orders", version.into()).await;
         assert!(reasons.iter().any(|it| it.contains(code)), "{code}: {reasons:#?}");
     }
+}
+
+#[tokio::test]
+async fn an_event_is_parked_at_once_after_a_permanent_failure() {
+    let world = World::new(&ORDERS.replace("attempts = 1", "attempts = 3")).await;
+    world.apply_with_missing_output().await;
+    world.append("a", "Placed", json!({ "o": 1, "n": "one" })).await;
+    world.assert_one_run_for_each_retry("orders").await;
+}
+
+#[tokio::test]
+async fn a_step_without_undo_prevents_no_try_if_its_list_is_empty() {
+    let world = World::new(&ORDERS.replace("attempts = 1", "attempts = 2")).await;
+    let gifts = json!({ "name": "gifts", "resource": "desk", "kind": "step",
+        "for_each": "input.gifts", "do": "POST /gift" });
+    let book = json!({ "name": "book", "resource": "desk", "kind": "step", "do": "POST /book",
+        "undo": "POST /undo", "retry": { "attempts": 1, "within_ms": 600_000 } });
+    world.apply_only(&[gifts, book]).await;
+    world.desk.is_down.store(true, SeqCst);
+    world.append("a", "Placed", json!({ "o": 1, "gifts": [] })).await;
+    assert_each(&world.settled("orders", 1).await, &["o-1:try2 aborted"]);
 }
 
 #[tokio::test]

@@ -58,6 +58,12 @@ impl Subscriber {
         }
     }
 
+    /// The gid of a message's first run, if the subscription runs a saga and the template fits.
+    pub(super) fn first_gid(&self, message: &Message) -> Option<String> {
+        let Action::Run { gid, .. } = &self.settings.action else { return None };
+        gid.as_ref().map_or_else(|| Some(self.own_id(message)), |gid| message.fill(gid).ok())
+    }
+
     /// Messages with the same order key are acted on one after the other. `key` is the broker's.
     pub(super) fn order_key(&self, message: &Message, key: Option<&String>) -> String {
         let target = match &self.settings.action {

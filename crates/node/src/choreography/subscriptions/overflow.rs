@@ -26,35 +26,39 @@ impl Subscriber {
     pub(super) fn why_parked(&self, event: &StoredEvent) -> Option<String> {
         self.settings.broker.as_ref()?;
         let why = field(&event.metadata, held::PARKED)?;
-        let retried = self.groups.retried(self.name(), &event.stream);
-        retried.is_none_or(|retried| retried.last < event.position).then_some(why)
+        (!self.is_retried_by_operator(event)).then_some(why)
     }
 
-    /// Parks a held message, after its last attempt or without one. Returns whether the lease still
+    pub(super) fn is_retried_by_operator(&self, event: &StoredEvent) -> bool {
+        let retried = self.groups.retried(self.name(), &event.stream);
+        retried.is_some_and(|retried| retried.last >= event.position)
+    }
+
+    /// Parks a held message, after its last attempt or before that. Returns whether the lease still
     /// has the later events of its stream.
     pub(super) async fn park_held(
         &self,
         lease: &str,
         event: StoredEvent,
         why: String,
-        was_tried: bool,
+        was_last_attempt: bool,
     ) -> Result<bool, Problem> {
         let (name, position) = (self.name(), event.position);
         // Two that count at the same time would both take the last key.
         let turn = self.parking.lock().await;
         let has_key = match self.is_overflow(&event) {
-            true => !was_tried,
+            true => !was_last_attempt,
             false => self.groups.parked_beside(name, self.overflow()).await? < OWN_KEYS_MAX,
         };
         if has_key {
-            match was_tried {
+            match was_last_attempt {
                 true => self.failed(lease, position, why).await?,
                 false => self.groups.park(name, lease, position, why).await?,
             }
             return Ok(false);
         }
         drop(turn);
-        self.count("failed", was_tried.into());
+        self.count("failed", was_last_attempt.into());
         let id = format!("{}:{position}", self.overflow());
         let mut copy = held::event(&self.overflow(), held::HELD, id, event.data);
         copy.metadata = held::parked(&why);

@@ -11,6 +11,7 @@ use super::{
     subscriber::{Handled, NotHandled, Subscriber},
 };
 use crate::{
+    choreography::retried_runs::{RetriedRuns, permanent_failure},
     config::{Action, subscription_store::SubscriptionStore},
     events::groups::Side,
     platform::backoff::Backoff,
@@ -79,43 +80,81 @@ async fn handle_key(
         let is_last = tries + 1 >= subscriber.settings.attempts || subscriber.is_overflow(&event);
         let parked = subscriber.why_parked(&event);
         let was_tried = parked.is_none();
-        let is_at_broker = subscriber.settings.broker.is_some();
-        let to_park = (is_at_broker && (is_last || !was_tried)).then(|| event.clone());
+        let held = subscriber.settings.broker.is_some().then(|| event.clone());
         let result = match parked {
-            Some(why) => Err(NotHandled::Failed(why)),
+            Some(why) => Ok(AttemptResult::NeedsOperator(why)),
             None => handle(&subscriber, event).await,
         };
-        match result {
-            Ok(handled) => {
+        let (why, needs_operator) = match result {
+            Ok(AttemptResult::Handled(handled)) => {
                 subscriber.count_handled(handled);
                 done.push(position);
+                continue;
             }
-            Err(NotHandled::Failed(why)) => {
-                subscriber.done(&lease, std::mem::take(&mut done), false).await?;
-                let Some(event) = to_park else {
-                    return Ok(subscriber.failed(&lease, position, why).await?);
-                };
-                if !subscriber.park_held(&lease, event, why, was_tried).await? {
-                    return Ok(());
-                }
-            }
+            Ok(AttemptResult::NeedsOperator(why)) => (why, true),
+            Err(NotHandled::Failed(why)) => (why, false),
             Err(later) => return Err(later),
+        };
+        subscriber.done(&lease, std::mem::take(&mut done), false).await?;
+        let was_last_attempt = was_tried && is_last;
+        let parks_early = needs_operator && !was_last_attempt;
+        if parks_early && was_tried {
+            subscriber.count("failed", 1);
+        }
+        let Some(event) = held.filter(|_| parks_early || was_last_attempt) else {
+            match parks_early {
+                true => subscriber.groups.park(subscriber.name(), &lease, position, why).await?,
+                false => subscriber.failed(&lease, position, why).await?,
+            }
+            return Ok(());
+        };
+        if !subscriber.park_held(&lease, event, why, was_last_attempt).await? {
+            return Ok(());
         }
     }
     Ok(subscriber.done(&lease, done, false).await?)
 }
 
-async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, NotHandled> {
+/// The result of an attempt that no other follows by itself.
+enum AttemptResult {
+    Handled(Handled),
+    /// The message is parked for this reason, however many attempts are left.
+    NeedsOperator(String),
+}
+
+async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<AttemptResult, NotHandled> {
     let message = match subscriber.settings.broker {
         Some(_) => {
             let incoming = subscriber.held(&event).await?;
             let message = subscriber.read(&incoming).map_err(NotHandled::Failed)?;
             // It was judged when it came. After a restart, its chain begins here.
             subscriber.groups.loops_in(&[message.seen()]).await?;
+            // Its first run began before it was held, and may still be open.
+            if !subscriber.is_retried_by_operator(&event)
+                && let Some(first) = subscriber.first_gid(&message)
+            {
+                let last =
+                    RetriedRuns::new(&subscriber.transactions, &first).wait_for_last().await?;
+                if let Some(why) = last.as_ref().and_then(permanent_failure) {
+                    return Ok(AttemptResult::NeedsOperator(why));
+                }
+            }
             message
         }
-        None if SubscriptionStore::is_held_stream(&event.stream) => return Ok(Handled::Ignored),
+        None if SubscriptionStore::is_held_stream(&event.stream) => {
+            return Ok(AttemptResult::Handled(Handled::Ignored));
+        }
         None => Message::of_event(event, &subscriber.own_source()),
     };
-    subscriber.act(&message, None).await
+    let result = subscriber.act(&message, None).await;
+    if let Err(NotHandled::Failed(why)) = &result
+        && let Some(first) = subscriber.first_gid(&message)
+    {
+        // An error of this lookup must not replace the reason.
+        let last = RetriedRuns::new(&subscriber.transactions, &first).find_last().await;
+        if last.is_ok_and(|last| last.as_ref().and_then(permanent_failure).is_some()) {
+            return Ok(AttemptResult::NeedsOperator(why.clone()));
+        }
+    }
+    result.map(AttemptResult::Handled)
 }
