@@ -43,6 +43,58 @@ onEachDatabase((stage) => {
     assert.deepEqual(await stage.ids(), [1, 4, 5, 11, 14, 15]);
   });
 
+  test("Prisma: a transaction that another task begins later waits for its turn", async (t) => {
+    const { orm, pool, put, close } = openPrisma(stage);
+    t.after(close);
+    const increment = (afterRead) =>
+      orm.$transaction(async (db) => {
+        const [{ id }] = await db.$queryRaw`SELECT id FROM item FOR UPDATE`;
+        await afterRead?.();
+        await db.item.updateMany({ data: { id: id + 1 } });
+      });
+    const batch = () =>
+      orm.$transaction([orm.$executeRaw`UPDATE item SET id = id + 1`, orm.item.count()]);
+    await orm.item.create({ data: { id: 0 } });
+    await stage.run(async (tx) => {
+      await tx.join("db", pool);
+      const read = gate();
+      const letOthersRun = async () => {
+        read.open();
+        // More statements than the other tasks have, on the connection that they share.
+        for (let count = 0; count < 15; count++) await orm.item.count();
+      };
+      const later = [read.opened.then(increment), read.opened.then(batch)];
+      await Promise.all([increment(letOthersRun), ...later]);
+      // One that the open one awaits does not wait.
+      await orm.$transaction(() =>
+        increment()
+          .then(batch)
+          .then(() => put(orm, 9)),
+      );
+    });
+    assert.deepEqual(await stage.ids(), [5, 9]);
+  });
+
+  test("Prisma: the application's tracing sees the calls in a block", async (t) => {
+    const { orm, pool, close } = openPrisma(stage);
+    t.after(close);
+    for (const name of ["PRISMA_INSTRUMENTATION", "V7_PRISMA_INSTRUMENTATION"]) {
+      const spans = [];
+      const helper = {
+        isEnabled: () => false,
+        getTraceParent() {},
+        getActiveContext() {},
+        runInChildSpan: (span, work) => (spans.push(span.name), work()),
+      };
+      globalThis[name] = { helper };
+      const count = () => orm.$transaction((db) => db.item.count());
+      await stage.run((tx) => tx.join("db", pool).then(count));
+      assert.equal(globalThis[name].helper, helper);
+      Reflect.deleteProperty(globalThis, name);
+      assert.ok(spans.includes("transaction") && spans.includes("operation"));
+    }
+  });
+
   if (stage.dialect === "postgres") {
     test("Prisma 6: the native engine's calls on a joined pool are refused", async (t) => {
       const require = createRequire(new URL("prisma-6/", import.meta.url));

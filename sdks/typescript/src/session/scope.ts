@@ -17,8 +17,12 @@ export class Scope {
   /**
    * @param kind An `operation`, such as a save, may begin a transaction but no named savepoint.
    * `detached` is for code that has lost its scope, as in a queue, and uses the result of `join`.
+   * `span` is a transaction of Prisma, and `tick` its other requests of one tick. Both are seen
+   * without the client, and only decide who waits for whom.
    */
-  constructor(readonly kind: "block" | "transaction" | "operation" | "detached") {}
+  constructor(
+    readonly kind: "block" | "transaction" | "operation" | "detached" | "span" | "tick",
+  ) {}
 
   /** Whether it is unknown which code of the block has caused this code to run. */
   get isDetached(): boolean {

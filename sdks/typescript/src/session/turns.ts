@@ -43,13 +43,16 @@ export class Turns {
   /** The turn for a `BEGIN` of this sender, and the end that it must wait for. */
   take(sender: Sender): [Turn, Promise<void> | undefined] {
     const { scope } = sender;
+    // An open transaction may be awaiting a single request of another task.
+    const isRequest = scope?.kind === "tick";
     // An open transaction may be awaiting a queue's job, but the jobs take turns with each other.
     const mayCause = (call: Scope) =>
-      !scope || scope.isWithin(call) || (scope.isDetached && !call.isDetached);
+      !scope || isRequest || scope.isWithin(call) || (scope.isDetached && !call.isDetached);
     const mayEnclose = (turn: Turn) =>
       turn.hasBegun && (!turn.call || mayCause(turn.call)) && !turn.isBeside(sender);
     const outer = [...this.#unended].findLast(mayEnclose) ?? this.#root;
-    const isOwnCall = scope?.kind === "transaction" && !scope.hasSavepoint;
+    const isOwnCall =
+      isRequest || scope?.kind === "span" || (scope?.kind === "transaction" && !scope.hasSavepoint);
     const [turn, previous] = [new Turn(isOwnCall ? scope : outer.call), outer.lastInner];
     this.#unended.add((outer.lastInner = turn));
     return [turn, this.isUnended(previous) ? previous.ended : undefined];

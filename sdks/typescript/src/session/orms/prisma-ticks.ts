@@ -7,22 +7,24 @@
 import { createHook } from "node:async_hooks";
 import { setImmediate } from "node:timers";
 
-import { replaceMethod } from "../drivers/driver.js";
-import { type Scope, currentScope } from "../scope.js";
+import { type Method, replaceMethod } from "../drivers/driver.js";
+import { Scope, currentScope } from "../scope.js";
 import { guardNativeEngine } from "./prisma-native.js";
+import { isInBatch, scopeSpans } from "./prisma-spans.js";
 
-const nextTicks = new Map<Scope | undefined, Promise<void>>();
+const nextTicks = new Map<Scope | undefined, Promise<Scope | undefined>>();
 let isTickOfBlock = false;
 
-function nextTickOf(scope: Scope | undefined): Promise<void> {
+/** In a block, the result is the scope for the single requests of that tick. */
+function nextTickOf(scope: Scope | undefined): Promise<Scope | undefined> {
   const tick =
     nextTicks.get(scope) ??
-    new Promise<void>((resolve) => {
+    new Promise<Scope | undefined>((resolve) => {
       // Node.js runs all promises and `nextTick` callbacks between these two.
       setImmediate(() => {
         nextTicks.delete(scope);
         isTickOfBlock = scope !== undefined;
-        resolve();
+        resolve(scope?.run(() => new Scope("tick")));
       });
       setImmediate(() => (isTickOfBlock = false));
     });
@@ -37,7 +39,12 @@ const hook = createHook({
       const scope = currentScope();
       const refusal = scope && guardNativeEngine();
       if (refusal) return Promise.reject(refusal);
-      return scope || isTickOfBlock ? nextTickOf(scope).then(() => run(...args)) : run(...args);
+      if (!scope && !isTickOfBlock) return run(...args);
+      const isSingle = !isInBatch();
+      // The resource restores the scope in which it was made, so the tick's goes inside.
+      return nextTickOf(scope).then((tick) =>
+        tick && isSingle ? run(() => tick.run(args[0] as Method)) : run(...args),
+      );
     });
   },
 });
@@ -45,5 +52,7 @@ const hook = createHook({
 /** From now on, no tick has Prisma's requests of two scopes. */
 export function separateTicks(): void {
   // Prisma and its adapters set this when they load. Other programs need not pay for the hook.
-  if ("DEBUG_COLORS" in globalThis) hook.enable();
+  if (!("DEBUG_COLORS" in globalThis)) return;
+  hook.enable();
+  scopeSpans();
 }
