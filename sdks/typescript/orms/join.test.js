@@ -186,6 +186,27 @@ function suite(stage, open, joins) {
 
   if (joins === "orm") return;
 
+  test("in a saga's step, a transaction that another task begins later waits", async () => {
+    const step = steps({ pool: app.pool.promise?.() ?? app.pool, secret: false, onError() {} });
+    const read = gate();
+    const append = (afterRead) =>
+      app.nested(app.orm, async (db) => {
+        const count = await app.count(db);
+        await afterRead?.(db);
+        await app.put(db, count + 1);
+      });
+    const letOtherRun = async (db) => {
+      read.open();
+      // More statements than the other task has, on the connection that they share.
+      for (let count = 0; count < 10; count++) await app.count(db);
+    };
+    const saga = step.saga("s", { version: 1, resource: "shop" }).transaction("a", {
+      do: async () => void (await Promise.all([append(letOtherRun), read.opened.then(append)])),
+    });
+    const { status } = await step.mount(saga)(sagaCall("s/1/a", { gid: randomUUID() }));
+    assert.deepEqual([status, await stage.ids()], [200, [1, 2]]);
+  });
+
   test("its writes in a saga's transaction step commit only with the step", async () => {
     const step = steps({ pool: app.pool.promise?.() ?? app.pool, secret: false, onError() {} });
     const ends = [fail, () => Promise.reject(new Refusal()), () => undefined];

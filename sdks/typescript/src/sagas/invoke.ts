@@ -7,6 +7,7 @@ import { type Connection, confine, type Pool, transaction } from "../database.js
 import { UsageError } from "../errors.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
+import { followTrails } from "../session/trail.js";
 import type { Declaration } from "./declaration.js";
 import { unmarked } from "./nothing.js";
 import { watchOtherPools } from "./other-pools.js";
@@ -74,6 +75,8 @@ export async function invokeBehindBarrier(
       await block.runBeforeCommit();
       return value;
     });
+  // They tell the transactions of concurrent tasks from nested ones.
+  const stopTrails = followTrails();
   try {
     const settled = await transaction(source, async (db) => {
       const settled = await barrier.run(db, step.call, (output) =>
@@ -89,6 +92,7 @@ export async function invokeBehindBarrier(
     if (settled.result === "done") ending = "committed";
     return settled;
   } finally {
+    stopTrails();
     await block.end(ending);
   }
 }

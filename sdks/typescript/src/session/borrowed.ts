@@ -33,7 +33,7 @@ export class Borrowed {
 
   /** Takes a connection of its own, also inside a block that has joined the pool. */
   static async from(pool: DriverPool): Promise<Borrowed> {
-    return new Borrowed(new SharedConnection(await withoutScope(() => pool.take()), true));
+    return new Borrowed(new SharedConnection(await withoutScope(() => pool.take())));
   }
 
   /** Sends the SDK's statements. Throws if the transaction turns out to be rolled back. */

@@ -70,11 +70,7 @@ export class SharedConnection {
   #statementError: unknown;
   #tableLocks: TableLocks | undefined;
 
-  /** @param hasTrails Whether trails are followed for as long as the application uses it. */
-  constructor(
-    readonly driver: DriverConnection,
-    private readonly hasTrails = false,
-  ) {}
+  constructor(readonly driver: DriverConnection) {}
 
   /** Tells how to repeat what the SDK has sent, before the application sends anything. */
   openedBy(...openings: Opening[]): void {
@@ -143,7 +139,7 @@ export class SharedConnection {
           const [next, previousEnd] = this.#turns.take(sender);
           [turn, waiting] = [next, previousEnd ?? waiting];
         }
-        if (this.hasTrails) turn?.savepoint?.noteTrail(sender);
+        turn?.savepoint?.noteTrail(sender);
         const result = inTurn(() => this.#accept(statements, sender, send));
         return withTrail(result, sender.opened);
       },
