@@ -2,6 +2,7 @@ package dev.handfast.saga;
 
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
 import java.time.ZonedDateTime;
@@ -39,11 +40,13 @@ final class Difference {
   }
 
   private String compare(Object sent, Object got, String path) {
-    if (sent == null || got == null) {
-      return sent == got || Optional.empty().equals(sent == null ? got : sent) ? null : path;
-    } else if (!outer.add(sent)) {
+    if (outer.contains(sent)) {
+      // A reference back to an owner, as between entities, has no data of its own.
       return null;
+    } else if (sent == null || got == null) {
+      return sent == got || Optional.empty().equals(sent == null ? got : sent) ? null : path;
     }
+    outer.add(sent);
     try {
       return compareParts(sent, got, path);
     } finally {
@@ -70,6 +73,8 @@ final class Difference {
     } else if (sent.getClass() != got.getClass()) {
       // Only a place of the type Object can take plain JSON instead, and there that is meant.
       return isJson(got) || (isOfJdk(sent.getClass()) && got.equals(sent)) ? null : path;
+    } else if (sent.getClass() == Object.class) {
+      return null; // A lock.
     } else if (sent instanceof Enum<?> || isOfJdk(sent.getClass())) {
       return sent.equals(got) || sent.toString().equals(got.toString()) ? null : path;
     }
@@ -138,13 +143,27 @@ final class Difference {
         boolean isData = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
         if (isData && !field.isSynthetic() && field.trySetAccessible()) {
           String found = compare(get(field, sent), get(field, got), path + "." + field.getName());
-          if (found != null) {
+          if (found != null && !isDefaultOfGetter(field, sent, got)) {
             return found;
           }
         }
       }
     }
     return null;
+  }
+
+  /** Whether a null field arrives as the value that its getter gives, such as an empty list. */
+  private static boolean isDefaultOfGetter(Field field, Object sent, Object got) {
+    if (get(field, sent) != null) {
+      return false;
+    }
+    String name = Character.toUpperCase(field.getName().charAt(0)) + field.getName().substring(1);
+    try {
+      Method getter = sent.getClass().getMethod("get" + name);
+      return getter.trySetAccessible() && get(field, got).equals(getter.invoke(sent));
+    } catch (ReflectiveOperationException e) {
+      return false;
+    }
   }
 
   private static Object get(Field field, Object owner) {

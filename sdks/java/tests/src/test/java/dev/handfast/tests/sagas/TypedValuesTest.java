@@ -249,6 +249,43 @@ class TypedValuesTest {
     assertEquals("other_content", refusal.code());
   }
 
+  static class Invoice {
+    public List<Line> lines;
+    private final Object lock = new Object();
+    private String currency;
+
+    public String getCurrency() {
+      synchronized (lock) {
+        return currency == null ? "EUR" : currency;
+      }
+    }
+
+    public void setCurrency(String currency) {
+      this.currency = currency;
+    }
+  }
+
+  static class Line {
+    public int count;
+    @JsonIgnore public Invoice invoice;
+  }
+
+  @Test
+  void anOutputCanHaveABackReferenceALockAndAGetterWithADefault() {
+    Line line = new Line();
+    line.invoice = new Invoice();
+    line.invoice.lines = List.of(line);
+    Saga<Approved> saga = saga(Approved.class);
+    var invoice =
+        saga.transaction("a", Invoice.class, database, (db, call) -> line.invoice)
+            .with(branch -> branch.retry(Retry.create().attempts(3)));
+    saga.transaction("b", database, (db, call) -> seen.add(call.output(invoice).getCurrency()))
+        .needs(invoice);
+    deploy(saga);
+    saga.run(client, name, new Approved(BigDecimal.ONE));
+    assertEquals(List.of("EUR"), seen);
+  }
+
   private static void assertRefused(String path, Executable work) {
     String message = assertThrows(IllegalArgumentException.class, work).getMessage();
     assertTrue(message.contains("`" + path + "`"), message);
