@@ -7,6 +7,7 @@ import java.nio.ByteBuffer;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 
 /** Reads how the methods of a compiled class end. */
 final class ClassFile {
@@ -20,6 +21,9 @@ final class ClassFile {
   private static final byte INVOKE_VIRTUAL = (byte) 0xb6;
   private static final byte INVOKE_STATIC = (byte) 0xb8;
   private static final byte INVOKE_INTERFACE = (byte) 0xb9;
+
+  /** These methods of Netty's futures wait, throw the failure, and return the same future. */
+  private static final Set<String> WAITING_METHODS = Set.of("sync", "syncUninterruptibly");
 
   private final ByteBuffer bytes;
   private final int[] constantOffsets;
@@ -74,8 +78,13 @@ final class ClassFile {
     if (tag != METHOD && tag != INTERFACE_METHOD) {
       return Optional.empty();
     }
+    int ownerClass = bytes.getChar(constantOffsets[constant] + 1);
     int nameAndType = bytes.getChar(constantOffsets[constant] + 3);
-    return Optional.of(text(bytes.getChar(constantOffsets[nameAndType] + 3)));
+    String owner = text(bytes.getChar(constantOffsets[ownerClass] + 1));
+    String name = text(bytes.getChar(constantOffsets[nameAndType] + 1));
+    String descriptor = text(bytes.getChar(constantOffsets[nameAndType] + 3));
+    boolean hasWaited = WAITING_METHODS.contains(name) && descriptor.equals("()L" + owner + ";");
+    return hasWaited ? Optional.empty() : Optional.of(descriptor);
   }
 
   private void readConstants() throws IOException {

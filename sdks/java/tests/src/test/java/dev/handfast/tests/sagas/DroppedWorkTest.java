@@ -63,6 +63,24 @@ class DroppedWorkTest extends WorkerTestBase {
     assertEquals(2, seen.stream().distinct().count());
   }
 
+  /** As in Netty. */
+  private static class ChannelFuture extends CompletableFuture<Void> {
+    ChannelFuture sync() {
+      join();
+      return this;
+    }
+  }
+
+  private ChannelFuture sync() {
+    return new ChannelFuture();
+  }
+
+  @Test
+  void aWaitMayReturnItsFuture() {
+    saga.external("waits", call -> new ChannelFuture().sync());
+    assertThrows(IllegalArgumentException.class, () -> saga.external("starts", call -> sync()));
+  }
+
   @Test
   void aMapOfFuturesIsNoOutput() {
     saga.external("charge", Map.class, call -> Map.of("book", begun)).with(WorkerTestBase::once);
