@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -435,4 +436,22 @@ func TestCollectedErrorsAreNoOutput(t *testing.T) {
 		err := run(output)
 		check(t, err != nil && strings.Contains(err.Error(), "among its items"), err)
 	}
+}
+
+func TestAnUndoCanTakeAnOutputWithAnXMLNameAndANilError(t *testing.T) {
+	type receipt struct {
+		XMLName xml.Name `json:"-"`
+		Err     error
+	}
+	run := func(output receipt) error {
+		saga, name := workerSaga()
+		undo := func(context.Context, *handfast.SagaCall[order], *receipt) error { return nil }
+		handfast.WorkerStep(saga, branch{Name: "a", Retry: once}, returning(output), undo)
+		node.Worker(t, quietWorker, saga)
+		_, err := saga.Run(t.Context(), hf, name, order{})
+		return err
+	}
+	must(0, run(receipt{XMLName: xml.Name{Local: "receipt"}}))
+	err := run(receipt{Err: errors.New("declined")})
+	check(t, err != nil && strings.Contains(err.Error(), "cannot be read from its own JSON"), err)
 }

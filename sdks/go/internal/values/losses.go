@@ -43,7 +43,8 @@ type comparison struct {
 func checkArrival(given, arriving reflect.Value, root string) error {
 	if path := (comparison{}).difference(given, arriving, root); path != "" {
 		return fmt.Errorf("`%s` would arrive as another value: JSON leaves it out, or changes it. "+
-			"Export the field without the tag \"-\", or write it as it is read", path)
+			"Clear the field if no function needs it, export it without the tag \"-\", "+
+			"or write it as it is read", path)
 	}
 	return nil
 }
@@ -94,7 +95,8 @@ func pathUnless(isSame bool, path string) string {
 func (c comparison) inFields(given, got reflect.Value, path string) string {
 	for field := range given.Type().Fields() {
 		name, isWritten := nameOf(field)
-		if !isWritten && isLibrary(given.Type()) {
+		// encoding/xml puts the name of the element into XMLName.
+		if !isWritten && (isLibrary(given.Type()) || field.Name == "XMLName") {
 			continue
 		}
 		inner, at := strings.TrimSuffix(path+"."+name, "."), field.Index[0]

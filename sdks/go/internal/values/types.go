@@ -48,7 +48,8 @@ func Check(t reflect.Type, root string) (err error) {
 		}
 		switch inner.Kind() {
 		case reflect.Interface:
-			if inner.NumMethod() > 0 {
+			// After a success an error is nil, and Write refuses any other.
+			if inner.NumMethod() > 0 && inner != reflect.TypeFor[error]() {
 				err = fmt.Errorf("`%s` is the interface %s, and JSON does not say which type is "+
 					"in it: use a struct with a pointer for each type, or write UnmarshalJSON",
 					path, inner)
