@@ -79,12 +79,15 @@ function findLoss(value: unknown, path: Path, seen = new Set<unknown>()): Loss |
   if (typeof written !== "object" || written === null) return undefined;
   if (hasOnlyGetters(written)) return { path, why: "a class with only getters: give it `toJSON`" };
   for (const [key, field] of Object.entries(written)) {
-    // A Map with `toJSON`, as in Mongoose, loses nothing.
-    const isCollection = types.isMap(field) || types.isSet(field);
-    const loss = findLoss(isCollection ? afterToJson(field, key) : field, [...path, key], seen);
+    const loss = findLoss(writtenCollection(field, key), [...path, key], seen);
     if (loss) return loss;
   }
   return undefined;
+}
+
+/** A Map with `toJSON`, as in Mongoose, loses nothing. */
+function writtenCollection(value: unknown, key?: string): unknown {
+  return types.isMap(value) || types.isSet(value) ? afterToJson(value, key) : value;
 }
 
 function afterToJson(value: unknown, key = ""): unknown {
@@ -97,6 +100,11 @@ function hasOnlyGetters(value: object): boolean {
   if (isTree(value) || Symbol.toStringTag in value || Object.keys(value).length > 0) return false;
   const members = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(value));
   return Object.values(members).some((member) => "get" in member);
+}
+
+/** The request of `node:http`, which a response of axios has. */
+function isClientRequest(value: unknown): boolean {
+  return typeof (Object(value) as { flushHeaders?: unknown }).flushHeaders === "function";
 }
 
 /** Without its exponent, a large `number` would be read as a `bigint`. */
@@ -113,7 +121,13 @@ function exactNumber(value: unknown): unknown {
  */
 export function writeOutput(value: unknown, name: string, isRead: boolean): unknown {
   return mapParts(value ?? null, (part, path) => {
-    const loss = (isRead || (path.length > 0 && lossOf(part))) && findLoss(part, path);
+    if (path.at(-1) === "request" && isClientRequest(part)) {
+      const response = nameOf(name, path.slice(0, -1));
+      throw new UsageError(`\`${response}\` is no JSON, but an HTTP response: return its \`data\``);
+    }
+    // JSON has all the bytes, as of a row of Prisma, and only a function would miss their class.
+    const isLostField = path.length > 0 && lossOf(part) && !types.isUint8Array(part);
+    const loss = (isRead || isLostField) && findLoss(writtenCollection(part, path.at(-1)), path);
     if (loss) throw new UsageError(`\`${nameOf(name, loss.path)}\` is no JSON, but ${loss.why}`);
     return exactNumber(part);
   });

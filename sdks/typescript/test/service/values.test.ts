@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { OutgoingMessage } from "node:http";
 import { after, before, suite, test } from "node:test";
 import pg from "pg";
 import { z } from "zod";
@@ -69,12 +70,25 @@ test("a value that would change is refused with its name", async () => {
   await assert.rejects(writeInput(stamped, {}), /input\.it: it is made by a function/);
   for (const it of [new Map(), new Set(), NaN, new Date(NaN), new Uint8Array(1), /a/]) {
     await assert.rejects(writeInput(undefined, { it }), /input\.it: it is no JSON/);
-    assert.throws(() => writeOutput({ it }, "pay", false), /`pay\.it` is no JSON/);
+    const needsReader = it instanceof Uint8Array;
+    assert.throws(() => writeOutput({ it }, "pay", needsReader), /`pay\.it` is no JSON/);
     assert.throws(() => writeOutput(it, "pay", true), /`pay` is no JSON/);
   }
   assert.doesNotThrow(() => writeOutput(new Map().set("by", "product"), "pay", false));
   const wrong = z.object({ it: z.union([Approved, Declined]), at: z.date() });
   assert.throws(() => draft(wrong), /`input\.it\.reason` would be lost/);
+});
+
+test("an output can have bytes that no function takes, and a Map with `toJSON`", () => {
+  const row = { hash: Uint8Array.of(7) };
+  assert.deepEqual(writeOutput(row, "pay", false), row);
+  const prices = Object.assign(new Map([["book", 1]]), { toJSON: () => ({ book: 1 }) });
+  assert.equal(JSON.stringify(writeOutput({ prices }, "pay", true)), '{"prices":{"book":1}}');
+});
+
+test("a response of axios is refused with its cure", () => {
+  const response = { status: 200, data: {}, request: new OutgoingMessage() };
+  assert.throws(() => writeOutput(response, "pay", false), /`pay` .* return its `data`/);
 });
 
 test("a definition has only the defaults that are the same at each start", () => {
