@@ -125,6 +125,17 @@ def test_an_undo_or_a_delivery_may_return_any_object_but_a_failure(hf):
     assert (returned, told) == ([], [1])
 
 
+def test_an_object_with_an_async_call_runs_in_a_loop(hf):
+    class Charge:
+        async def __call__(self):
+            return await asyncio.to_thread(str, "receipt")
+
+    saga = Saga("callable", version=1)
+    charge = saga.external(Charge(), name="charge", **ONCE)
+    with hf.worker(saga):
+        assert hf.run_saga(saga).output(charge) == "receipt"
+
+
 def test_a_blocking_decorator_of_an_async_function_is_named(hf):
     saga = Saga("decorated", version=1)
 

@@ -48,7 +48,7 @@ class Function:
 
     def __init__(self, work: Callable[..., Any], name: str, sources: Mapping[str, Source]) -> None:
         self.work, self.name, self._input = work, name, sources["input"].hint
-        self.is_async = inspect.iscoroutinefunction(work)
+        self.is_async = any(map(inspect.iscoroutinefunction, (work, type(work).__call__)))
         signature = inspect.signature(work)
         self.returns = self._hint("return", signature.return_annotation, Any)
         self.readers: list[values.Reader] = []
