@@ -7,6 +7,7 @@ import { Events } from "./events/events.js";
 import { Flows } from "./flows.js";
 import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
+import { refuseEmptying } from "./json.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
 import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
 import {
@@ -273,6 +274,7 @@ export class Handfast {
 
   /** Reports the result of a step that has answered 202. Repeats and errors are as for a signal. */
   async reply(gid: string, reply: wire.SendReply): Promise<wire.Receipt> {
+    refuseEmptying(reply, "reply");
     return this.transport.request("POST", `${pathOf(gid)}:reply`, { body: reply });
   }
 

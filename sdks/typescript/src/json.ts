@@ -80,6 +80,19 @@ export function parseJson(
   );
 }
 
+/** @throws TypeError if the value holds a promise, or a Map or Set with entries. */
+export function refuseEmptying(value: unknown, field: string): void {
+  if (typeof value !== "object" || value === null || "toJSON" in value) return;
+  if (value instanceof Promise) {
+    throw new TypeError(`\`${field}\` is a promise, which JSON would send as {}: await it`);
+  }
+  if ((value instanceof Map || value instanceof Set) && value.size > 0) {
+    const cure = "pass an array or a plain object";
+    throw new TypeError(`\`${field}\` is a Map or Set, which JSON would send as {}: ${cure}`);
+  }
+  for (const [key, inner] of Object.entries(value)) refuseEmptying(inner, `${field}.${key}`);
+}
+
 /**
  * As `JSON.stringify`, but writes a `bigint` and a {@link Decimal} as numbers with all digits.
  *

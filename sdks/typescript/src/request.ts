@@ -1,7 +1,7 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
 import { msOf } from "./durations.js";
-import { Decimal, fitsNumber } from "./json.js";
+import { Decimal, fitsNumber, refuseEmptying } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
 import type { Strings, TransactionRequest } from "./strings.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
@@ -87,6 +87,7 @@ export function exactBranch(branch: wire.Branch): wire.Branch {
 
 /** The request as it is sent. */
 export function exactRequest(request: TransactionRequest, strings: Strings): wire.BeginTransaction {
+  refuseEmptying(request.input, "input");
   refuseRounding(request.input, "input");
   const branches = request.branches?.map((branch) => exactBranch(strings.branch(branch)));
   return { ...strings.durations(request), branches, ask: strings.ask(request.ask) };

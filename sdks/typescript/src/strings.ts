@@ -1,6 +1,6 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
-import { Decimal } from "./json.js";
+import { Decimal, refuseEmptying } from "./json.js";
 import { writeOutput } from "./sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
 import type * as wire from "./wire.js";
@@ -164,7 +164,10 @@ export class Strings {
   }
 
   protected texts(place: string, encode: Encode = String): Write {
-    return (value) => mapStrings(value, (text) => this.#text(text, place, encode));
+    return (value) => {
+      refuseEmptying(value, place);
+      return mapStrings(value, (text) => this.#text(text, place, encode));
+    };
   }
 
   protected parameter(parameter: unknown, isStep: boolean): unknown {

@@ -31,6 +31,18 @@ test("a customer's text stays text, also beside a template", async () => {
   });
 });
 
+test("a request refuses a value that JSON would empty", async () => {
+  for (const seats of [new Set(["12a"]), new Map([["12a", 1]]), Promise.resolve("12a")]) {
+    for (const send of [
+      () => hf.transaction(undefined, (tx) => echo(tx, "book", { seats })),
+      () => hf.saga("emptied", { input: { seats } }),
+      () => hf.reply("emptied", { branch: "book", output: { seats } }),
+    ]) {
+      await assert.rejects(send, /seats` is a .* would send as \{\}/);
+    }
+  }
+});
+
 test("a value in a path or a form is percent-encoded", async () => {
   const note = "a/{{pay}}&b";
   const { gid } = await hf.transaction(undefined, async (tx) => {
