@@ -359,3 +359,35 @@ fn settings_that_would_not_protect_are_refused() {
         assert!(faults.contains(fault), "{faults}");
     }
 }
+
+#[tokio::test]
+async fn the_role_read_cannot_measure_a_hidden_error() {
+    let world = World::new(&borrowed(&flags(&[])));
+    ok(&world, "POST /v1/transactions:retry", json!({ "filter": { "error": CARD } })).await;
+    shows_card(&world, "/v1/audit").await;
+    let shown = text(&world, "reader", "/v1/audit").await;
+    let head = Request::head("/v1/audit").header("authorization", "Bearer reader");
+    let head = world.send(head.body(Body::empty()).unwrap()).await;
+    assert_eq!(head.headers["content-length"], shown.len().to_string());
+    assert_eq!(head.body, "");
+}
+
+#[tokio::test]
+async fn the_role_read_cannot_confirm_a_guess_of_a_hidden_header() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&borrowed(&flags(&[("resources.svc.url", &service.url)])));
+    let saga = |key: &str, undo: &str| {
+        let call = json!({ "call": "POST /pay", "headers": { "X-Api-Key": key } });
+        json!({ "name": "a", "version": 1, "branches": [
+            { "name": "pay", "resource": "svc", "kind": "step", "do": call, "undo": undo }] })
+    };
+    ok(&world, "PUT /v1/sagas/a", saga("hush", "POST /undo")).await;
+    let line = "POST /v1/sagas/a:compare";
+    for (undo, status) in [("POST /undo", 200), ("POST /other", 409)] {
+        let right = send(&world, "reader", line, saga("hush", undo)).await;
+        let wrong = send(&world, "reader", line, saga("guess", undo)).await;
+        assert_eq!([right.status, wrong.status], [status; 2], "{undo}");
+        assert_eq!(right.body["detail"], wrong.body["detail"]);
+    }
+    assert_eq!(send(&world, "writer", line, saga("guess", "POST /undo")).await.status, 409);
+}

@@ -17,12 +17,24 @@ impl Definitions {
         name: &str,
         definition: &wire::SagaDefinition,
     ) -> Result<wire::Saga, Problem> {
+        self.compare_as_shown(name, definition, std::convert::identity).await
+    }
+
+    /// As [`Self::compare`], but only the parts that `shown` leaves of both definitions count.
+    ///
+    /// # Errors
+    /// As for [`Self::compare`].
+    #[doc(hidden)]
+    pub async fn compare_as_shown(
+        &self,
+        name: &str,
+        definition: &wire::SagaDefinition,
+        shown: fn(wire::SagaDefinition) -> wire::SagaDefinition,
+    ) -> Result<wire::Saga, Problem> {
         self.refresh().await?;
         let stored = self.show(name, Some(definition.version)).await?;
-        if stored.definition == *definition {
-            return Ok(stored);
-        }
-        Err(version_taken(definition, &stored.definition))
+        let (sent, kept) = (shown(definition.clone()), shown(stored.definition.clone()));
+        if sent == kept { Ok(stored) } else { Err(version_taken(&sent, &kept)) }
     }
 }
 

@@ -209,6 +209,7 @@ async fn runs(
 async fn tell(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
+    Extension(role): Extension<Role>,
     Extension(place): Extension<Place>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
@@ -216,7 +217,7 @@ async fn tell(
 ) -> Result<Response, Problem> {
     match name_and_verb.rsplit_once(':') {
         Some((name, "run")) => run(api.sagas().within(&scope), &place, name, request).await,
-        Some((name, "compare")) => compare(&api.sagas().within(&scope), name, request).await,
+        Some((name, "compare")) => compare(&api.sagas().within(&scope), role, name, request).await,
         _ => Err(Problem::new(&codes::NO_SUCH_ROUTE, "a saga accepts `:run` or `:compare`")),
     }
 }
@@ -232,9 +233,19 @@ async fn tell(
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
-async fn compare(sagas: &Definitions, name: &str, request: Request) -> Result<Response, Problem> {
+async fn compare(
+    sagas: &Definitions,
+    role: Role,
+    name: &str,
+    request: Request,
+) -> Result<Response, Problem> {
     let definition: wire::SagaDefinition = body::json(request).await?;
-    Ok(Json(sagas.compare(name, &definition).await?.without_credentials()).into_response())
+    let stored = match role == Read {
+        // Neither the status nor the place of a difference may confirm a guess of a credential.
+        true => sagas.compare_as_shown(name, &definition, |it| it.without_credentials()).await?,
+        false => sagas.compare(name, &definition).await?,
+    };
+    Ok(Json(stored.without_credentials()).into_response())
 }
 
 /// Runs a saga. The answer is the transaction, as for `POST /v1/transactions`.

@@ -228,6 +228,10 @@ impl Door {
         {
             return refused.into_response();
         }
+        // A HEAD must get the length of the body as it is shown. The router drops that body.
+        if request.method() == Method::HEAD && hiding::applies(&rights, path) {
+            *request.method_mut() = Method::GET;
+        }
         let is_get = request.method() == Method::GET;
         request.extensions_mut().insert(rights.role);
         request.extensions_mut().insert(rights.scope.clone());

@@ -115,13 +115,17 @@ fn may_select_database(auth: &Auth, resource: Option<&str>) -> bool {
     }
 }
 
-/// The response to a GET, as this caller may see it.
-pub(super) async fn hide(auth: &Auth, rights: &Rights, route: &str, shown: Response) -> Response {
-    let is_due = match rights.sees_payloads {
+/// Whether the responses of a route may have parts that this caller must not see.
+pub(super) fn applies(rights: &Rights, route: &str) -> bool {
+    match rights.sees_payloads {
         true => rights.role == Role::Read && WITH_ERRORS.contains(&route),
         false => route.starts_with("/v1/") && !ONLY_DEFINITIONS.contains(&route),
-    };
-    if !is_due || !shown.status().is_success() {
+    }
+}
+
+/// The response to a GET, as this caller may see it.
+pub(super) async fn hide(auth: &Auth, rights: &Rights, route: &str, shown: Response) -> Response {
+    if !applies(rights, route) || !shown.status().is_success() {
         return shown;
     }
     let (mut parts, body) = shown.into_parts();
