@@ -7,6 +7,7 @@
 mod evaluate;
 mod functions;
 mod grounds;
+mod null_fields;
 mod number;
 mod pattern;
 mod rounding;
@@ -178,6 +179,12 @@ impl Expression {
         self.decodes_urls
     }
 
+    /// Whether its value is the result of `join`.
+    #[doc(hidden)]
+    pub fn is_joined_list(&self) -> bool {
+        matches!(self.root, Node::Call(functions::Function::Join, _))
+    }
+
     /// Whether it reads the response, the refusal or the result of a step.
     pub(crate) fn is_about_steps(&self) -> bool {
         !self.response_reads.is_empty()
@@ -194,9 +201,18 @@ impl Expression {
         self.run(input, outputs, STEPS_MAX).map_err(|stop| stop.explained(STEPS_MAX))
     }
 
+    /// As [`Self::evaluate`], as a rule for a response: see [`null_fields`].
+    pub(crate) fn evaluate_rule(
+        &self,
+        input: &str,
+        values: &[(&str, &str)],
+    ) -> Result<bool, String> {
+        self.result_of(self.start_rule(input, values)).map_err(|stop| stop.explained(STEPS_MAX))
+    }
+
     /// Why it is true, as a rule for a response.
     pub(crate) fn grounds(&self, input: &str, values: &[(&str, &str)]) -> Result<Grounds, String> {
-        let grounds = self.start(input, values, STEPS_MAX).grounds(&self.root, true);
+        let grounds = self.start_rule(input, values).grounds(&self.root, true);
         grounds.map_err(|stop| stop.explained(STEPS_MAX))
     }
 
@@ -260,10 +276,20 @@ impl Expression {
     }
 
     fn run(&self, input: &str, outputs: &[(&str, &str)], steps: usize) -> Result<bool, Stop> {
-        match self.start(input, outputs, steps).value(&self.root)? {
+        self.result_of(self.start(input, outputs, steps))
+    }
+
+    fn result_of(&self, mut run: Run<'_>) -> Result<bool, Stop> {
+        match run.value(&self.root)? {
             Value::Bool(result) => Ok(result),
             other => Err(Stop::Failed(format!("it gives {}, not true or false", other.kind()))),
         }
+    }
+
+    fn start_rule<'a>(&'a self, input: &str, values: &[(&'a str, &str)]) -> Run<'a> {
+        let mut run = self.start(input, values, STEPS_MAX);
+        run.rule = Some(&self.root);
+        run
     }
 
     fn start<'a>(&'a self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {

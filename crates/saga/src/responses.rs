@@ -30,6 +30,8 @@ const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
 /// successful undo reverses.
 const SUCCESS_FLAGS: [&str; 6] = ["ok", "success", "successful", "succeeded", "result", "status"];
 const TOO_BROAD: &str = "it also holds for a call that was taken; test `status` in it";
+const NULL_FIELD: &str = "a field that it tests with `has` is null; compare it with null if that \
+                          is a refusal, or else test it as in `'id' in body`";
 const CURE: &str = "Write a status such as `402`, a class such as `4xx`, or a condition such as \
                     `body.status == 'declined'`.";
 
@@ -197,7 +199,7 @@ pub fn matching<'a>(rules: &[Rule<'a>], response: &dyn Response, input: &str) ->
     };
     let is_judged = !response.is_poll() && !is_inconclusive(status);
     for rule in rules.iter().filter(|rule| matches!(rule.form(), Form::Condition)) {
-        match holds(rule.text, response, input) {
+        match holds(*rule, response, input) {
             Ok(true) if counts(rule, is_in_doubt) => return Some(Match::Rule(*rule)),
             // It may as well be right, so no other rule must make a success of this response.
             Ok(true) if rule.meaning == Meaning::Refused => {
@@ -251,7 +253,7 @@ pub fn failure_by_rules_of_act<'a>(
         return Some(Match::Unconfirmed(failed));
     }
     let mut refusals = of_act.iter().copied().filter(|it| it.meaning == Meaning::Refused);
-    let is_met = |it: &Rule<'_>| reads_failure(it) && holds(it.text, response, input) == Ok(true);
+    let is_met = |it: &Rule<'_>| reads_failure(it) && holds(*it, response, input) == Ok(true);
     refusals.find(is_met).map(Match::Rule)
 }
 
@@ -294,12 +296,19 @@ fn value_at<'v>(value: &'v Value, path: &[String]) -> Option<&'v Value> {
     })
 }
 
-fn holds(condition: &str, response: &dyn Response, input: &str) -> Result<bool, String> {
-    let reads_status = Expression::compile(condition)?.reads().iter().any(|it| it.root == "status");
+fn holds(rule: Rule<'_>, response: &dyn Response, input: &str) -> Result<bool, String> {
+    let reads_status = Expression::compile(rule.text)?.reads().iter().any(|it| it.root == "status");
     if is_inconclusive(response.status()) && !reads_status {
         return Ok(false);
     }
-    evaluated(condition, response, |expression, values| expression.evaluate(input, values))
+    evaluated(rule.text, response, |expression, values| {
+        let is_true = expression.evaluate_rule(input, values)?;
+        if !is_true || rule.meaning != Meaning::Refused || expression.evaluate(input, values)? {
+            return Ok(is_true);
+        }
+        // A refused call is not undone, and `"result": null` is also a success of JSON-RPC.
+        if SUCCESSES.contains(&response.status()) { Err(NULL_FIELD.into()) } else { Ok(false) }
+    })
 }
 
 /// Calls `evaluate` with a condition and the values of the response that it reads.

@@ -35,6 +35,20 @@ const OF_A_DO: &str = r#"
 {refused: ["'Location' in headers"]} ; 200 ; {} ; service_refused
 "#;
 
+const WITH_NULL: &str = r#"
+{refused: ["has(body.error)"]} ; 200 ; {"error": null} ; committed
+{refused: ["has(body.error) && body.error != ''"]} ; 200 ; {"error": null} ; committed
+{refused: ["body.exists(it, has(it.fault))"]} ; 200 ; [{"fault": null}] ; committed
+{done: ["!has(body.error)"]} ; 200 ; {"error": null} ; committed
+{done: ["has(body.id)"]} ; 200 ; {"id": null} ; step_timeout
+{done: ["'result' in body"]} ; 200 ; {"result": null} ; committed
+{done: ["has(body.error) && body.error == null"]} ; 200 ; {"error": null} ; committed
+{refused: ["has(body.s) && body.s != 'ok'"]} ; 200 ; {"s": null} ; service_refused
+{refused: ["!has(body.id)"]} ; 200 ; {"id": null} ; step_timeout
+{refused: ["!has(body.id)"]} ; 422 ; {"id": null} ; service_refused
+{refused: ["!has(body.id) || body.id == null"]} ; 200 ; {"id": null} ; service_refused
+"#;
+
 /// The rules are those of a do that gets 503.
 const OF_AN_UNDO: &str = r#"
 {refused: ["has(body.errors)"]} ; 200 ; {"errors": [1]} ; stuck
@@ -95,6 +109,11 @@ fn check(table: &str, field: &str, call: &str, flags: &[&str]) {
 #[test]
 fn a_rule_for_results_does_not_judge_a_foreign_response() {
     check(OF_A_DO, "responses: RULES", "a", &[]);
+}
+
+#[test]
+fn a_null_field_is_neither_an_error_nor_a_result() {
+    check(WITH_NULL, "responses: RULES", "a", &[]);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use handfast_schema::shortened;
 
 use super::{
     Stop,
+    null_fields::counts_as_absent,
     tree::{Each, Node},
     value::{Fields, NOT_KEPT, Value, has_field},
 };
@@ -25,11 +26,19 @@ pub(super) struct Run<'a> {
     steps_left: usize,
     /// Whether texts that are amounts are joined and compared as any other texts.
     pub(super) takes_amounts_as_texts: bool,
+    /// The whole expression, if it is a rule for responses.
+    pub(super) rule: Option<&'a Node>,
 }
 
 impl<'a> Run<'a> {
     pub(super) fn new(roots: Vec<(&'a str, Value)>, steps: usize) -> Self {
-        Self { roots, items: Vec::new(), steps_left: steps, takes_amounts_as_texts: false }
+        Self {
+            roots,
+            items: Vec::new(),
+            steps_left: steps,
+            takes_amounts_as_texts: false,
+            rule: None,
+        }
     }
 
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), Stop> {
@@ -54,6 +63,9 @@ impl<'a> Run<'a> {
             Node::Has(of, field) => match self.value(of)? {
                 // The output of a skipped branch has no fields.
                 Value::Null => Ok(Value::Bool(false)),
+                Value::Object(fields) if matches!(fields.get(field), Some(Value::Null)) => {
+                    Ok(Value::Bool(!self.rule.is_some_and(|it| counts_as_absent(it, of, field))))
+                }
                 Value::Object(fields) => Ok(Value::Bool(fields.contains_key(field))),
                 Value::Part(fields) => has_field(&fields, field).map(Value::Bool),
                 other => Err(Stop::Failed(format!("{} is {}", named(of), other.kind()))),
