@@ -9,6 +9,7 @@ pub(crate) mod broker_message;
 mod conditions;
 mod error;
 mod events;
+mod field_syntax;
 mod fields;
 mod form;
 mod json_body;
@@ -39,7 +40,7 @@ pub(crate) use self::{
     conditions::{check_meaning_of_condition, evaluate, value_of},
     error::TemplateError,
     events::{fill_events, unescape_events},
-    shorten::{reads_the_same, shorten},
+    shorten::{partial_item, reads_the_same, shorten},
     strictness::Strictness,
     used::{Used, may_use_responses, reads_location},
 };
@@ -135,10 +136,11 @@ pub(crate) fn may_change_meaning(call: &Call) -> bool {
 /// Whether a template may stand within GraphQL, or within JSON that is written into a string, a
 /// header or a query.
 fn may_embed_json(call: &Call) -> bool {
-    let has_quote = |line: &String| has_template(line) && line.contains('"');
-    has_template(&call.body) && (call.body.contains("\\\"") || call.body.contains("\"query\":"))
-        || has_template(&call.path) && call.path.contains("%22")
-        || call.headers.iter().map(|(_, text)| text).chain([&call.path]).any(has_quote)
+    let has_any =
+        |text: &str, signs: &[&str]| has_template(text) && signs.iter().any(|it| text.contains(it));
+    has_any(&call.body, &["\\\"", "\"query\":", "\"["])
+        || has_any(&call.path, &["\"", "%22", "query=", "=[", "=%5B", "=%5b"])
+        || call.headers.iter().any(|(_, text)| has_any(text, &["\"", "["]))
 }
 
 /// As [`check_meaning`], for statements.
@@ -358,7 +360,9 @@ impl Values<'_> {
         put: fn(&RawValue, &mut String) -> Result<(), &'static str>,
     ) -> Result<String, TemplateError> {
         let (mut filled, mut embedded) = (String::new(), EmbeddedJson::default());
-        for segment in segments(line)? {
+        let segments = segments(line)?;
+        self.check_list(&segments)?;
+        for segment in segments {
             match segment {
                 Segment::Text(text) => {
                     embedded.read(text);

@@ -179,3 +179,13 @@ async fn an_output_that_would_be_rounded_is_also_given_as_it_was_written() {
     assert_eq!(done["branches"][1].get("output_json"), None);
     assert_eq!(done["branches"][1]["output"]["id"], u64::MAX);
 }
+
+#[tokio::test]
+async fn a_list_of_the_input_is_sent_whatever_its_keys_are() {
+    let (service, world) = long_answers().await;
+    let input = json!({ "lines": [{ "handfast.omitted": true }] });
+    let body = json!({ "gid": "a", "input": input, "branches": [mail("input.lines")] });
+    assert_eq!(world.post("/v1/transactions", body).await.code(), "");
+    ends(&world, "a", "committed").await;
+    assert_eq!(service.calls(), ["do POST /send"]);
+}

@@ -134,6 +134,7 @@ impl Values<'_> {
         if is_query && is_strict && is_graphql(&literal_text(&segments)) {
             return Ok(Some(json_string(&self.text_body(&segments, "application/graphql")?)));
         }
+        self.check_list(&segments)?;
         let mut text = String::new();
         let mut embedded =
             if is_query { EmbeddedJson::of_query(&string) } else { EmbeddedJson::default() };

@@ -38,16 +38,19 @@ impl Values<'_> {
     }
 
     fn path_with_values(&self, template: &str) -> Result<String, TemplateError> {
+        let segments = segments(template)?;
+        let escaped = self.escape_fields(&segments, true)?;
         let (mut filled, mut segments) =
-            (String::new(), segments(template)?.into_iter().peekable());
+            (String::new(), segments.into_iter().enumerate().peekable());
         let mut query = FormFields::default();
-        while let Some(segment) = segments.next() {
+        while let Some((at, segment)) = segments.next() {
             match segment {
                 Segment::Text(text) => {
                     // The first field begins after the `?`.
                     query.read(&text.replacen('?', "&", usize::from(!filled.contains('?'))));
                     filled += text;
                 }
+                Segment::Value(_) if escaped.contains_key(&at) => filled += &escaped[&at],
                 Segment::Value(it) => {
                     let in_json = query.open_json().map(|json| self.within_json(json, it));
                     match in_json.transpose()?.flatten() {
@@ -55,7 +58,8 @@ impl Values<'_> {
                         None => match self.in_path(it, filled.contains('?'))? {
                             Some(text) => filled += &text,
                             None => {
-                                leave_parameter_out(&mut filled, segments.peek_mut());
+                                let next = segments.peek_mut().map(|(_, next)| next);
+                                leave_parameter_out(&mut filled, next);
                                 query = FormFields::default();
                             }
                         },

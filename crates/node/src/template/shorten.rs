@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use handfast_core::{limits::OUTPUT_BYTES_MAX, plan::Plan};
+use handfast_core::{limits::OUTPUT_BYTES_MAX, plan::Plan, vote::Proof};
 use handfast_participants::{
     service::{ANSWER_BYTES_MAX, OMITTED},
     template_value::OFFSETS,
@@ -101,10 +101,15 @@ pub(super) fn is_partial_text(json: &str) -> bool {
     json.starts_with(OMITTED.trim_end_matches('}'))
 }
 
-/// Whether a list, as that of the outputs of items, holds a value that lacks parts. Within a text,
-/// the marker's quotes would be escaped.
-pub(super) fn has_partial_item(value: &RawValue) -> bool {
-    value.get().starts_with('[') && value.get().contains(OMITTED.trim_end_matches('}'))
+/// The start of the name under which a branch's first partial item is among the outputs. No branch
+/// can have it.
+pub(super) const PARTIAL_ITEM: &str = "partial item of ";
+
+/// If the outputs of a branch's items have one that lacks parts: its position, as another output.
+pub(crate) fn partial_item(branch: &str, list: &Proof) -> Option<(String, Proof)> {
+    let list = list.is_partial().then_some(&list.0)?;
+    let at = serde_json::from_str::<Vec<&RawValue>>(list).ok()?.into_iter().position(is_partial)?;
+    Some(([PARTIAL_ITEM, branch].concat(), Proof(at.to_string())))
 }
 
 pub(super) fn not_kept(name: &Name<'_>) -> String {
@@ -200,7 +205,6 @@ fn field_len(name: &str, field: &ShortenedValue<'_>) -> usize {
 mod tests {
     use handfast_core::{
         plan::{Call, Calls, Planned},
-        vote::Proof,
         work::{Param, Sql, Statement, Work},
     };
     use serde_json::json;

@@ -1,5 +1,7 @@
 //! Fills in a body as its content type needs it: as JSON, as a form, or as a text with a syntax.
 
+use std::collections::BTreeMap;
+
 use handfast_core::plan::Call;
 use handfast_participants::http::{BODY_BYTES_MAX, content::is_json_type};
 use handfast_saga::template::{
@@ -141,21 +143,19 @@ impl Values<'_> {
         segments: &[Segment<'_>],
         content_type: &str,
     ) -> Result<String, TemplateError> {
-        let literal_at = |at: usize| match segments.get(at) {
-            Some(Segment::Text(literal)) => Some(*literal),
-            Some(Segment::Value(_)) => None,
-            None => Some(""),
-        };
+        let is_form = BodyType::of(content_type) == BodyType::Form;
+        let escaped = if is_form { self.escape_fields(segments, false)? } else { BTreeMap::new() };
         let mut body = TextBody::new(content_type, &literal_text(segments));
         let may_pass = self.cannot_abort || self.strictness != Strictness::Strict;
         for (at, segment) in segments.iter().enumerate() {
             match *segment {
                 Segment::Text(literal) => body.push_literal(literal),
+                Segment::Value(_) if escaped.contains_key(&at) => body.push_literal(&escaped[&at]),
                 Segment::Value(placeholder) => {
                     let json = self.value_for_text(placeholder)?;
                     let text = json.as_deref().map(as_text).unwrap_or_default();
                     let value = body_value(json.as_deref(), &text);
-                    match body.push_value(value, literal_at(at + 1)) {
+                    match body.push_value(value, literal_at(segments, at + 1)) {
                         Ok(()) => {}
                         Err(_) if may_pass && !body.has_known_syntax() => body.push_literal(&text),
                         Err(why) => return Err(TemplateError::unfit(placeholder, why)),
@@ -167,6 +167,15 @@ impl Values<'_> {
             }
         }
         Ok(body.text().into())
+    }
+}
+
+/// The author's text at a position, which is empty after the end; `None` for a value.
+pub(super) fn literal_at<'t>(segments: &[Segment<'t>], at: usize) -> Option<&'t str> {
+    match segments.get(at) {
+        Some(Segment::Text(literal)) => Some(*literal),
+        Some(Segment::Value(_)) => None,
+        None => Some(""),
     }
 }
 
@@ -194,7 +203,7 @@ fn with_entities(text: &str) -> String {
     entities.iter().fold(text.into(), |text: String, (it, entity)| text.replace(*it, entity))
 }
 
-fn body_value<'a>(json: Option<&RawValue>, text: &'a str) -> BodyValue<'a> {
+pub(super) fn body_value<'a>(json: Option<&RawValue>, text: &'a str) -> BodyValue<'a> {
     match json.and_then(|json| json.get().bytes().next()) {
         None | Some(b'n') => BodyValue::Null,
         Some(b'"') => BodyValue::Text(text),

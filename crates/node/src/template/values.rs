@@ -95,12 +95,20 @@ impl<'a> Values<'a> {
         value: &'a RawValue,
     ) -> Result<Option<Cow<'a, RawValue>>, String> {
         if self.strictness == Strictness::Strict
-            && shorten::has_partial_item(value)
+            && value.get().starts_with('[')
             && let Some(name) = placeholder.optional_name().or(placeholder.name())
+            && let Some(at) = self.partial_item_of(name.root)
+            && self.fields.get(value, at).is_some_and(shorten::is_partial)
         {
             return Err(shorten::not_kept(&name));
         }
         Ok(Some(Cow::Borrowed(value)))
+    }
+
+    /// The position that [`shorten::partial_item`] has put among the outputs.
+    fn partial_item_of(&self, branch: &str) -> Option<&'a str> {
+        let is_wanted = |name: &str| name.strip_prefix(shorten::PARTIAL_ITEM) == Some(branch);
+        self.outputs.iter().find(|(name, _)| is_wanted(name)).map(|(_, at)| at.0.as_str())
     }
 
     /// As [`Self::value`], within a text: a number has no exponent, and an optional value that is

@@ -122,6 +122,9 @@ impl Filling {
             Some((known?.branches.get(usize::from(branch))?.name.clone(), output))
         };
         let mut outputs: Vec<_> = outputs.into_iter().filter_map(named).collect();
+        if let Some(known) = known {
+            items::mark_partial_lists(&mut outputs, known, &plan);
+        }
         outputs.extend(responses::other_values(gid, known));
         outputs.extend(Strictness::of_run(&plan.terms).as_output());
         let names = known.iter().flat_map(|known| &known.branches);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use handfast_core::{
     limits::{ITEM_LIST_BYTES_MAX, ITEMS_MAX},
-    plan::{Call, Calls},
+    plan::{Call, Calls, Plan},
     transaction::{Index, Known},
     vote::Proof,
 };
@@ -66,6 +66,16 @@ pub(super) fn has_too_long_outputs(known: &Known, branch: Index) -> bool {
         // Each has a comma or the last bracket after it.
         "[".len() + outputs.map(|output| output.len() + 1).sum::<usize>() > ITEM_LIST_BYTES_MAX
     })
+}
+
+/// Notes the lists of outputs in which an item is kept only in part, so that no call sends them.
+pub(super) fn mark_partial_lists(outputs: &mut Vec<(String, Proof)>, known: &Known, plan: &Plan) {
+    for (at, _) in plan.terms.rules.iter().filter(|(_, rules)| rules.for_each.is_some()) {
+        let name = known.branches.get(usize::from(*at)).map(|branch| &branch.name);
+        let list = outputs.iter().find(|(of, _)| Some(of) == name);
+        let mark = list.and_then(|(name, list)| template::partial_item(name, list));
+        outputs.extend(mark);
+    }
 }
 
 fn check(call: &Call, input: &str, values: &[(String, Proof)]) -> Result<(), String> {

@@ -29,6 +29,7 @@ pub(crate) fn add_values(view: &mut Transaction, known: &Known, live: &Live) {
             continue;
         }
         let mut outputs = outputs(known, live, &planned.uses);
+        items::mark_partial_lists(&mut outputs, known, plan);
         outputs.extend(filling::other_values(&view.gid, Some(known)));
         outputs.extend(Strictness::of_run(&plan.terms).as_output());
         let first = filling::first_body(known, at as Index);
