@@ -1,6 +1,7 @@
 //! `saga test`, with the files of the manual.
 
 mod comparison;
+mod escapes;
 mod evidence;
 mod failures;
 
@@ -86,6 +87,24 @@ fn a_case_may_name_a_list_for_its_items_and_write_an_amount_with_decimals() {
         let cases = cases.replace("LEFT", left).replace("SUM", sum);
         let (ended, out) = test(saga, &cases, &["--cases", "CASES"]);
         assert_eq!(ended, code, "{left} {sum}\n{out}");
+    }
+}
+
+#[test]
+fn a_case_compares_all_digits_of_a_number() {
+    let saga = "name: s\nversion: 1\nbranches:\n\
+        - {name: a, resource: r, kind: step, do: {call: POST /a, body: ['{{double(input.n)}}']}}";
+    for (sent, expected, code) in [
+        ("10000000000000001", "1.0e16", 1),
+        ("10000000000000000", "1.0e16", 0),
+        ("1.000000000000000001", "1", 1),
+        ("1.000000000000000001", "'1.000000000000000001'", 0),
+    ] {
+        let cases = "cases: [{name: c, input: {n: 'SENT'}, \
+            expect: {outcome: committed, calls: [{call: do a, body: [EXPECTED]}]}}]";
+        let cases = cases.replace("SENT", sent).replace("EXPECTED", expected);
+        let (ended, out) = test(saga, &cases, &["--cases", "CASES"]);
+        assert_eq!(ended, code, "{sent} {expected}\n{out}");
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod cluster;
 pub mod context;
 pub(crate) mod list_scans;
+pub(crate) mod numbers;
 pub mod operator_commands;
 pub mod partition_host;
 pub(crate) mod refusal_after_restore;

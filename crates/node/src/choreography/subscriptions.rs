@@ -16,7 +16,6 @@ mod held;
 mod lag;
 mod message;
 mod notes;
-mod numbers;
 mod overflow;
 mod pace;
 mod relay;
@@ -34,7 +33,6 @@ use prometheus_client::{
 };
 use tokio::task::AbortHandle;
 
-pub(crate) use self::numbers::exact;
 use self::subscriber::{Counts, Subscriber};
 use crate::{
     config::{Action, Config},

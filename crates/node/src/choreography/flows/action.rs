@@ -16,14 +16,11 @@ use super::{
     runs::unread,
 };
 use crate::{
-    choreography::{
-        retried_runs::{Fate, NextStep, RetriedRuns},
-        subscriptions::exact,
-    },
+    choreography::retried_runs::{Fate, NextStep, RetriedRuns},
     coordinator::{checks::Trace, quote_without_stack},
     platform::{
-        backoff::Backoff, context::Unlimited, partition_host::Partition, refusal_after_restore,
-        retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
+        backoff::Backoff, context::Unlimited, numbers::exact, partition_host::Partition,
+        refusal_after_restore, retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
     },
     problem::Problem,
     sagas::Caused,

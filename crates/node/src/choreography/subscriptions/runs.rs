@@ -5,14 +5,13 @@ use serde_json::{Value, json};
 
 use super::{
     message::Message,
-    numbers,
     subscriber::{Handled, NotHandled, Subscriber, is},
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, fate},
     config::Action,
     events::EVENTS,
-    platform::{backoff::Backoff, context::Unlimited, retry_gids::TRIES_MAX},
+    platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
     problem::{Problem, codes},
     sagas::Caused,
 };

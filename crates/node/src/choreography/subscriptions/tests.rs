@@ -6,7 +6,8 @@ use handfast_wire::RawJson;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
-use super::{message::Message, numbers::exact};
+use super::message::Message;
+use crate::platform::numbers::exact;
 
 struct Random(u64);
 

@@ -9,7 +9,7 @@ use handfast_core::{
 };
 use handfast_participants::service::check_sendable;
 use handfast_wire::{Branch, Compensation};
-use serde_json::{Value, json};
+use serde_json::{Value, json, value::RawValue};
 
 use super::{
     GID, StepResult, calls_service,
@@ -22,6 +22,7 @@ use crate::{
         CallKind, Filling, NewOutput, SERVICE_REFUSED, command_input, fault, messages_of,
         param_value, reply_input, unfilled,
     },
+    platform::numbers,
     problem::{Problem, codes},
     template,
 };
@@ -438,13 +439,18 @@ type Shown = (String, Option<Value>);
 
 fn shown(call: &Call) -> Shown {
     let Some(sql) = &call.sql else {
-        let body = serde_json::from_str(&call.body).unwrap_or_else(|_| call.body.clone().into());
+        let body = exact_body(&call.body).unwrap_or_else(|| call.body.clone().into());
         return (
             format!("{} {}", call.method, call.path),
             Some(body).filter(|_| !call.body.is_empty()),
         );
     };
     statements(sql)
+}
+
+/// A number that a report would round is a string there, so that no case passes by rounding.
+fn exact_body(body: &str) -> Option<Value> {
+    serde_json::from_str::<&RawValue>(body).and_then(|json| numbers::exact(json.get())).ok()
 }
 
 fn statements(sql: &Sql) -> Shown {

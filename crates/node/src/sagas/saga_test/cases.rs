@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Number, Value, json};
 
 use super::{DetailedScenario, Report, ReportLine, RunEnd, Scenario, Signal, StepResult};
 
@@ -195,9 +195,13 @@ fn contains(value: &Value, part: &Value) -> bool {
             all.len() == same.len() && all.iter().zip(same).all(|(it, part)| contains(it, part))
         }
         // An expression sends 10.00 as 10.
-        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => {
-            one.as_f64() == other.as_f64()
-        }
+        (Value::Number(one), Value::Number(other)) => decimal(one) == decimal(other),
         _ => value == part,
     }
+}
+
+/// All digits of a number, without an exponent, zeros after its point, or a sign before zero.
+fn decimal(number: &Number) -> String {
+    let float = number.as_f64().filter(|_| number.is_f64());
+    float.map_or_else(|| number.to_string(), |float| (float + 0.0).to_string())
 }

@@ -1,4 +1,4 @@
-//! Makes the input of a run without losing a digit.
+//! Reads JSON without losing a digit.
 
 use handfast_saga::template::strings_in;
 use serde_json::{Number, Value};
