@@ -115,7 +115,9 @@ async function commandsFor(
   const lost = (transaction.branches ?? []).filter(
     (branch) => branch.resource === filter.resource && mayBeLost(transaction, branch),
   );
-  if (lost.length === 0) return "no branch of it is lost there";
+  if (lost.length === 0) {
+    return "no branch of it can run again there; correct a lost session by hand";
+  }
   return lost.map(({ name }) => ({ verb: "rerun", branch: name }));
 }
 
