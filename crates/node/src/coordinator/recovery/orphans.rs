@@ -224,8 +224,13 @@ async fn brought_back(
 fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<LoggedDecision> {
     let known = saved.known.as_ref().filter(|known| known.run == branch.run)?;
     let fate = &known.branches.get(usize::from(branch.index))?.fate;
-    let is_left_to_log = matches!(fate, Fate::Open | Fate::Applied);
-    if !is_left_to_log || live.activity(branch.index) != Activity::Finished {
+    let has_finished = match fate {
+        Fate::Open => live.activity(branch.index) == Activity::Finished,
+        // Memory knows nothing of it if a lost branch has opened its transaction again.
+        Fate::Applied => true,
+        _ => false,
+    };
+    if !has_finished {
         return None;
     }
     told(known)
@@ -360,5 +365,8 @@ mod tests {
         let reason = "seen".into();
         known.branches[0].fate = Fate::Resolved { committed: false, open: false, reason };
         assert_eq!(told(&saved, run, 0), None, "an operator has declared it otherwise");
+        saved.known.as_mut().expect("it is decided").finished = true;
+        saved.apply(&Record::Found { branch: 0, committed: true, detail: "marked".into() });
+        assert_eq!(told(&saved, run, 1), Some(Decision::Commit), "it was opened again");
     }
 }
