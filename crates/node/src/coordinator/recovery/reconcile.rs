@@ -41,6 +41,8 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// How long a change of the server may go unnoticed. What was committed in that time is at the new
 /// server, and proves nothing about what was committed before.
 const UNNOTICED_MS: u64 = 15_000;
+/// A branch that has ended within this time still has its mark: marks are kept for a day.
+const RECENT_MS: u64 = 20 * 3_600_000;
 
 /// The servers that answered last, by resource.
 pub(crate) struct Servers {
@@ -263,6 +265,7 @@ async fn compare(
         }
     };
     let untold = marks.iter().filter(|mark| **mark == Mark::Unknown).count() as u64;
+    warn_of_unproved_commits(resource, &ended, &marks);
     let (mut found, mut differences) = (Vec::new(), Vec::new());
     for (one, mark) in ended.iter().zip(&marks) {
         let committed = *mark == Mark::Present;
@@ -282,6 +285,24 @@ async fn compare(
         shares::tell(recovery, differences).await?;
     }
     Ok(ComparedPage { asked: marks.len() as u64, untold, found, changed_ms, next })
+}
+
+/// A database that was restored without its marker table, or to a time before that, proves no loss.
+fn warn_of_unproved_commits(resource: &Resource, ended: &[FinishedBranch], marks: &[Mark]) {
+    let since_ms = now_ms().saturating_sub(RECENT_MS);
+    let unknown = ended.iter().zip(marks).filter(|(_, mark)| **mark == Mark::Unknown);
+    let mut unproved = unknown.filter(|(one, _)| one.committed && one.at_ms >= since_ms);
+    let is_database = resource.participant.leasing().is_some();
+    if is_database && let Some((first, _)) = unproved.next() {
+        let count = unproved.count() + 1;
+        tracing::warn!(
+            resource = resource.name,
+            count,
+            such_as = first.gid,
+            "committed branches have no mark, and may be lost although they are not mixed: if the \
+             database was restored without its marker table, compare its data by hand"
+        );
+    }
 }
 
 /// Returns when the partition has taken them, so that a list of mixed transactions shows them.
