@@ -204,6 +204,18 @@ impl Definitions {
         self.transactions.coordinator().role().run_or_forward(wanted, forwarded, here).await
     }
 
+    /// The input as a run of this version stores it; `None` if no such run can begin.
+    pub(crate) fn input_with_defaults(
+        &self,
+        name: &str,
+        version: u32,
+        gid: &str,
+        input: &serde_json::Value,
+    ) -> Option<serde_json::Value> {
+        let saga = self.sagas.get(name, Some(version))?;
+        saga.begin(Some(gid.into()), Some(input.clone())).ok()?.input
+    }
+
     pub(crate) fn has(&self, name: &str) -> bool {
         self.sagas.get(name, None).is_some()
     }

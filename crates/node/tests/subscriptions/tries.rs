@@ -124,6 +124,23 @@ async fn a_step_without_undo_prevents_no_try_if_its_list_is_empty() {
 }
 
 #[tokio::test]
+async fn a_run_whose_input_has_got_defaults_belongs_to_its_message() {
+    let world = World::new(ORDERS).await;
+    let book = json!({ "name": "book", "resource": "desk", "kind": "step",
+        "do": { "call": "POST /book", "body": "{{input.n}}" } });
+    for (version, default) in [(1, "one"), (2, "two")] {
+        let saga = json!({ "name": "order", "version": version, "branches": [book],
+            "input": { "type": "object", "properties": { "n": { "default": default } } } });
+        world.node.sagas().apply("order", from(&saga)).await.unwrap();
+        world.append("a", "Placed", json!({ "o": 1 })).await;
+        assert_eq!(world.parked().await, 0);
+    }
+    world.append("a", "Placed", json!({ "o": 1, "n": "two" })).await;
+    assert_each(&world.settled("orders", 1).await, &["other data"]);
+    assert_eq!(world.done(), ["one"]);
+}
+
+#[tokio::test]
 async fn only_a_run_that_no_other_can_follow_sends_its_message_after_an_abort() {
     let mut world = World::new(ORDERS).await;
     let mut conditional = sorry("sorry_if");

@@ -13,7 +13,7 @@ use crate::{
     events::EVENTS,
     platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
     problem::{Problem, codes},
-    sagas::Caused,
+    sagas::{Caused, Definitions},
 };
 
 impl Subscriber {
@@ -42,7 +42,7 @@ impl Subscriber {
             // One that waits for its turn does not show its saga yet.
             let is_queued = run.timeline.is_empty() && matches!(fate(run), Fate::Open);
             let why = || format!("the gid {} was used with another saga or other data", run.gid);
-            if is_queued || is_run_of(run, saga, &input) {
+            if is_queued || is_run_of(run, saga, &input, &self.sagas) {
                 Ok(())
             } else {
                 Err(NotHandled::Failed(why()))
@@ -140,7 +140,12 @@ impl Subscriber {
 }
 
 /// The version may differ: a message can come again after a new one was applied.
-fn is_run_of(run: &wire::Transaction, saga: &str, input: &Value) -> bool {
-    let name = run.saga.as_ref().and_then(|saga| saga.split('@').next());
-    name == Some(saga) && run.input.as_ref().unwrap_or(&json!({})) == input
+fn is_run_of(run: &wire::Transaction, saga: &str, input: &Value, sagas: &Definitions) -> bool {
+    let Some((name, version)) = run.saga.as_ref().and_then(|it| it.split_once('@')) else {
+        return false;
+    };
+    let empty = json!({});
+    let stored = run.input.as_ref().unwrap_or(&empty);
+    let with_defaults = || sagas.input_with_defaults(name, version.parse().ok()?, &run.gid, input);
+    name == saga && (stored == input || with_defaults().as_ref() == Some(stored))
 }
