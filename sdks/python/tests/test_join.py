@@ -85,6 +85,20 @@ async def test_work_after_a_rollback_in_the_block_commits_nothing(app):
     await app.assert_usable()
 
 
+@both(*PSYCOPG, "django")
+async def test_a_refused_rollback_aborts_although_caught(app):
+    for block in (app.joined, app.outbox):
+        app.gid = uuid.uuid4().hex
+        with pytest.raises(RuntimeError, match="use a savepoint"):
+            async with block():
+                await app.insert()
+                with pytest.raises(Exception, match="forbidden"):
+                    await done(app.db.rollback())
+        assert (app.ended(), app.has(), app.told()) == ("aborted", False, 0)
+    assert "rollback" not in vars(app.db)
+    await app.assert_usable()
+
+
 @over(ALL)
 async def test_a_connection_with_work_cannot_join(app):
     with (

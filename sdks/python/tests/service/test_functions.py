@@ -204,6 +204,9 @@ async def test_django_s_transaction_function_loses_no_write(in_django, database)
     @saga.transaction
     def a(gid):
         connection.cursor().execute(DEBIT)
+        if gid == "rollback":
+            with contextlib.suppress(transaction.TransactionManagementError):
+                transaction.rollback(database.name)
         # `Model.save` has such an `atomic`.
         with contextlib.suppress(Exception), transaction.atomic(database.name, savepoint=False):
             connection.cursor().execute(
@@ -212,6 +215,7 @@ async def test_django_s_transaction_function_loses_no_write(in_django, database)
 
     post = mount(saga)
     assert "its work is lost" in cause(post("fails"))
+    assert "`rollback()` was called" in cause(post("rollback"))
     assert "would end the local transaction" in cause(post("ends"))
     assert (post("right").status_code, credit(database)) == (200, 998)
 

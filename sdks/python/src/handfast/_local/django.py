@@ -41,7 +41,8 @@ def guard(db: Any, step: RunningStep) -> Iterator[None]:
     step.address = address(local.database, settings["HOST"], settings["PORT"], settings["NAME"])
     db.execute_wrappers.insert(0, local._execute)
     try:
-        yield
+        with step.watch.noting_rollback(connections[db.alias] if db is connection else db):
+            yield
         # The barrier's `atomic` would roll back without a word.
         if db.needs_rollback or db.connection is not local._driver:
             step.watch.refuse(ENDED)
@@ -54,6 +55,7 @@ class _Django:
         self.db = db
         self.database: str = "postgres" if db.vendor == "postgresql" else db.vendor
         self.watch = Watch(self.database)
+        self._rollback_hook = contextlib.ExitStack()
         self._driver: Any = None
         self._session: wire.Session | None = None
         self._atomic: transaction.Atomic | None = None
@@ -71,6 +73,7 @@ class _Django:
         self._driver, self._must_close = self.db.connection, bool(session and session["close"])
         # First, because `execute_wrapper` removes the last one, whoever has added it.
         self.db.execute_wrappers.insert(0, self._execute)
+        self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
         is_first = not await adapt(self.db).has_sent()
         self._send_together(begin_statements(session))
         self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
@@ -164,6 +167,7 @@ class _Django:
         if atomic is None:
             return
         self.db.execute_wrappers.remove(self._execute)
+        self._rollback_hook.close()
         # Keep the `on_commit` callbacks until Handfast has decided.
         self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
         try:

@@ -210,6 +210,7 @@ class _Psycopg:
         # The connection's own, while the hooks are in place.
         self._cursor_factory: type | None = None
         self.watch = Watch(self.database)
+        self._rollback_hook = contextlib.ExitStack()
 
     async def check(self) -> None:
         if not self.db.closed and self.db.pgconn.transaction_status != TransactionStatus.IDLE:
@@ -228,6 +229,7 @@ class _Psycopg:
             self._block = block
         self._session = session
         self._add_hooks()
+        self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
         await self._send_together(statements)
         self.watch.table_locks = table_locks_of(session, self.db, is_first=True)
 
@@ -326,6 +328,7 @@ class _Psycopg:
 
     async def _leave(self, error: Exception | None) -> None:
         self._remove_hooks()
+        self._rollback_hook.close()
         if self._is_counted:
             self.db._num_transactions -= 1
             self._is_counted = False

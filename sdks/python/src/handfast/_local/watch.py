@@ -8,6 +8,7 @@ import itertools
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 from .._db.connection import finish
 from .statements import Statement, is_plain_work, parse
@@ -19,6 +20,10 @@ ENDED = (
     "and use a savepoint around what may fail"
 )
 COMMITS = "the block commits when it ends: call `flush()` instead of `commit()`"
+_ROLLBACK_CALLED = (
+    "`rollback()` was called inside the block or step, so its work cannot commit: "
+    "use a savepoint around what may fail"
+)
 _ENDS_BY_SQL = (
     "this statement would end the local transaction: leave commit and rollback to the SDK, "
     "and on MariaDB and MySQL change tables outside the block or step"
@@ -77,6 +82,24 @@ class Watch:
         """Ends the transaction's work, and returns the error to raise."""
         self.refusal = self.refusal or why
         return Misuse(why)
+
+    @contextlib.contextmanager
+    def noting_rollback(self, db: Any) -> Iterator[None]:
+        """For a library that refuses `rollback()`, and goes on if that error is caught."""
+        original, is_replaced = db.rollback, "rollback" in vars(db)
+
+        def rollback() -> Any:
+            self.refuse(_ROLLBACK_CALLED)
+            return original()
+
+        db.rollback = rollback
+        try:
+            yield
+        finally:
+            if is_replaced:
+                db.rollback = original
+            else:
+                del db.rollback
 
     def check(self) -> None:
         if self._are_savepoints_unknown:
