@@ -210,6 +210,16 @@ def test_a_repeated_call_that_only_a_third_service_refuses_aborts_nothing(world,
     assert ["handfast-joined" in one.headers for one in responses] == [True, False]
 
 
+def test_a_refusal_after_a_third_service_has_joined_is_not_retryable(world, caller, transfer):
+    url = f"{world.network.to_callee.url}/first"
+    third = {"id": "third", "do": "call", "url": url, "body": transfer.body}
+    transfer.call["body"] = {"joins": [], "actions": [third], "status": 402}
+    transfer.route()
+    ended = transfer.run(caller)
+    assert told(ended) == transfer.outcome() == "aborted"
+    assert not ended.get("retryable"), ended
+
+
 def test_a_tolerated_refusal_of_a_repeated_call_aborts(caller, transfer):
     """The second request may have asked for other work, with the headers of the first."""
     transfer.call["times"] = 2

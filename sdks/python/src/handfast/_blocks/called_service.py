@@ -198,7 +198,7 @@ class Called(Work):
     async def _abort(self, error: BaseException, what: str | None) -> None:
         # After a refusal the transaction has ended, or another run of this call has its branches.
         if self._refusal is None:
-            if self._may_have_added:
+            if self._may_have_added or self._require_calls().reported:
                 await self._send_abort(error, what, self._credentials)
         elif isinstance(error, Exception) and error is not self._refusal:
             raise self._refusal from error
