@@ -2,6 +2,10 @@
 
 import contextlib
 import logging
+import threading
+import urllib.error
+import urllib.request
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import httpx
 import pytest
@@ -137,6 +141,56 @@ async def test_a_followed_redirect_must_keep_the_method(app, caller, status, com
     web = httpx.AsyncClient(transport=httpx.MockTransport(respond), follow_redirects=True)
     with contextlib.nullcontext() if commits else pytest.raises(Aborted, match="GET"), caller:
         caller.joined(await web.post("http://127.0.0.1/old", headers=caller.headers()))
+
+
+class Gateway(BaseHTTPRequestHandler):
+    """Responds with the status in the path. `/old/200` redirects to `/200`."""
+
+    def do_GET(self):
+        target = self.path.removeprefix("/old")
+        self.send_response(int(target[1:]) if target == self.path else 302)
+        self.send_header("Location", target)
+        self.send_header("Handfast-Joined", "none")
+        self.end_headers()
+
+    def do_POST(self):
+        self.do_GET()
+
+
+@pytest.fixture
+def urlopen():
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def send(method, path, headers):
+        url = f"http://127.0.0.1:{server.server_port}{path}"
+        try:
+            response = opener.open(urllib.request.Request(url, headers=headers, method=method))
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return response
+
+    with HTTPServer(("127.0.0.1", 0), Gateway) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        yield send
+        server.shutdown()
+
+
+@ONE
+@pytest.mark.parametrize("status", [200, 404])
+async def test_a_post_that_urllib_turns_into_a_get_aborts(app, caller, urlopen, status):
+    with pytest.raises(Aborted), caller:
+        response = urlopen("POST", f"/old/{status}", caller.headers())
+        with pytest.raises(RuntimeError, match="GET"):
+            caller.joined(response)
+
+
+@ONE
+async def test_an_intended_get_of_urllib_joins_by_its_headers(app, caller, urlopen):
+    with caller:
+        caller.joined(urlopen("POST", "/200", caller.headers()))
+        caller.joined(urlopen("GET", "/200", caller.headers()).headers)
+    assert app.ended() == "committed"
 
 
 @ONE

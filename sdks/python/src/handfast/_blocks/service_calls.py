@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import re
 import threading
+import urllib.error
 from typing import Any
 
 from .. import wire
@@ -60,6 +62,11 @@ class Calls:
             raise RuntimeError(
                 f"the response lacks `{JOINED}`, so the service may have committed by itself: "
                 "let its route join the transaction, and let proxies pass both headers"
+            )
+        if names and _is_get_of_urllib(response):
+            raise RuntimeError(
+                "urllib does not show whether a redirect has turned this call into a GET: correct "
+                "the call's address, or pass `response.headers` to `tx.joined` if you sent a GET"
             )
         call, branches = self._call_of_request(response), names - {NO_BRANCHES}
         with self._lock:
@@ -138,6 +145,14 @@ class Calls:
                 reason["code"], reason["retryable"] = "unreported_branch", True
                 reason["branch"] = view["name"]
                 return
+
+
+def _is_get_of_urllib(response: Any) -> bool:
+    """It keeps only the last method. `http.client` follows no redirect, and sets no `url`."""
+    if isinstance(response, urllib.error.HTTPError):
+        response = response.fp
+    is_urllib = isinstance(response, http.client.HTTPResponse) and hasattr(response, "url")
+    return is_urllib and getattr(response, "_method", None) == "GET"
 
 
 def _has_become_get(response: Any) -> bool:
