@@ -178,10 +178,10 @@ def urlopen():
 
 @ONE
 @pytest.mark.parametrize("status", [200, 404])
-async def test_a_post_that_urllib_turns_into_a_get_aborts(app, caller, urlopen, status):
-    with pytest.raises(Aborted), caller:
+async def test_a_post_that_urllib_turns_into_a_get_warns(app, caller, urlopen, status):
+    with caller:
         response = urlopen("POST", f"/old/{status}", caller.headers())
-        with pytest.raises(RuntimeError, match="GET"):
+        with pytest.warns(RuntimeWarning, match="GET"):
             caller.joined(response)
 
 

@@ -7,6 +7,7 @@ import http.client
 import re
 import threading
 import urllib.error
+import warnings
 from typing import Any
 
 from .. import wire
@@ -64,9 +65,12 @@ class Calls:
                 "let its route join the transaction, and let proxies pass both headers"
             )
         if names and _is_get_of_urllib(response):
-            raise RuntimeError(
+            # A refusal would also stop the programs that mean to send a GET.
+            warnings.warn(
                 "urllib does not show whether a redirect has turned this call into a GET: correct "
-                "the call's address, or pass `response.headers` to `tx.joined` if you sent a GET"
+                "the call's address, or pass `response.headers` to `tx.joined` if you sent a GET",
+                RuntimeWarning,
+                stacklevel=2,
             )
         call, branches = self._call_of_request(response), names - {NO_BRANCHES}
         with self._lock:
