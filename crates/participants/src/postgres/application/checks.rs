@@ -5,6 +5,10 @@ use crate::session::{ELSEWHERE, LATE, TAKEN};
 /// Tells a database from the others of its server. Every user may ask.
 pub(super) const DATABASE: &str = "hashtextextended(current_database(), 0)";
 
+/// Tells a database from all others, and changes with each start of its server.
+pub(super) const INSTANCE: &str = "hashtextextended(current_database(), \
+    CAST(date_part('epoch', pg_postmaster_start_time()) * 1000000 AS bigint))";
+
 /// The settings that end the work by the deadline. The last exists from version 17 on, and is the
 /// only one that counts from now: the others count for each statement and each pause.
 pub(super) const TIMEOUTS: [&str; 3] =

@@ -5,8 +5,8 @@
 
 use super::{
     MAY_SET, NAME_END,
-    checks::{DATABASE, NO_COMMIT, TIMEOUTS, quoted, timeouts},
-    procedures::{DATABASE_PARAMETER, Procedures},
+    checks::{INSTANCE, NO_COMMIT, TIMEOUTS, quoted, timeouts},
+    procedures::Procedures,
     script::{ServerFacts, gid_expression},
 };
 use crate::{
@@ -16,13 +16,15 @@ use crate::{
 };
 
 /// The time until the deadline, in ms.
-const LEFT_MS: &str = "CAST(clock AS float8) + CAST(deadline AS float8) \
-                       - date_part('epoch', clock_timestamp()) * 1000";
+const LEFT_MS: &str = "clock + deadline - date_part('epoch', clock_timestamp()) * 1000";
 
 /// `table` has its schema, and no dot in its own name.
+///
+/// The server parses each call anew, so the parameters are few, and need no conversion.
 pub(super) fn procedures(table: &str) -> Procedures {
-    let of_begin = &["id", "gid", "clock", "deadline", "started", DATABASE_PARAMETER];
-    let of_end = &["id", "clock", "deadline", "node", "cut_lock", "second_letter"];
+    let both = [("id", "text"), ("clock", "bigint"), ("deadline", "int")];
+    let of_begin = [&both[..], &[("gid", "text"), ("instance", "bigint")]].concat();
+    let of_end = [&both[..], &[("node_or_lock", "text"), ("second_letter", "text")]].concat();
     Procedures::of_pair(table, (of_begin, begin(table)), (of_end, end(table)))
 }
 
@@ -33,37 +35,33 @@ pub(super) fn statements(
     lock: Option<i64>,
 ) -> (SessionSql, Vec<String>) {
     let ([begin, end], gid) = (procedures.names(), gid_expression(gid));
-    let ServerFacts { clock_ms, started, database, node, .. } = server;
-    let begin = format!(
-        "CALL {begin}('{id}', {gid}, '{clock_ms}', '{DEADLINE}', '{started}', \
-         {DATABASE_PARAMETER} => '{database}')"
-    );
-    let end = |rest: &str| format!("CALL {end}('{id}', '{clock_ms}', '{DEADLINE}', {rest})");
+    let ServerFacts { clock_ms, instance, node, .. } = server;
+    let begin = format!("CALL {begin}('{id}', {clock_ms}, {DEADLINE}, {gid}, {instance})");
+    let end = |rest: &str| format!("CALL {end}('{id}', {clock_ms}, {DEADLINE}, {rest})");
     let sql = SessionSql {
         database: "postgres",
         begin: vec!["BEGIN".into(), begin],
-        prepare: vec![end(&format!("'{node}', '', ''")), format!("PREPARE TRANSACTION '{id}'")],
+        prepare: vec![end(&format!("'{node}', NULL")), format!("PREPARE TRANSACTION '{id}'")],
         commit: vec![format!("COMMIT PREPARED '{id}'")],
         rollback: vec!["ROLLBACK".into()],
         ..SessionSql::default()
     };
-    let decide = lock.map(|lock| [end(&format!("'', '{lock}', '{SECOND}'")), "COMMIT".into()]);
+    let decide = lock.map(|lock| [end(&format!("'{lock}', '{SECOND}'")), "COMMIT".into()]);
     (sql, decide.into_iter().flatten().collect())
 }
 
 /// An application without timeouts of its own has `00` as their values, or `000`.
 fn begin(table: &str) -> String {
-    let current = TIMEOUTS.map(|name| format!("current_setting('{name}', true)")).join(", ");
+    let current = TIMEOUTS.map(|name| format!("coalesce(current_setting('{name}', true), '')"));
+    let current = current.join(" || ");
     let set = |count: usize| {
         let each = |value, name| format!("set_config('{name}', {value}, true)");
         TIMEOUTS[..count].iter().fold("CAST(left_ms AS text)".to_owned(), each)
     };
     format!(
-        "DECLARE left_ms int = greatest({LEFT_MS}, 0); done text = concat({current}); \
+        "DECLARE left_ms int = greatest({LEFT_MS}, 0); done text = {current}; \
          rest interval; BEGIN \
-         IF pg_postmaster_start_time() <> CAST(started AS timestamptz) \
-         OR {DATABASE} <> CAST($6 AS bigint) THEN \
-         RAISE '{ELSEWHERE}, or the server was restarted'; \
+         IF {INSTANCE} <> instance THEN RAISE '{ELSEWHERE}, or the server was restarted'; \
          ELSIF left_ms < 1 THEN RAISE '{LATE}'; \
          ELSIF done = '00' THEN done = {}; \
          ELSIF done = '000' THEN done = {}; \
@@ -74,12 +72,15 @@ fn begin(table: &str) -> String {
         set(2),
         set(3),
         timeouts(),
-        quoted(&format!(" {NO_COMMIT}"))
+        quoted(&format!(" NO SCROLL {NO_COMMIT}"))
     )
 }
 
 /// This fails in a failed block, where `PREPARE TRANSACTION` and `COMMIT` would roll back without
 /// an error. The application may have taken a role for its work that may not write marks.
+///
+/// A branch that prepares passes the oid of the node's user, and no letter. One that decides passes
+/// the lock that cuts take.
 fn end(table: &str) -> String {
     let with =
         format!("INSERT INTO {table} (branch, gid) VALUES (id || '{WITH}' || second_letter, '')");
@@ -90,11 +91,11 @@ fn end(table: &str) -> String {
          RAISE 'Handfast: the transaction of this branch has ended, or never began'; END IF; \
          done = set_config('application_name', id || '{NAME_END} ' || deadline, true); \
          END IF; \
-         IF cut_lock = '' THEN \
-         IF NOT pg_has_role(CAST(node AS oid), current_user, {MAY_SET}) THEN \
+         IF second_letter IS NULL THEN \
+         IF NOT pg_has_role(CAST(node_or_lock AS oid), current_user, {MAY_SET}) THEN \
          RAISE 'Handfast: the node could not finish this branch; GRANT % TO %', \
-         quote_ident(current_user), CAST(CAST(node AS oid) AS regrole); END IF; \
-         ELSE done = concat(pg_advisory_xact_lock_shared(CAST(cut_lock AS bigint))); \
+         quote_ident(current_user), CAST(CAST(node_or_lock AS oid) AS regrole); END IF; \
+         ELSE done = pg_advisory_xact_lock_shared(CAST(node_or_lock AS bigint)); \
          IF current_setting('synchronous_commit') = 'off' THEN \
          done = set_config('synchronous_commit', 'on', true); END IF; \
          IF second_letter = '' THEN NULL; \

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The last parameter of `begin`. A database that lacks the procedure repeats it in its error.
-pub(super) const DATABASE_PARAMETER: &str =
+const DATABASE_PARAMETER: &str =
     "\"Handfast: this connection leads to another server or database\"";
 
 /// The least time between two tries to make them: each failure is an error in the server's log.
@@ -41,13 +41,16 @@ pub(in crate::postgres) struct Procedures {
     end: Procedure,
 }
 
-type Definition = (&'static [&'static str], String);
+/// The name and the type of each parameter.
+type Parameters = Vec<(&'static str, &'static str)>;
+type Definition = (Parameters, String);
 
 struct Procedure {
     /// With the schema.
     name: String,
-    /// All are text, so that no other procedure of this name fits a call better.
-    parameters: &'static [&'static str],
+    /// Each is text, or has the type of its literal, so that no other procedure of this name fits a
+    /// call better.
+    parameters: Parameters,
     body: String,
 }
 
@@ -71,8 +74,10 @@ impl Procedures {
             checks.application_name,
             quoted(NO_COMMIT)
         );
-        let of_begin = &["id", "gid", "deadline", "started", "node", DATABASE_PARAMETER];
-        Self::of(table, (of_begin, checks.begin(&mark)), (&["id", "deadline"], checks.end()), "")
+        let texts = |names: &[&'static str]| names.iter().map(|name| (*name, "text")).collect();
+        let of_begin = texts(&["id", "gid", "deadline", "started", "node", DATABASE_PARAMETER]);
+        let of_end = texts(&["id", "deadline"]);
+        Self::of(table, (of_begin, checks.begin(&mark)), (of_end, checks.end()), "")
     }
 
     /// Each is given by its parameters and its body. They are made only together, so both names
@@ -158,15 +163,17 @@ impl Procedures {
 
 impl Procedure {
     fn signature(&self) -> String {
-        format!("{}({})", self.name, vec!["text"; self.parameters.len()].join(", "))
+        let types = Vec::from_iter(self.parameters.iter().map(|(_, of_type)| *of_type));
+        format!("{}({})", self.name, types.join(", "))
     }
 
     fn definition(&self) -> String {
         let (name, signature, body) = (&self.name, self.signature(), quoted(&self.body));
+        let parameters = self.parameters.iter().map(|(name, of_type)| format!("{name} {of_type}"));
         format!(
-            "CREATE PROCEDURE {name}({} text) LANGUAGE plpgsql AS {body}; \
+            "CREATE PROCEDURE {name}({}) LANGUAGE plpgsql AS {body}; \
              GRANT EXECUTE ON PROCEDURE {signature} TO PUBLIC",
-            self.parameters.join(" text, ")
+            Vec::from_iter(parameters).join(", ")
         )
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::{
     MAY_SET, NAME_END,
-    checks::{Checks, DATABASE, NO_COMMIT, TIMEOUTS, quoted},
+    checks::{Checks, DATABASE, INSTANCE, NO_COMMIT, TIMEOUTS, quoted},
     procedures::Procedures,
 };
 use crate::{
@@ -34,6 +34,8 @@ pub(in crate::postgres) struct ServerFacts {
     pub(super) started: String,
     /// What [`DATABASE`] answers the node.
     pub(super) database: String,
+    /// What [`INSTANCE`] answers the node.
+    pub(super) instance: String,
     /// The oid of the node's user.
     pub(super) node: String,
     /// The value of [`MAY_SET`].
@@ -51,7 +53,7 @@ impl ServerFacts {
              'YYYYMMDD\"T\"HH24MISS.US\"Z\"'), {DATABASE}, \
              CAST(CAST(quote_ident(session_user) AS regrole) AS oid), {MAY_SET}, \
              current_setting('transaction_timeout', true) IS NOT NULL, \
-             current_setting('max_prepared_transactions'), {}, {}",
+             current_setting('max_prepared_transactions'), {}, {}, {INSTANCE}",
             procedures.exist(),
             procedures.may_be_made()
         );
@@ -70,6 +72,7 @@ impl ServerFacts {
             clock_ms,
             started,
             database,
+            instance: told(9).to_owned(),
             node,
             may_set,
             has_transaction_timeout,
