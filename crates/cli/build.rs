@@ -1,10 +1,12 @@
-//! Finds the commit for `handfast --version`, and links the tests' binary for a quick start.
+//! Finds the commit for `handfast --version`, and chooses how the binary is linked.
 
 use std::{path::Path, process::Command};
 
 /// Names the commit where git cannot, as in a source archive. With it no file of git is watched,
 /// so a new commit rebuilds nothing.
 const GIVEN: &str = "HANDFAST_COMMIT";
+/// Keeps one copy of equal functions, which generic code makes in every crate that uses it.
+const FOLD_EQUAL_CODE: &str = "-Wl,--icf=all";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
@@ -21,10 +23,30 @@ fn main() {
     if is_for_tests_on_linux() {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
+    if is("PROFILE", "release") && is("CARGO_CFG_TARGET_OS", "linux") && can_fold() == Some(true) {
+        println!("cargo::rustc-link-arg-bins={FOLD_EQUAL_CODE}");
+    }
+}
+
+fn is(variable: &str, value: &str) -> bool {
+    std::env::var(variable).is_ok_and(|found| found == value)
+}
+
+/// Links an empty program as the binary will be linked: GNU's `ld` refuses the option.
+fn can_fold() -> Option<bool> {
+    let variable = |name: &str| std::env::var(name).ok();
+    let source = Path::new(&variable("OUT_DIR")?).join("empty.rs");
+    std::fs::write(&source, "fn main() {}").ok()?;
+    let flags = variable("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let mut rustc = Command::new(variable("RUSTC")?);
+    rustc.arg(&source).arg("-o").arg(source.with_extension(""));
+    rustc.args(["--target", &variable("TARGET")?, &format!("-Clink-arg={FOLD_EQUAL_CODE}")]);
+    rustc.args(variable("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
+    Some(rustc.output().ok()?.status.success())
 }
 
 fn is_for_tests_on_linux() -> bool {
-    let is = |name: &str, value: &str| std::env::var(name).is_ok_and(|found| found == value);
     is("CARGO_FEATURE_KILL_POINTS", "1")
         && is("PROFILE", "debug")
         && is("CARGO_CFG_TARGET_OS", "linux")
