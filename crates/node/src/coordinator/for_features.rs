@@ -51,6 +51,10 @@ impl Coordinator {
         self.0.recovery().resources_now()
     }
 
+    pub(crate) fn has_abandoned_branches(&self, resource: &str) -> bool {
+        self.0.recovery().has_abandoned_branches(resource)
+    }
+
     /// The last known state of the resources at all shares.
     pub(crate) async fn cluster_resources(&self) -> Vec<wire::Resource> {
         self.0.recovery().with_shares(self.local_resources()).await

@@ -211,7 +211,8 @@ impl Shared {
         let workers = workers::known(workers, uncounted, &mut unchecked);
         concerns.extend(workers::concerns(&workers, coordinator, at_ms));
         concerns.extend(concerns::of_resources(&resources, at_ms));
-        concerns.extend(concerns::of_damaged(damaged));
+        let abandoned = resources.iter().filter(|it| coordinator.has_abandoned_branches(&it.name));
+        concerns.extend(abandoned.map(concerns::of_abandoned).chain(concerns::of_damaged(damaged)));
         concerns.extend(concerns::of_overload(refused).filter(|_| scope.is_all()));
         let mut loss = self.losses.known();
         loss.held.retain(|gid| scope.shows_gid(gid));

@@ -7,7 +7,7 @@ mod repeats;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use futures_util::future::join_all;
@@ -39,8 +39,15 @@ const EARLIER_MS: u64 = 60_000;
 const ASKED_MAX: usize = 20;
 /// Most time for a resource to answer.
 const WITHIN: Duration = Duration::from_secs(5);
+/// A branch of another cluster that stays prepared for this long has probably lost its node.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
 impl Recovery {
+    /// Whether branches of another cluster have stayed prepared at a resource since this start.
+    pub(crate) fn has_abandoned_branches(&self, resource: &str) -> bool {
+        self.other_clusters.0.lock().get(resource).is_some_and(|it| it.is_abandoned)
+    }
+
     /// Adds the branches whose decision the log lacks.
     pub(crate) async fn add_lost(&self, loss: &mut wire::Loss) -> Result<(), Rejected> {
         let Some(position) = self.runs.loss().position() else { return Ok(()) };
@@ -229,10 +236,23 @@ async fn unknown(
 #[derive(Default)]
 pub(crate) struct ForeignClusterBranches(Mutex<BTreeMap<String, PreparedAtStart>>);
 
-#[derive(Default)]
 struct PreparedAtStart {
     branches: BTreeSet<BranchId>,
+    found_at: Instant,
     is_logged: bool,
+    is_abandoned: bool,
+}
+
+impl PreparedAtStart {
+    fn new(branches: BTreeSet<BranchId>) -> Self {
+        Self { branches, found_at: Instant::now(), is_logged: false, is_abandoned: false }
+    }
+
+    /// Forgets the branches that have ended.
+    fn keep_prepared(&mut self, prepared: &BTreeSet<BranchId>, now: Instant) {
+        self.branches.retain(|branch| prepared.contains(branch));
+        self.is_abandoned = !self.branches.is_empty() && now >= self.found_at + ABANDONED_AFTER;
+    }
 }
 
 impl ForeignClusterBranches {
@@ -251,7 +271,7 @@ impl ForeignClusterBranches {
                     0 => Some(BTreeSet::new()),
                     _ => prepared(recovery, resource).await,
                 };
-                let first = branches.map(|branches| PreparedAtStart { branches, is_logged: false });
+                let first = branches.map(PreparedAtStart::new);
                 self.0.lock().extend(first.map(|first| (name.clone(), first)));
             }
             Some(true) => {
@@ -259,9 +279,18 @@ impl ForeignClusterBranches {
                 {
                     tracing::warn!(resource = name, "{message}: {cure}");
                 }
-                self.0.lock().entry(name.clone()).or_default().is_logged = true;
+                self.0.lock().entry(name.clone()).and_modify(|known| known.is_logged = true);
             }
-            Some(false) => {}
+            Some(false) => {
+                let has_any = self.0.lock().get(name).is_some_and(|it| !it.branches.is_empty());
+                if has_any && let Some(still) = prepared(recovery, resource).await {
+                    let now = Instant::now();
+                    self.0
+                        .lock()
+                        .entry(name.clone())
+                        .and_modify(|it| it.keep_prepared(&still, now));
+                }
+            }
         }
     }
 
@@ -298,4 +327,24 @@ impl ForeignClusterBranches {
 async fn prepared(recovery: &Recovery, resource: &Resource) -> Option<BTreeSet<BranchId>> {
     let all = timeout(WITHIN, resource.participant.all_prepared()).await.ok()?.ok()?;
     Some(all.into_iter().filter(|branch| branch.cluster != *recovery.runs.cluster()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_branch_that_stays_prepared_is_abandoned() {
+        let only = |id| BTreeSet::from([BranchId::parse(id).unwrap()]);
+        let (first, later) = (only("hf1_bank_1_10_0"), only("hf1_bank_1_20_0"));
+        let mut at_start = PreparedAtStart::new(first.clone());
+        for (prepared, passed, is_abandoned) in [
+            (&first, Duration::ZERO, false),
+            (&first, ABANDONED_AFTER, true),
+            (&later, ABANDONED_AFTER, false),
+        ] {
+            at_start.keep_prepared(prepared, at_start.found_at + passed);
+            assert_eq!(at_start.is_abandoned, is_abandoned);
+        }
+    }
 }

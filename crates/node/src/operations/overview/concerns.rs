@@ -49,6 +49,12 @@ pub(super) fn of_resources(resources: &[wire::Resource], now_ms: u64) -> Vec<Con
     all
 }
 
+pub(super) fn of_abandoned(resource: &wire::Resource) -> Concern {
+    let why = "branches of another cluster stay prepared, and may lock rows; this node's data \
+               directory may be empty or the wrong one: run `handfast resource check`";
+    Concern { resource: Some(resource.name.clone()), ..Concern::new(ConcernKind::InDoubt, why, 1) }
+}
+
 pub(super) fn of_damaged(count: u64) -> Option<Concern> {
     let error = "their records are damaged; the node's log names them";
     (count > 0).then(|| Concern::new(ConcernKind::Damaged, error, count))
