@@ -4,6 +4,7 @@ mod branches;
 mod held;
 mod load;
 mod open;
+mod signals;
 mod site;
 
 use std::fs;

@@ -104,12 +104,17 @@ impl Replies {
         };
         let by = format!("a reply at {resource}");
         let all = Scoped::new(&self.api, &self.rules, &Scope::ALL);
+        let mut has_warned = false;
         while let Err(problem) = all.reply(gid, reply.clone(), &by).await {
             self.check_active().await?;
             let (code, why) = (&problem.wire().code, problem.line());
             let open = [codes::NOT_WRITTEN, codes::NOT_ALONE, codes::UNKNOWN];
             let is_open = open.iter().any(|open| open.name == code);
-            if !problem.wire().retryable && !is_open {
+            if code == codes::ON_HOLD.name {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(resource, gid, why, "replies wait for a held transaction");
+                }
+            } else if !problem.wire().retryable && !is_open {
                 let gid = &gid[..gid.floor_char_boundary(256)];
                 tracing::warn!(resource, place, gid, code, why, "a reply does not count");
                 break;

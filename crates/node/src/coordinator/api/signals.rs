@@ -70,6 +70,7 @@ impl Scoped<'_> {
             let ignored = receipt(gid, branch, Receipt::Repeated { differs: false });
             return Ok(wire::Receipt { ignored: true, ..ignored });
         }
+        self.api.runs.loss().check_signal(gid, known.as_ref())?;
         if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
             return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
         }
@@ -126,6 +127,7 @@ impl Scoped<'_> {
             let step = content.branches.iter().find(|(name, _)| *name == branch);
             self.scope.check_resource("branch", &step.ok_or(Rejected::NoSuchBranch)?.1)?;
         }
+        self.api.runs.loss().check_signal(gid, known.as_ref())?;
         let plan = known.as_ref().and_then(|known| known.plan.clone());
         let (output, reason) = (compact(&output), reason.unwrap_or_default());
         let result = match (result, plan) {

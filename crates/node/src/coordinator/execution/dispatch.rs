@@ -214,7 +214,7 @@ impl Turn<'_> {
     fn tell_branch(&mut self, gid: Arc<str>, effect: Effect) {
         match effect {
             Effect::Prepare { run, branch, work, .. }
-                if self.execution.runs.loss().holds(&gid, run) =>
+                if self.execution.runs.loss().awaits_retry(&gid, run) =>
             {
                 let vote = unasked(&work, refusal("log_lost", loss::HELD));
                 self.execution.runs.send(&gid, Input::Voted { run, branch, vote, tried: None });

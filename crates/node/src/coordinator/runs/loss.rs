@@ -8,7 +8,7 @@
 //! until an operator lets the node resume.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -17,7 +17,8 @@ use std::{
 
 use handfast_core::{
     id::{BranchId, RunId},
-    transaction::{Decision, Known, Timer, Transaction, WaitsFor},
+    plan::Kind,
+    transaction::{Decision, Fate, Known, Timer, Transaction, Voted, WaitsFor},
 };
 use handfast_log::{LogError, NodeLog, Position, sqlite::AcceptedLoss};
 use parking_lot::{Mutex, MutexGuard};
@@ -45,6 +46,8 @@ pub(crate) struct Loss {
     accepted: Option<AcceptedLoss>,
     /// Transactions that were open at the loss, until an operator lets them continue.
     held: Mutex<BTreeMap<Arc<str>, PutOff>>,
+    /// Held runs that an operator has retried, and that wait for a signal or reply to come again.
+    retried: Mutex<BTreeSet<RunId>>,
     /// Held while an operator's command ends branches, so that two cannot end a run in two ways.
     pub(crate) ending: tokio::sync::Mutex<()>,
     is_recent: AtomicBool,
@@ -61,8 +64,17 @@ impl Loss {
             (log.accepted_loss(), settings);
         let held = log.held()?.into_iter().map(|gid| (Arc::from(gid), PutOff::new())).collect();
         let (held, is_recent) = (Mutex::new(held), AtomicBool::new(accepted.is_some()));
-        let (ending, is_told) = Default::default();
-        Ok(Self { accepted, held, ending, is_recent, is_told, hold, is_released_by_shares })
+        let (retried, ending, is_told) = Default::default();
+        Ok(Self {
+            accepted,
+            held,
+            retried,
+            ending,
+            is_recent,
+            is_told,
+            hold,
+            is_released_by_shares,
+        })
     }
 
     /// The node's hold after a restore; `None` if the coordinator runs without a node.
@@ -108,6 +120,23 @@ impl Loss {
     /// Whether a transaction of this name waits for an operator because of the loss.
     pub(crate) fn holds_gid(&self, gid: &str) -> bool {
         self.lock().contains_key(gid)
+    }
+
+    /// Whether a run is held, and no operator has asked for it to continue.
+    pub(crate) fn awaits_retry(&self, gid: &str, run: RunId) -> bool {
+        self.holds(gid, run) && !self.retried.lock().contains(&run)
+    }
+
+    /// Refuses a signal or reply that could commit a held run before an operator has retried it.
+    pub(crate) fn check_signal(&self, gid: &str, known: Option<&Known>) -> Result<(), Problem> {
+        if !known.is_some_and(|it| self.awaits_retry(gid, it.run) && may_commit_without_call(it)) {
+            return Ok(());
+        }
+        let detail = "this could commit the transaction, which may have been undone in the lost \
+                      part of the node's log";
+        let cure = "An operator must look at its participants, and `:retry` or `:abort` it. Then \
+                    send this again.";
+        Err(Problem::new(&codes::ON_HOLD, detail).cure(cure))
     }
 
     /// Replaces what is held in these blocks, because another share may have let it continue.
@@ -193,6 +222,23 @@ impl Loss {
     }
 }
 
+/// Whether signals and replies may be all that a run needs for its decision. Otherwise it stops at
+/// a step, which is not called while the run is held.
+fn may_commit_without_call(known: &Known) -> bool {
+    let Some(plan) = &known.plan else { return false };
+    let needs_call = (0..).zip(&known.branches).any(|(at, branch)| {
+        let is_always_called = plan.rules(at).is_none_or(|rules| {
+            let may_be_skipped =
+                rules.only_if.is_some() || rules.for_each.is_some() || rules.continues_on_refusal;
+            !rules.wait && !may_be_skipped && rules.reply_within_ms.is_none()
+        });
+        let is_pending = matches!(branch.vote, Voted::No | Voted::Unknown)
+            && matches!(branch.fate, Fate::Open | Fate::Stuck(_));
+        known.kind(at) == Kind::Step && is_pending && is_always_called
+    });
+    known.decision.is_none() && !known.takes_branches() && !needs_call
+}
+
 /// Refuses to let a run continue whose wait for a signal or reply would time out by `at_ms`. That
 /// may have come in the lost part, with later steps after it, and nobody sends it again by itself.
 fn check_timeouts(known: &Known, at_ms: u64) -> Result<(), Rejected> {
@@ -255,7 +301,12 @@ impl Runs {
         let Some(known) = known.await?.filter(|known| self.loss.holds(gid, known.run)) else {
             return Ok(());
         };
-        check_timeouts(&known, self.now_ms().saturating_add(RESPITE_MS))?;
+        if let Err(would_time_out) =
+            check_timeouts(&known, self.now_ms().saturating_add(RESPITE_MS))
+        {
+            self.loss.retried.lock().insert(known.run);
+            return Err(would_time_out);
+        }
         let name = gid.to_owned();
         let released = self.ask(move |partition| partition.log().release(&name)).await?;
         released.map_err(|error| {
