@@ -1,11 +1,18 @@
 package dev.handfast.spring;
 
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
+import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
+import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.BasicType;
+import org.hibernate.type.CollectionType;
 import org.hibernate.type.Type;
 
 /** Compares a session's entities with the state that Hibernate has loaded or stored. */
@@ -38,6 +45,51 @@ record EntityChanges(SessionImplementor session) {
     context.forEachCollectionEntry(
         (collection, entry) -> hasChanged.compareAndSet(false, collection.isDirty()), false);
     return !lacksEquals || hasChanged.get();
+  }
+
+  /** Compares one attribute. It calls no listener, and the session may be closed. */
+  boolean differs(Type type, Object saved, Object current) {
+    if (saved == LazyPropertyInitializer.UNFETCHED_PROPERTY
+        || current == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
+      return false;
+    } else if (type instanceof CollectionType plural) {
+      return current instanceof PersistentCollection<?> collection
+          ? collection.isDirty() || hasChangedEmbeddable(plural, collection)
+          : saved != current;
+    }
+    return saved != current
+        && !type.isEqual(saved, current, session.getFactory())
+        && !isFalseAlarm(type, saved, current);
+  }
+
+  private boolean hasChangedEmbeddable(CollectionType type, PersistentCollection<?> collection) {
+    Type element = type.getElementType(session.getFactory());
+    if (!element.isComponentType() || !collection.wasInitialized()) {
+      return false;
+    }
+    return elements(collection.getStoredSnapshot()).stream()
+        .anyMatch(
+            saved ->
+                elements(collection).stream()
+                    .allMatch(current -> differs(element, saved, current)));
+  }
+
+  private static Collection<?> elements(Object container) {
+    if (container instanceof Map<?, ?> map) {
+      return map.values();
+    }
+    return container instanceof Collection<?> collection ? collection : List.of();
+  }
+
+  Object[] copyValues(EntityPersister persister, Object entity) {
+    Object[] values = persister.getValues(entity);
+    for (int at = 0; at < values.length; at++) {
+      if (values[at] != LazyPropertyInitializer.UNFETCHED_PROPERTY
+          && persister.getPropertyUpdateability()[at]) {
+        values[at] = copy(persister.getPropertyTypes()[at], values[at]);
+      }
+    }
+    return values;
   }
 
   private boolean isFalseAlarm(Type type, Object loaded, Object current) {

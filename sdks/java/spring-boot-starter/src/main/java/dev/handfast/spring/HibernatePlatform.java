@@ -11,7 +11,9 @@ import jakarta.transaction.TransactionManager;
 import jakarta.transaction.UserTransaction;
 import javax.sql.DataSource;
 import javax.transaction.xa.XAResource;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
+import org.hibernate.event.spi.EventType;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.TransactionDefinition;
 
@@ -26,6 +28,7 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
   private final HandfastTransactionManager manager;
   private final ManagedDataSource source;
   private final boolean isTransactionAware;
+  private boolean isWatchingMerges;
 
   HibernatePlatform(HandfastTransactionManager manager, DataSource ofUnit) {
     this.manager = manager;
@@ -37,6 +40,17 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
   /** Whether each session gets the running method's connection, also without the starter. */
   boolean isTransactionAware() {
     return isTransactionAware;
+  }
+
+  synchronized void watchMerges(SessionFactoryImplementor factory) {
+    if (!isWatchingMerges) {
+      isWatchingMerges = true;
+      factory
+          .getEventEngine()
+          .getListenerRegistry()
+          .getEventListenerGroup(EventType.MERGE)
+          .appendListener(new UnjoinedSession.MergeListener());
+    }
   }
 
   HandfastTransactionManager manager() {

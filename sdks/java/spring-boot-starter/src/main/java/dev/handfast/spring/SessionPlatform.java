@@ -39,6 +39,9 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
   /** The last transaction of a thread that the session has joined, or null. */
   private JtaTransaction joined;
 
+  /** The check of the last transaction that has used the session without a join, or null. */
+  private UnjoinedSession unjoined;
+
   private boolean isAskingToJoin;
   private int timeoutSeconds;
 
@@ -135,27 +138,39 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
     } finally {
       unit.manager().swap(outer);
     }
-    if (own == null) {
-      session.getEventListenerManager().addListener(this);
-    }
+    watchUnjoined();
+    noteOwnTransaction(true);
     own = new JtaTransaction(scope);
     setTransactionTimeout(timeoutSeconds);
   }
 
   @Override
   public void commit() {
+    noteOwnTransaction(false);
     own.scope().transaction().commit();
   }
 
   @Override
   public void rollback() {
+    noteOwnTransaction(false);
     own.scope().transaction().rollBack();
+  }
+
+  private void noteOwnTransaction(boolean isRunning) {
+    if (unjoined != null) {
+      unjoined.noteOwnTransaction(isRunning);
+    }
   }
 
   /** The session closes. A pool would roll its connection back. */
   @Override
   public void end() {
-    rollback();
+    if (own != null) {
+      own.scope().transaction().rollBack();
+    }
+    if (unjoined != null) {
+      unjoined.noteClose();
+    }
   }
 
   @Override
@@ -184,6 +199,9 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
   public void registerSynchronization(Synchronization synchronization) {
     if (!hasOwn()) {
       joined = unit.getTransaction();
+      if (unjoined != null) {
+        unjoined.noteJoin();
+      }
     }
     transaction().registerSynchronization(synchronization);
   }
@@ -194,7 +212,22 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
    */
   @Override
   public boolean canRegisterSynchronization() {
-    return getStatus() == Status.STATUS_ACTIVE && (hasOwn() || !hasOpenResult());
+    boolean joins = getStatus() == Status.STATUS_ACTIVE && (hasOwn() || !hasOpenResult());
+    if (!joins) {
+      watchUnjoined();
+    }
+    return joins;
+  }
+
+  private void watchUnjoined() {
+    JtaTransaction ofThread = unit.getTransaction();
+    if (ofThread != null
+        && (unjoined == null || !unjoined.isWatching())
+        && !unit.manager().isChosenByHibernate()
+        && !ofThread.scope().transaction().branches().isReadOnly()) {
+      unit.watchMerges(session.getFactory());
+      unjoined = new UnjoinedSession(session, ofThread.scope().transaction());
+    }
   }
 
   private boolean hasOpenResult() {
@@ -251,6 +284,7 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
       session
           .getEventListenerManager()
           .addListener(new SessionScope(unit.manager(), platform::scopeForConnection));
+      session.getEventListenerManager().addListener(platform);
       boolean tracksThread = session.getFactory().getSessionFactoryOptions().isJtaTrackByThread();
       return new JtaTransactionCoordinatorImpl(
           this, owner, joins, platform, /* preferUserTransactions= */ true, tracksThread) {

@@ -35,6 +35,10 @@ class ComparisonTest {
       Map.of(
           "aCaughtErrorOfPostgres", "current transaction is aborted",
           "aCalledMethodSendsATransactedMessage", "Add a delivery",
+          "anUnjoinedSessionPersists", "unsaved changes",
+          "anUnjoinedSessionRemoves", "unsaved changes",
+          "anUnjoinedSessionChangesACollection", "unsaved changes",
+          "anUnjoinedSessionOutlastsItsChange", "unsaved changes",
           "aCalledServiceRunsNever", "use NOT_SUPPORTED",
           "aCalledServiceRunsNeverInsideSupports", "propagation 'never'");
 

@@ -9,6 +9,7 @@ import dev.handfast.spring.shop.Methods.Work;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.util.concurrent.FutureTask;
+import java.util.function.BiConsumer;
 import org.hibernate.SessionFactory;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 
@@ -109,7 +110,62 @@ final class SessionScenarios {
             Owner old = own.createQuery(ownerQuery, Owner.class).getSingleResult();
             trial.seen.add(old.credit);
             old.credit = 99;
+            own.detach(old);
           }
+        });
+  }
+
+  private void inOwnSession(BiConsumer<EntityManager, Owner> work) throws Exception {
+    trial.register();
+    write(
+        () -> {
+          try (var own = unit.createEntityManager()) {
+            work.accept(own, own.createQuery(ownerQuery, Owner.class).getSingleResult());
+          }
+        });
+  }
+
+  public void anUnjoinedSessionPersists() throws Exception {
+    inOwnSession((own, owner) -> own.persist(new Owner(trial.id)));
+  }
+
+  public void anUnjoinedSessionRemoves() throws Exception {
+    inOwnSession(EntityManager::remove);
+  }
+
+  public void anUnjoinedSessionChangesACollection() throws Exception {
+    inOwnSession((own, owner) -> owner.pets.add(new Pet("Rex")));
+  }
+
+  public void anUnjoinedSessionOutlastsItsChange() throws Exception {
+    trial.register();
+    try (var own = unit.createEntityManager()) {
+      write(() -> own.createQuery(ownerQuery, Owner.class).getSingleResult().credit--);
+    }
+  }
+
+  public void anUnjoinedSessionOnlyReads() throws Exception {
+    inOwnSession((own, owner) -> trial.visit(owner.pets.size()));
+  }
+
+  public void anUnjoinedSessionCommitsItsEntities() throws Exception {
+    inOwnSession(
+        (own, owner) -> {
+          own.getTransaction().begin();
+          owner.credit--;
+          owner.pets.add(new Pet("Rex"));
+          own.getTransaction().commit();
+        });
+  }
+
+  /** As Spring Batch's JpaPagingItemReader and JpaItemWriter. */
+  public void theMethodMergesAChangeOfAnUnjoinedSession() throws Exception {
+    inOwnSession(
+        (own, owner) -> {
+          owner.credit--;
+          entities.merge(owner);
+          entities.flush();
+          entities.clear();
         });
   }
 

@@ -1,0 +1,172 @@
+package dev.handfast.spring;
+
+import java.util.ArrayList;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import org.hibernate.FlushMode;
+import org.hibernate.Hibernate;
+import org.hibernate.engine.spi.EntityEntry;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.engine.spi.SharedSessionContractImplementor;
+import org.hibernate.engine.spi.Status;
+import org.hibernate.event.spi.MergeContext;
+import org.hibernate.event.spi.MergeEvent;
+import org.hibernate.event.spi.MergeEventListener;
+import org.hibernate.persister.entity.EntityPersister;
+import org.hibernate.type.Type;
+import org.springframework.transaction.IllegalTransactionStateException;
+
+/**
+ * A session that is used in a transaction without joining it. Version 0.3 saved its changes, and
+ * Spring's own manager drops them. A program may rely on either, so the commit is refused.
+ */
+final class UnjoinedSession implements CompletionListener {
+  private static final ThreadLocal<List<UnjoinedSession>> WATCHED =
+      ThreadLocal.withInitial(ArrayList::new);
+
+  /** The values are null if the row is still to be inserted or deleted. */
+  private record SavedState(EntityPersister persister, Object[] values) {}
+
+  private final SharedSessionContractImplementor session;
+  private final ManagedTransaction transaction;
+  private final Map<Object, SavedState> detached = new IdentityHashMap<>();
+  private final Map<Object, Object[]> merged = new IdentityHashMap<>();
+  private boolean isClosed;
+  private boolean hasJoined;
+  private boolean hasOwnTransaction;
+
+  UnjoinedSession(SharedSessionContractImplementor session, ManagedTransaction transaction) {
+    this.session = session;
+    this.transaction = transaction;
+    List<UnjoinedSession> watched = WATCHED.get();
+    watched.add(this);
+    transaction.whenEnded(() -> watched.remove(this));
+    transaction.add(this);
+  }
+
+  boolean isWatching() {
+    return !hasJoined && transaction.outcome() == null;
+  }
+
+  void noteJoin() {
+    hasJoined = true;
+  }
+
+  /** Is called when the application begins or ends a transaction on the session. */
+  void noteOwnTransaction(boolean isRunning) {
+    hasOwnTransaction = isRunning;
+  }
+
+  /** Under JTA, its entities would stay managed until the commit. */
+  void noteClose() {
+    if (isWatching()) {
+      detached.putAll(entities());
+    }
+    isClosed = true;
+  }
+
+  private Map<Object, SavedState> entities() {
+    if (isClosed
+        || !(session instanceof SessionImplementor)
+        || session.getHibernateFlushMode() == FlushMode.MANUAL) {
+      return detached;
+    }
+    Map<Object, SavedState> entities = new IdentityHashMap<>();
+    for (var managed : session.getPersistenceContextInternal().reentrantSafeEntityEntries()) {
+      EntityEntry entry = managed.getValue();
+      if (entry.getStatus() == Status.DELETED
+          || entry.getStatus() != Status.GONE && !entry.isExistsInDatabase()) {
+        entities.put(managed.getKey(), new SavedState(entry.getPersister(), null));
+      } else if (entry.getStatus() == Status.MANAGED && entry.getLoadedState() != null) {
+        entities.put(
+            managed.getKey(), new SavedState(entry.getPersister(), entry.getLoadedState()));
+      }
+    }
+    return entities;
+  }
+
+  /** Only a stateful session has entities. */
+  private EntityChanges changes() {
+    return new EntityChanges((SessionImplementor) session);
+  }
+
+  private void noteMerge(Object entity) {
+    EntityEntry entry =
+        isClosed || !(session instanceof SessionImplementor)
+            ? null
+            : session.getPersistenceContextInternal().getEntry(entity);
+    if (entry != null || detached.containsKey(entity)) {
+      EntityPersister persister =
+          entry != null ? entry.getPersister() : detached.get(entity).persister;
+      merged.put(entity, changes().copyValues(persister, entity));
+    }
+  }
+
+  private boolean isUnsaved(Object entity, SavedState state) {
+    Object[] saved = merged.getOrDefault(entity, state.values);
+    if (state.values == null) {
+      return true;
+    }
+    Type[] types = state.persister.getPropertyTypes();
+    boolean[] isUpdatable = state.persister.getPropertyUpdateability();
+    Object[] current = state.persister.getValues(entity);
+    for (int at = 0; at < types.length; at++) {
+      // A merged collection stays marked as dirty.
+      boolean counts = types[at].isCollectionType() ? !merged.containsKey(entity) : isUpdatable[at];
+      if (counts && changes().differs(types[at], saved[at], current[at])) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  @Override
+  public void beforeCommit() {
+    if (hasJoined) {
+      return;
+    } else if (hasOwnTransaction) {
+      refuse("a transaction that was not ended", "commit or roll that back");
+      return;
+    }
+    for (var entity : entities().entrySet()) {
+      if (isUnsaved(entity.getKey(), entity.getValue())) {
+        refuse(
+            "unsaved changes to `" + entity.getValue().persister.getEntityName() + "`",
+            "detach the entity to drop them");
+        return;
+      }
+    }
+  }
+
+  private void refuse(String work, String otherCure) {
+    transaction.fail(
+        new IllegalTransactionStateException(
+            "An EntityManager that has not joined this transaction has "
+                + work
+                + ": call its `joinTransaction()` first, or "
+                + otherCure));
+  }
+
+  @Override
+  public void afterCompletion(boolean committed) {}
+
+  /** Another session saves what it merges, as Spring Batch's writer does for its reader. */
+  static final class MergeListener implements MergeEventListener {
+    @Override
+    public void onMerge(MergeEvent event) {
+      for (UnjoinedSession watched : WATCHED.get()) {
+        if (watched.isWatching()
+            && watched.session != event.getSession()
+            && Hibernate.isInitialized(event.getOriginal())) {
+          watched.noteMerge(Hibernate.unproxy(event.getOriginal()));
+        }
+      }
+    }
+
+    @Override
+    public void onMerge(MergeEvent event, MergeContext copies) {
+      onMerge(event);
+    }
+  }
+}
