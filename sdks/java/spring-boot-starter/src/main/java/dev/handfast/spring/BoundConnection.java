@@ -18,7 +18,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * <p>It leaves the thread at the commit, so that a callback after it gets a plain connection.
  */
 final class BoundConnection implements ThreadResource {
-  /** The managed DataSource, or a lazy proxy in front of it. */
+  /** The managed DataSource, or a lazy proxy or custom wrapper in front of it. */
   private final DataSource source;
 
   private final ManagedDataSource managed;
@@ -30,7 +30,19 @@ final class BoundConnection implements ThreadResource {
   /** What to put back on the thread, which may be a private manager's holder; or null. */
   private Object unbound;
 
+  /** Has checked a method's key, and stays open to keep the schema; or null. */
+  private Connection probe;
+
   BoundConnection(DataSource source, ManagedDataSource managed, ManagedTransaction transaction) {
+    this(source, managed, transaction, null);
+  }
+
+  /** Without a handle, the source is asked for each statement. */
+  BoundConnection(
+      DataSource source,
+      ManagedDataSource managed,
+      ManagedTransaction transaction,
+      ConnectionHandle handle) {
     earlier = TransactionSynchronizationManager.getResource(source);
     if (earlier != null && isInTransaction(earlier)) {
       throw new IllegalTransactionStateException(
@@ -41,7 +53,7 @@ final class BoundConnection implements ThreadResource {
     this.managed = managed;
     this.transaction = transaction;
     TransactionSynchronizationManager.unbindResourceIfPossible(source);
-    var holder = new ActiveHolder(new Handle());
+    var holder = new ActiveHolder(handle == null ? new Handle() : handle);
     transaction.applyTimeout(holder);
     unbound = holder;
     bind();
@@ -85,6 +97,22 @@ final class BoundConnection implements ThreadResource {
     Object holder = TransactionSynchronizationManager.getResource(source);
     // A lazy proxy connects after the private manager has bound its own holder.
     return source == managed ? holder == null : !(holder instanceof ActiveHolder);
+  }
+
+  @Override
+  public void checkLentConnection() {
+    if (TransactionSynchronizationManager.getResource(source) instanceof ActiveHolder holder
+        && holder.isOpen()
+        && holder.getConnectionHandle() instanceof Handle handle) {
+      releaseConnection();
+      probe = handle.getConnection();
+    }
+  }
+
+  @Override
+  public void releaseConnection() {
+    JdbcUtils.closeConnection(probe);
+    probe = null;
   }
 
   private final class Handle implements ConnectionHandle {

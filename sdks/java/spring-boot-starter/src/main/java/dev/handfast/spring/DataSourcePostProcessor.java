@@ -46,6 +46,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
     Object replacement = replace(bean, name);
     if (replacement instanceof DataSource source && ManagedDataSource.isBehind(source)) {
       sourceNames.add(name);
+      CustomWrapper.manage(beans.getBean(HandfastTransactionManager.class), source);
       LazyProxy.manage(beans.getBean(HandfastTransactionManager.class), source);
     }
     return replacement;

@@ -22,7 +22,7 @@ final class JpaPostProcessor implements BeanPostProcessor {
   public Object postProcessBeforeInitialization(Object bean, String name) {
     if (bean instanceof LocalContainerEntityManagerFactoryBean unit
         && ManagedDataSource.wrappedBy(unit.getDataSource()) != null) {
-      unit.setJtaDataSource(unit.getDataSource());
+      unit.setJtaDataSource(CustomWrapper.manage(manager.get(), unit.getDataSource()));
       Map<String, Object> settings = unit.getJpaPropertyMap();
       LazyProxy.manage(manager.get(), unit.getDataSource());
       settings.put(

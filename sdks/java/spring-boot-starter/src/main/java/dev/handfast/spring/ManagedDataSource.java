@@ -123,7 +123,7 @@ final class ManagedDataSource extends DelegatingDataSource
       return borrow(pool()::getConnection);
     }
     transaction.resources().forEach(resource -> resource.beforeJdbc(this));
-    return transaction.connection(this);
+    return ConnectionSettings.watch(transaction.connection(this));
   }
 
   /** Whether it gives this thread the connection of that transaction now. */

@@ -47,6 +47,7 @@ final class OutermostMethods {
         beginReading();
       }
       resources.forEach(resource -> resource.noteMethod(true));
+      resources.forEach(ThreadResource::checkLentConnection);
     } catch (RuntimeException | Error e) {
       transaction.fail(e);
       rollBack();

@@ -83,11 +83,15 @@ final class Router {
     }
   }
 
-  /** Returns the DataSource that connects to a target, whatever the thread's key is now. */
-  DataSource poolFor(DataSource target) {
-    if (isDirect) {
+  /**
+   * Returns the DataSource that connects to a target. After a change of the key, version 0.3 wrote
+   * to the new target, and Spring's own managers write to the old one, so that is refused. A
+   * reader's router may take turns among replicas.
+   */
+  DataSource poolFor(DataSource target, boolean isReadOnly) {
+    if (isDirect && (isLazy || isReadOnly || !choosesOtherThan(target))) {
       return target instanceof LocalScope managed ? managed.pool() : target;
-    } else if (isLazy || choose() == target) {
+    } else if (!isDirect && (isLazy || choose() == target)) {
       return source.pool();
     }
     throw new IllegalTransactionStateException(
@@ -95,5 +99,10 @@ final class Router {
             + source.beanName()
             + "` has changed since the transaction began: set it before the method, or put a "
             + "LazyConnectionDataSourceProxy in front to choose at the first statement");
+  }
+
+  private boolean choosesOtherThan(DataSource target) {
+    DataSource current = choose();
+    return current != null && current != target;
   }
 }

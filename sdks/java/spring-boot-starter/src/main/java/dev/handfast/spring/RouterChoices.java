@@ -51,7 +51,9 @@ final class RouterChoices {
     if (target == null) {
       return branches.connection(source, source::pool, timeLeft);
     }
-    Connection connection = branches.connection(source, () -> router.poolFor(target), timeLeft);
+    Connection connection =
+        branches.connection(
+            source, () -> router.poolFor(target, branches.refusesWrites()), timeLeft);
     DataSource connected = branches.noteTarget(connection, target);
     if (connected != target && !isPrimaryOfReader(router, connected)) {
       throw new IllegalTransactionStateException(

@@ -22,6 +22,9 @@ interface ThreadResource {
   /** Is called when an outermost method of a block or a handler begins or ends. */
   default void noteMethod(boolean isRunning) {}
 
+  /** Checks a new method's tenant if a library such as MyBatis has kept the connection. */
+  default void checkLentConnection() {}
+
   /** Is called before JdbcTemplate or the like gets the transaction's connection. */
   default void beforeJdbc(DataSource source) {}
 

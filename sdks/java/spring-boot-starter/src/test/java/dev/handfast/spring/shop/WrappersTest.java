@@ -28,6 +28,7 @@ import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
@@ -271,12 +272,14 @@ class WrappersTest extends ShopTestBase {
   }
 
   @Test
-  void aRouterChoosesAtTheBeginUnlessItIsBehindALazyProxy() throws Exception {
+  void aRouterRefusesALateKeyUnlessItIsBehindALazyProxy() throws Exception {
     DataSource router = schemaRouter(() -> tenant);
-    changeKeyInAMethod(router, false);
+    assertSays(
+        "set it before the method",
+        assertThrows(RuntimeException.class, () -> changeKeyInAMethod(router, false)));
     changeKeyInAMethod(router, true);
     changeKeyInAMethod(new LazyConnectionDataSourceProxy(router), false);
-    assertEquals(List.of("tenant,public", "other,public", "other,public"), heard);
+    assertEquals(List.of("other,public", "other,public"), heard);
     DataSource wrapped = logged(DataSource.class, router);
     assertSays(
         "set it before the method",
@@ -303,6 +306,23 @@ class WrappersTest extends ShopTestBase {
     try (var context = startWith(schemaRouter(() -> tenant), false)) {
       assertRefusesASecondTenant(context, "keep one key");
     }
+  }
+
+  /** MyBatis keeps its connection until the commit. */
+  @Test
+  void aKeptConnectionDoesNotHideASecondTarget() {
+    try (var context = startWith(schemaRouter(() -> tenant), false)) {
+      Work work =
+          () -> {
+            write(context, () -> DataSourceUtils.getConnection(outermost(context)));
+            write(context, () -> noteSchema(context));
+            tenant = "other";
+            write(context, () -> noteSchema(context));
+          };
+      assertSays(
+          "keep one key", assertThrows(RuntimeException.class, () -> inBlock(context, work)));
+    }
+    assertEquals(List.of("tenant,public"), heard);
   }
 
   @Test
