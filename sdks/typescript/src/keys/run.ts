@@ -5,8 +5,9 @@ import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 
 import { Backoff, TIMER_MS_MAX } from "../backoff.js";
-import { ProblemError, UnknownError } from "../errors.js";
-import { parseJson, stringifyJson } from "../json.js";
+import { ProblemError, UnknownError, messageOf } from "../errors.js";
+import { parseJson, refuseEmptying, stringifyJson } from "../json.js";
+import { warn } from "../log.js";
 import { refuseRounding } from "../request.js";
 import { hasCode, mayPass, persist } from "../retry.js";
 import { type CallOptions, escape, type Transport } from "../transport.js";
@@ -35,6 +36,15 @@ export interface KeyRun {
 /** Whether the node refuses the request itself, so that repeating it is of no use. */
 export function isRefusal(error: unknown): error is ProblemError {
   return error instanceof ProblemError && !mayPass(error) && ![401, 403].includes(error.status);
+}
+
+/** The work has run, so an error would leave it unrecorded, and a later run would repeat it. */
+function warnOfEmptying(result: unknown, step: string): void {
+  try {
+    refuseEmptying(result, step);
+  } catch (error) {
+    warn("HANDFAST_STEP_RESULT", `a step loses a part of its result: ${messageOf(error)}`);
+  }
 }
 
 /** The keys of one service at a node. */
@@ -148,8 +158,10 @@ export class Run implements KeyRun {
     if (recorded) return (recorded.data ?? null) as T;
     try {
       this.#over.signal.throwIfAborted();
+      const result = (await work(this.key(name))) ?? null;
       // Through JSON, so that the first run gets the same value as a later one.
-      const data = parseJson(stringifyJson((await work(this.key(name))) ?? null));
+      const data = parseJson(stringifyJson(result));
+      warnOfEmptying(result, name);
       refuseRounding(data, name);
       const record = (): Promise<unknown> => this.#tell("checkpoint", { point: { name, data } });
       await persist(record, undefined, new Backoff(50, 5000, this.grant.lease_ms));

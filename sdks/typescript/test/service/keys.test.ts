@@ -214,6 +214,19 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
       assert.match(await (await service.post()).text(), /round the number in `charge.wei`/);
     });
 
+    test("a step warns of a Map or Set in its result, and is recorded", async (t) => {
+      const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+      await using service = await start({ retry: [503] }, async (_, run) => {
+        await run!.step("look", () => ({ ids: [1], none: new Map() }));
+        const result = await run!.step("book", () => ({ seats: new Set([1]), by: run!.attempt }));
+        return { status: run!.attempt === 1 ? 503 : 201, body: JSON.stringify(result) };
+      });
+      await service.post();
+      assert.deepEqual(await (await service.post()).json(), { seats: {}, by: 1 });
+      assert.equal(mock.callCount(), 1);
+      assert.match(String(mock.calls[0]?.arguments[0]), /`book.seats` is a Map or Set/);
+    });
+
     test("without the node nothing runs, and a response is stored later", async () => {
       const work = async () => (await node.kill(), { body: "paid" });
       await using service = await start({}, work, new Handfast(node.url, { timeoutMs: 0 }));
