@@ -13,6 +13,8 @@ export interface Sender {
   callbackEpoch: number;
   /** The savepoints that the statement has opened. */
   opened: Savepoint[];
+  /** The parameters of the statement. */
+  values?: unknown;
 }
 
 /** A savepoint of the application, or one that stands for a transaction of an ORM. */

@@ -14,6 +14,7 @@ import {
   ROLLED_BACK,
   type Send,
 } from "./drivers/driver.js";
+import { KEEP_APART, LockedRows } from "./locked-rows.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
 import { type Statement, split } from "./split.js";
@@ -35,6 +36,9 @@ const STALLED =
 const INTERLEAVED =
   "two nested transactions take locks at the same time, but share the block's connection, so " +
   "neither would wait and an update could be lost: end one before you begin the other";
+const OVERWRITES =
+  "a nested transaction would overwrite another task's change to a row that it has locked, " +
+  `since they share a connection: ${KEEP_APART}`;
 const UNFINISHED = "a nested transaction is still open: await it inside the block";
 const ENDED_BY_STATEMENT =
   "a stored procedure or a prepared text has ended the transaction: remove its COMMIT, " +
@@ -42,9 +46,9 @@ const ENDED_BY_STATEMENT =
 /** PostgreSQL's code for every statement after the one that has failed. */
 const IN_FAILED_TRANSACTION = "25P02";
 
-function senderOf(borrower: Loan): Sender {
+function senderOf(borrower: Loan, values?: unknown): Sender {
   const [trail, callbackEpoch] = [currentTrail(), currentCallbackEpoch()];
-  return { borrower, scope: currentScope(), trail, callbackEpoch, opened: [] };
+  return { borrower, scope: currentScope(), trail, callbackEpoch, opened: [], values };
 }
 
 /** Each statement waits for the one before it, so that the savepoints are always known. */
@@ -58,6 +62,7 @@ export class SharedConnection {
   onLateWork: ((error: Error) => void) | undefined;
   readonly #savepoints = new Savepoints();
   readonly #turns = new Turns();
+  readonly #lockedRows: LockedRows;
   #queue: Promise<unknown> = Promise.resolve();
   #unfinishedStatements = 0;
   #acceptedStatements = 0;
@@ -70,7 +75,9 @@ export class SharedConnection {
   #statementError: unknown;
   #tableLocks: TableLocks | undefined;
 
-  constructor(readonly driver: DriverConnection) {}
+  constructor(readonly driver: DriverConnection) {
+    this.#lockedRows = new LockedRows(driver);
+  }
 
   /** Tells how to repeat what the SDK has sent, before the application sends anything. */
   openedBy(...openings: Opening[]): void {
@@ -133,8 +140,8 @@ export class SharedConnection {
       inTurn(() => this.#takeBack(sender)).catch(() => undefined);
     };
     const loan: Loan = {
-      run: (sql, send) => {
-        const [sender, statements] = [senderOf(loan), split(sql, this.driver.dialect)];
+      run: (sql, send, values) => {
+        const [sender, statements] = [senderOf(loan, values), split(sql, this.driver.dialect)];
         if (this.#needsTurn(statements, sender) && !this.#turns.isUnended(turn)) {
           const [next, previousEnd] = this.#turns.take(sender);
           [turn, waiting] = [next, previousEnd ?? waiting];
@@ -224,12 +231,17 @@ export class SharedConnection {
   #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
     const { driver } = this;
     const nested = this.#savepoints.find(undefined, sender.borrower);
-    const sendNow = () => this.#sendAfterLocks(statements, send);
+    const sendNow = () =>
+      this.#lockedRows.watch(statements, sender, () => this.#sendAfterLocks(statements, send));
     if (!nested) return sendNow();
     const locks = statements.some(({ code }) => takesLock(code));
     if (this.#savepoints.noteLocks(nested, locks)) {
       return Promise.reject((this.#failure = new UsageError(INTERLEAVED)));
     }
+    if (this.#lockedRows.wouldOverwrite(nested, statements)) {
+      return Promise.reject((this.#failure = new UsageError(OVERWRITES)));
+    }
+    if (locks) this.#lockedRows.note(nested, statements, sender);
     if (driver.dialect !== "postgres") return sendNow();
     return nested.localSettings.save(driver, statements).then(sendNow);
   }

@@ -19,7 +19,7 @@ export type Send<T> = (sql?: string) => Promise<T>;
 /** One borrower's use of a transaction's connection. */
 export interface Loan {
   /** Calls `send` when it is the statement's turn, unless the statement is refused. */
-  run<T>(sql: string, send: Send<T>): Promise<T>;
+  run<T>(sql: string, send: Send<T>, values?: unknown): Promise<T>;
   /** Ends the loan. Absent if the borrower did not take the connection from a pool. */
   release: (() => void) | undefined;
 }
@@ -28,7 +28,7 @@ export interface Loan {
 export interface DriverConnection {
   readonly dialect: Dialect;
   /** Sends a statement of the SDK, and returns its rows. It throws only through its promise. */
-  query(sql: string): Promise<unknown>;
+  query(sql: string, values?: unknown): Promise<unknown>;
   /** Whether the transaction is still open, after a statement has failed. */
   isInTransaction(): Promise<boolean>;
   /** The guarded connection that `join` returns. It has promises. */
@@ -63,6 +63,11 @@ export interface DriverPool {
 export function sqlOf(statement: unknown): string {
   const { text, sql } = (statement ?? {}) as { text?: unknown; sql?: unknown };
   return [statement, text, sql].find((one) => typeof one === "string") ?? "";
+}
+
+/** The parameters in the first two arguments of a driver's method. */
+export function valuesOf(statement: unknown, values: unknown): unknown {
+  return values ?? (statement as { values?: unknown } | undefined)?.values;
 }
 
 /** The connection with these methods replaced, and without those that would give it away. */

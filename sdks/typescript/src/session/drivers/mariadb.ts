@@ -12,6 +12,7 @@ import {
   guarded,
   replaceMethod,
   sqlOf,
+  valuesOf,
 } from "./driver.js";
 
 const STATEMENTS = ["query", "execute", "batch", "importFile"] as const;
@@ -41,8 +42,8 @@ export class MariadbConnection implements DriverConnection {
     this.client = client as Client;
   }
 
-  async query(sql: string): Promise<unknown> {
-    return await this.client.query(sql);
+  async query(sql: string, values?: unknown): Promise<unknown> {
+    return await this.client.query(sql, values);
   }
 
   async isInTransaction(): Promise<boolean> {
@@ -52,11 +53,11 @@ export class MariadbConnection implements DriverConnection {
 
   joined(loan: Loan): object {
     const { client } = this;
-    const run = (sql: string, send = () => client.query(sql)) =>
-      loan.run(sql, (other) => (other === undefined ? send() : client.query(other)));
+    const run = (sql: string, send = () => client.query(sql), values?: unknown) =>
+      loan.run(sql, (other) => (other === undefined ? send() : client.query(other)), values);
     const statements = STATEMENTS.map((name): [string, Method] => [
       name,
-      (...args) => run(sqlOf(args[0]), () => client[name](...args)),
+      (...args) => run(sqlOf(args[0]), () => client[name](...args), valuesOf(args[0], args[1])),
     ]);
     return guarded(client, loan, {
       ...Object.fromEntries(statements),
@@ -66,7 +67,8 @@ export class MariadbConnection implements DriverConnection {
       queryStream: noStream,
       prepare: async (statement) => {
         const prepared = await loan.run("", () => client.prepare(statement));
-        const execute: Method = (...args) => run(sqlOf(statement), () => prepared.execute(...args));
+        const execute: Method = (...args) =>
+          run(sqlOf(statement), () => prepared.execute(...args), args[0]);
         return guarded(
           prepared,
           { ...loan, release: () => undefined },

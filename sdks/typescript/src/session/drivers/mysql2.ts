@@ -14,6 +14,7 @@ import {
   guarded,
   replaceMethod,
   sqlOf,
+  valuesOf,
 } from "./driver.js";
 
 const CLOSE_WITHIN_MS = 2000;
@@ -22,6 +23,7 @@ const guardedConnections = new WeakSet<object>();
 
 interface Command extends EventEmitter {
   sql: string;
+  values?: unknown;
   onResult?: Method;
 }
 
@@ -39,7 +41,7 @@ interface CallbackConnection extends EventEmitter {
 
 interface PromiseConnection {
   connection: CallbackConnection;
-  query(sql: string): Promise<[{ serverStatus: number }]>;
+  query(sql: string, values?: unknown): Promise<[{ serverStatus: number }]>;
 }
 
 /**
@@ -48,7 +50,7 @@ interface PromiseConnection {
  */
 function runCommand(
   loan: Loan,
-  sql: string,
+  { sql, values }: Pick<Command, "sql" | "values">,
   { callback, events }: { callback: Method | undefined; events: EventEmitter },
   start: (sql: string | undefined, done: Method | undefined) => EventEmitter,
 ): void {
@@ -69,7 +71,7 @@ function runCommand(
     else if (!command) events.emit("error", error);
     if (!command || (callback && command !== events)) events.emit("end");
   };
-  loan.run(sql, send).then((result) => report(null, result), report);
+  loan.run(sql, send, values).then((result) => report(null, result), report);
 }
 
 /** Separates the callback from the other arguments. */
@@ -84,14 +86,16 @@ function guardedConnection(real: CallbackConnection, loan: Loan): CallbackConnec
       typeof statement === "object" && statement && "onResult" in statement && "stream" in statement
         ? (statement as unknown as Command)
         : real.constructor.createQuery(statement, values, done, real.config);
-    runCommand(loan, command.sql, { callback: command.onResult, events: command }, (sql, done) =>
+    runCommand(loan, command, { callback: command.onResult, events: command }, (sql, done) =>
       real.query(Object.assign(command, { sql: sql ?? command.sql, onResult: done })),
     );
     return command;
   };
   const execute = (sql: string, run: (...args: unknown[]) => Command, all: unknown[]) => {
     const [[args, callback], events] = [takeCallback(all), new EventEmitter()];
-    runCommand(loan, sql, { callback, events }, (other, done) =>
+    // A prepared statement gets only its parameters.
+    const values: unknown = Array.isArray(args[0]) ? args[0] : valuesOf(args[0], args[1]);
+    runCommand(loan, { sql, values }, { callback, events }, (other, done) =>
       other === undefined ? run(...args, done) : real.query(other, done),
     );
     return events;
@@ -135,8 +139,8 @@ export class Mysql2Connection implements DriverConnection {
     this.#client = client as PromiseConnection;
   }
 
-  async query(sql: string): Promise<unknown> {
-    return (await this.#client.query(sql))[0];
+  async query(sql: string, values?: unknown): Promise<unknown> {
+    return (await this.#client.query(sql, values))[0];
   }
 
   async isInTransaction(): Promise<boolean> {

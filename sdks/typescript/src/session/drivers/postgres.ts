@@ -12,6 +12,7 @@ import {
   guarded,
   replaceMethod,
   sqlOf,
+  valuesOf,
 } from "./driver.js";
 
 type Result = { command?: string; rows?: unknown };
@@ -39,8 +40,8 @@ export class PostgresConnection implements DriverConnection {
     this.#client = client as Client;
   }
 
-  async query(sql: string): Promise<unknown> {
-    const result = await this.#client.query(sql);
+  async query(sql: string, values?: unknown): Promise<unknown> {
+    const result = await this.#client.query(sql, values);
     // Several statements give a list of results.
     const { command, rows } = (Array.isArray(result) ? (result as Result[]).at(-1) : result) ?? {};
     // After a swallowed error, COMMIT and PREPARE TRANSACTION roll back, and report no error.
@@ -97,13 +98,14 @@ export class PostgresConnection implements DriverConnection {
       loan.run(sqlOf(config), submit).catch((error: unknown) => config.handleError(error));
       return config;
     }
-    const result = loan.run(sqlOf(statement), (sql) => {
+    const send = (sql?: string) => {
       if (sql !== undefined) return this.#client.query(sql);
       return this.#client.query(
         config.callback ? { ...config, callback: null } : statement,
         values,
       );
-    });
+    };
+    const result = loan.run(sqlOf(statement), send, valuesOf(statement, values));
     if (!callback) return result;
     return void result.then((rows) => (callback as Method)(null, rows), callback as Method);
   }
