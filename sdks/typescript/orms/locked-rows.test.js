@@ -1,9 +1,9 @@
 // A single statement of one task, beside the nested transaction of another that has locked a row.
 
 import assert from "node:assert/strict";
-import process from "node:process";
 import { after, before, describe, test } from "node:test";
 
+import { LockedRows } from "../dist/src/session/locked-rows.js";
 import { because, gate, onEachDatabase, openPrisma, openTypeorm } from "./support.js";
 
 const prisma = {
@@ -18,6 +18,23 @@ const typeorm = {
 };
 
 onEachDatabase((stage) => {
+  before(async () => {
+    const add = "UPDATE part SET item_id = item_id + 10 WHERE id = 1";
+    const isMysql = stage.dialect === "mysql";
+    const body = (end) =>
+      isMysql ? `BEGIN ${add}; ${end} END` : `LANGUAGE plpgsql AS 'BEGIN ${add}; ${end} END'`;
+    const action = isMysql ? add : "EXECUTE FUNCTION on_entry()";
+    for (const sql of [
+      "CREATE VIEW piece AS SELECT * FROM part",
+      "CREATE TABLE entry (id integer)",
+      `CREATE PROCEDURE add_ten() ${body("")}`,
+      `CREATE FUNCTION added() RETURNS integer ${isMysql ? "DETERMINISTIC" : ""} ${body("RETURN 1;")}`,
+      ...(isMysql ? [] : [`CREATE FUNCTION on_entry() RETURNS trigger ${body("RETURN NEW;")}`]),
+      `CREATE TRIGGER on_entry AFTER INSERT ON entry FOR EACH ROW ${action}`,
+    ]) {
+      await stage.db.rows(sql);
+    }
+  });
   // The pool comes first, because joining an ORM changes its class.
   for (const joined of ["pool", "orm"]) {
     describe(`Prisma's ${joined}`, () => suite(stage, joined, prisma));
@@ -34,44 +51,95 @@ function suite(stage, joined, { open, read, write }) {
   const values = async () =>
     (await stage.db.rows("SELECT item_id FROM part ORDER BY id")).map((row) => row.item_id);
 
-  /** Runs `beside` or `inside` between the lock of row 1 and its update. Counts the warnings. */
-  async function run(t, { beside, inside, value = "1", key = "id" }) {
-    const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+  const mark = stage.dialect === "mysql" ? "?" : "$1";
+  const lockBy = (key) => (db) =>
+    read(db, `SELECT id FROM part WHERE ${key} = ${mark} FOR UPDATE`, 1);
+
+  /** Runs `beside` or `inside` between the lock of row 1 and its update. */
+  async function run(t, { beside, inside, lock = lockBy("id"), isAwaited, isOverdue = isAwaited }) {
+    const [locked, blocked, { blockerOf }] = [gate(), gate(), LockedRows.prototype];
+    t.mock.method(
+      LockedRows.prototype,
+      "startTimer",
+      (end) => isOverdue && Promise.resolve().then(end),
+    );
+    t.mock.method(LockedRows.prototype, "blockerOf", function (...args) {
+      const blocker = blockerOf.apply(this, args);
+      if (blocker) blocked.open();
+      return blocker;
+    });
     await stage.db.rows("INSERT INTO part VALUES (1, 0), (2, 0)");
     await stage.run(async (tx) => {
       await tx.join("db", app[joined]);
-      const locked = gate();
       const other = locked.opened.then(beside);
       await app.nested(app.orm, async (db) => {
-        const mark = stage.dialect === "mysql" ? "?" : "$1";
-        await read(db, `SELECT id FROM part WHERE ${key} = ${mark} FOR UPDATE`, 1);
+        await lock(db);
         locked.open();
-        await other;
+        await (isAwaited ? other : Promise.race([other, blocked.opened]));
         await inside?.();
-        await write(db, `UPDATE part SET item_id = ${value} WHERE id = 1`);
+        await write(db, "UPDATE part SET item_id = 1 WHERE id = 1");
       });
-    });
-    return mock.calls.filter((call) => call.arguments[1]?.code === "HANDFAST_LOCKED_ROW").length;
-  }
-
-  const losses = { statement: () => add(1) };
-  if (open === openPrisma) losses["list of one"] = () => app.orm.$transaction([add(1)]);
-  for (const [name, beside] of Object.entries(losses)) {
-    test(`a ${name} that would be lost aborts`, async (t) => {
-      await assert.rejects(run(t, { beside }), because(/would overwrite/));
-      assert.deepEqual(await values(), [0, 0]);
+      await other;
     });
   }
 
-  for (const [name, options, warnings, expected] of [
-    ["a write to another row passes", { beside: () => add(2) }, 0, [1, 10]],
-    ["a write of the transaction's own code passes", { inside: () => add(1) }, 0, [1, 0]],
-    ["a write that is kept warns", { beside: () => add(1), value: "item_id + 1" }, 1, [11, 0]],
-    ["a read that cannot be repeated warns", { beside: () => add(2), key: "abs(id)" }, 1, [1, 10]],
+  const writes = {
+    statement: () => add(1),
+    view: () => write(app.orm, "UPDATE piece SET item_id = item_id + 10 WHERE id = 1"),
+    trigger: () => write(app.orm, "INSERT INTO entry VALUES (1)"),
+    procedure: () => write(app.orm, "CALL add_ten()"),
+    function: () => read(app.orm, "SELECT added()"),
+  };
+  if (open === openPrisma) writes["list of one"] = () => app.orm.$transaction([add(1)]);
+  for (const [name, beside] of Object.entries(writes)) {
+    test(`a write through a ${name} waits`, async (t) => {
+      await run(t, { beside });
+      assert.deepEqual(await values(), [11, 0]);
+    });
+  }
+
+  test("an awaited write that would be lost aborts", async (t) => {
+    const running = run(t, { beside: writes.trigger, isAwaited: true });
+    await assert.rejects(running, because(/could overwrite/));
+    assert.deepEqual(await values(), [0, 0]);
+  });
+
+  const overdue = (lock) => ({ lock, beside: writes.statement, isOverdue: true });
+  const update = (db) => write(db, "UPDATE part SET item_id = 5 WHERE id = 1");
+  const count = () => read(app.orm, "SELECT count(*) FROM part");
+  for (const [name, options, expected] of [
+    ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
+    ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],
+    ["a read does not wait", { beside: count, isAwaited: true, isOverdue: false }, [1, 0]],
+    ["no write passes a read that cannot be repeated", overdue(lockBy("abs(id)")), [11, 0]],
+    ["no write passes an update of its table", overdue(update), [11, 0]],
   ]) {
     test(name, async (t) => {
-      assert.equal(await run(t, options), warnings);
+      await run(t, options);
       assert.deepEqual(await values(), expected);
     });
   }
+
+  if (open !== openTypeorm) return;
+  test("a save that has waited can fail alone", async (t) => {
+    await run(t, { beside: () => assert.rejects(app.put(app.orm, undefined)) });
+    assert.deepEqual(await values(), [1, 0]);
+  });
+
+  test("a write that still waits at the block's end aborts", async () => {
+    const runner = app.orm.createQueryRunner();
+    let other;
+    const running = stage.run(async (tx) => {
+      await tx.join("db", app[joined]);
+      const locked = gate();
+      other = locked.opened.then(writes.statement).catch((error) => error);
+      await runner.startTransaction();
+      await lockBy("abs(id)")(runner);
+      locked.open();
+      await count();
+    });
+    await assert.rejects(running, because(/a write waited/));
+    assert.match((await other).message, /a write waited/);
+    await runner.release();
+  });
 }

@@ -1,165 +1,166 @@
 /**
- * The row locks of a nested transaction do not keep out other tasks, which share its connection.
- * Their writes cannot wait, because the transaction may be awaiting one that is for another row.
- * So the locked rows are read before and after such a write, to see whether it has changed them.
+ * The locks of a nested transaction do not keep out other tasks, which share its connection. So
+ * their writes wait for its end, whichever rows they reach. But it may be awaiting such a write.
+ * Therefore a write passes after a while, if the locked rows can be compared before and after it.
  */
 
-import { warn } from "../log.js";
 import type { DriverConnection } from "./drivers/driver.js";
 import type { Savepoint, Sender } from "./savepoints.js";
 import type { Scope } from "./scope.js";
 import type { Statement } from "./split.js";
+import { controlOf, mayWrite, takesLock } from "./statements.js";
 
-type Row = Record<string, unknown>;
+type Read = [sql: string, values: unknown];
 
-/** One locking read of a nested transaction. */
-interface Lock {
-  holder: Savepoint;
-  /** The call of an ORM that holds all the holder's code, if that is known. */
+/** A nested transaction that may have locks. */
+interface Holder {
+  savepoint: Savepoint;
+  /** The call of an ORM that holds all its code, if that is known. */
   call: Scope | undefined;
-  tables: string[];
-  statement: Statement;
-  values: unknown;
+  /** These give the rows of its locking reads; `undefined` if one cannot be repeated. */
+  reads: Read[] | undefined;
+  updatedTables: Set<string>;
+  wait?: "begun" | "overdue";
+  /** Whether another task has changed its rows, or may have. */
+  isStale?: boolean;
 }
 
-/** How to keep a write out of a nested transaction. */
-export const KEEP_APART =
-  "run them one after another, or put that write in the callback of a transaction";
-const UNGUARDED =
-  "a nested transaction writes after another task may have changed a row that it has locked, " +
-  `since they share a connection: ${KEEP_APART}`;
-
+const PATIENCE_MS = 1000;
 /** The most locking reads that are repeated for one write. */
-const REPEATS_MAX = 16;
-const NAME = String.raw`[\p{L}\p{N}_$]+`;
-const ROW_LOCK = /\b(?:for\s+(?:no\s+key\s+)?(?:update|share)|lock\s+in\s+share)\b/g;
-const SOURCE = String.raw`(?:from|join|^lock(?:\s+table)?)`;
-const TARGET = String.raw`(?:update(?:\s+ignore)?|delete\s+from|into)`;
-const CHANGES = /\b(?:update|delete)\s|^(?:replace|merge)\b/;
-/** A function may have effects, and the others may give rows that the read has not locked. */
-const UNREPEATABLE =
-  /\b(?:join|into|skip|select)\b|\b(?!(?:where|and|or|not|in|any|cast)\b)\w+\s*\(/;
-
-const plain = (code: string): string => code.toLowerCase().replace(/["`]/g, "");
-const withoutLocks = ({ code }: Statement): string => plain(code).replace(ROW_LOCK, "");
-
-function tablesAfter(words: string, code: string): string[] {
-  const table = String.raw`\b${words}\s+(?:only\s+)?(?:[^\s.()]+\.)?(${NAME})`;
-  return [...code.matchAll(new RegExp(table, "gu"))].map(([, name = ""]) => name);
-}
-
-const changedTables = (code: string): string[] =>
-  CHANGES.test(code) ? tablesAfter(TARGET, code) : [];
-
-/** The columns that get a value which is not computed from their present one. */
-function replacedColumns(code: string): string[] {
-  const [, list = ""] =
-    /\b(?:set|key\s+update)\s([^]*?)(?:\b(?:where|returning)\b|$)/.exec(code) ?? [];
-  const assignments = list.replace(/\b(?:excluded\.|values?\s*\(\s*)\w+/g, "");
-  const parts = assignments.split(new RegExp(String.raw`(?:^|,)\s*(?:\S+?\.)?(${NAME})\s*=`, "u"));
-  const isRead = (column: string, value = "") =>
-    value.match(new RegExp(NAME, "gu"))?.includes(column);
-  return parts.filter((part, at) => at % 2 === 1 && !isRead(part, parts[at + 1]));
-}
-
-/** The columns in which rows of `before` have changed. */
-function changedColumns(before: Row[], after: Row[]): string[] {
-  const without = (rows: Row[], others: Row[]) => {
-    const known = new Set(others.map(textOf));
-    return rows.filter((row) => !known.has(textOf(row)));
-  };
-  const [old, fresh] = [without(before, after), without(after, before)];
-  const valuesIn = (rows: Row[], column: string) => textOf(rows.map((row) => row[column]));
-  return Object.keys(old[0] ?? {}).filter((one) => valuesIn(old, one) !== valuesIn(fresh, one));
-}
+const READS_MAX = 16;
+const ROW_LOCK = /^lock\b|\b(?:for\s+(?:no\s+key\s+)?(?:update|share)|lock\s+in\s+share)\b/i;
+/** These may give other rows or columns than the read has locked. */
+const UNREPEATABLE = /\b(?:join|into|skip|select)\b/i;
+const PLAIN_INSERT = /^insert\b(?![^]*\bupdate\b)/i;
+const UPDATED_TABLE = /^(?:update|insert\s+into)\s+(?:\S+\.)?["`]?([^\s"`(]+)/i;
 
 function textOf(value: unknown): string {
   return JSON.stringify(value, (_, one: unknown) => (typeof one === "bigint" ? `${one}` : one));
 }
 
-function isOwn({ holder, call }: Lock, { scope, trail }: Sender): boolean {
-  return call ? (scope?.isWithin(call) ?? false) : trail.includes(holder);
+function isOwn({ savepoint, call }: Holder, { borrower, scope, trail }: Sender): boolean {
+  if (savepoint.borrower === borrower) return true;
+  return call ? (scope?.isWithin(call) ?? false) : trail.includes(savepoint);
 }
 
-/** The rows that the open nested transactions of one connection have locked. */
+/** Whether the holder's code may have started the sender, through a queue or a callback. */
+function mayBeOwn({ savepoint, call }: Holder, sender: Sender): boolean {
+  if (!sender.scope || sender.scope.isDetached) return true;
+  return !call && !(savepoint.isOffTrail(sender) && sender.callbackEpoch < savepoint.epoch);
+}
+
+/** The locks of the open nested transactions of one connection. */
 export class LockedRows {
-  readonly #locks = new Map<Savepoint, Lock[]>();
-  /** The locks that another task may have passed, with the columns that it is seen to have changed. */
-  readonly #passed = new WeakMap<Savepoint, { tables: string[]; columns: string[] }[]>();
-  readonly #warned = new WeakSet<Savepoint>();
+  /** In the order of their first locks. */
+  #holders: Holder[] = [];
 
-  constructor(private readonly driver: DriverConnection) {}
+  constructor(
+    private readonly driver: DriverConnection,
+    private readonly onOverdue: () => void,
+  ) {}
 
-  /** Notes the statements of a transaction that asks for a lock. */
-  note(holder: Savepoint, statements: Statement[], { scope, values }: Sender): void {
-    let span = scope;
-    while (span && span.kind !== "span") span = span.parent;
-    const locks = this.#locks.get(holder) ?? [];
-    this.#locks.set(holder, locks);
-    for (const statement of statements) {
-      const code = plain(statement.code);
-      if (code.search(ROW_LOCK) < 0 && !code.startsWith("lock")) continue;
-      const tables = tablesAfter(SOURCE, code);
-      locks.push({ holder, call: holder.call ?? span, tables, statement, values });
-    }
-  }
-
-  /** Whether the holder would undo another task's write. Warns if it may only rely on an old value. */
-  wouldOverwrite(holder: Savepoint, statements: Statement[]): boolean {
-    const passed = this.#passed.get(holder);
-    if (!passed) return false;
-    for (const code of statements.map(withoutLocks)) {
-      const [targets, replaced] = [changedTables(code), replacedColumns(code)];
-      const lost = passed
-        .filter(({ tables }) => tables.some((table) => targets.includes(table)))
-        .flatMap(({ columns }) => columns);
-      if (lost.some((column) => replaced.includes(column.toLowerCase()))) return true;
-      if (/^(?:select|set|show)\b/.test(code) || this.#warned.has(holder)) continue;
-      this.#warned.add(holder);
-      warn("HANDFAST_LOCKED_ROW", UNGUARDED);
+  /** Notes the statements of a transaction. Returns whether they may write on a stale read. */
+  note(savepoint: Savepoint, statements: Statement[], { scope, values }: Sender): boolean {
+    for (const { code, text } of statements.filter(mayWrite)) {
+      if (this.#find(savepoint)?.isStale) return true;
+      if (PLAIN_INSERT.test(code)) continue;
+      const holder = this.#find(savepoint) ?? this.#add(savepoint, scope);
+      const [, table] = UPDATED_TABLE.exec(code) ?? [];
+      if (table) holder.updatedTables.add(table.toLowerCase());
+      if (!ROW_LOCK.test(code)) continue;
+      const [, rest] = /^\s*select\s[^?$('#/]*?\s(from\s[^]*)/i.exec(text) ?? [];
+      const isRepeatable =
+        rest && !UNREPEATABLE.test(rest) && !mayWrite({ code: code.replace(ROW_LOCK, "") });
+      if (!isRepeatable || holder.reads?.length === READS_MAX) holder.reads = undefined;
+      holder.reads?.push([`SELECT * ${rest}`, values]);
     }
     return false;
   }
 
-  /** Sends statements, and notes what they change in the rows that other tasks have locked. */
-  watch<T>(statements: Statement[], sender: Sender, send: () => Promise<T>): Promise<T> {
-    for (const holder of this.#locks.keys()) if (!holder.isOpen) this.#locks.delete(holder);
-    if (this.#locks.size === 0) return send();
-    const targets = statements.map(withoutLocks).flatMap(changedTables);
-    const met = [...this.#locks]
-      .flatMap(([holder, locks]) => (holder.borrower === sender.borrower ? [] : locks))
-      .filter((lock) => !isOwn(lock, sender) && lock.tables.some((one) => targets.includes(one)));
-    return met.length === 0 ? send() : this.#compareAround(met, send);
+  /** The transaction that these statements must wait for, if any. */
+  blockerOf(statements: Statement[], sender: Sender): Savepoint | undefined {
+    const holders = this.#open();
+    if (holders.length === 0) return undefined;
+    // A savepoint that has begun before the wait would keep both from rolling back.
+    const beginsSave = ({ code }: Statement) =>
+      sender.scope?.kind === "operation" && controlOf(code, this.driver.dialect)?.kind === "begin";
+    if (!statements.some((one) => mayWrite(one) || beginsSave(one))) return undefined;
+    // A holder waits only for later ones, so that no two wait for each other.
+    const later = holders.slice(holders.findLastIndex((one) => isOwn(one, sender)) + 1);
+    return later.find((one) => this.#blocks(one, statements, sender))?.savepoint;
   }
 
-  async #compareAround<T>(locks: Lock[], send: () => Promise<T>): Promise<T> {
-    const rows = new Map<Lock, Row[] | undefined>();
-    for (const lock of locks.slice(-REPEATS_MAX)) rows.set(lock, await this.#read(lock));
+  /** Whether the sender is code of this transaction. */
+  isInside(savepoint: Savepoint, sender: Sender): boolean {
+    const holder = this.#find(savepoint);
+    return holder !== undefined && isOwn(holder, sender);
+  }
+
+  /** Calls `onOverdue` once a write has waited so long that its blocker may be awaiting it. */
+  startTimer(onOverdue: () => void): void {
+    setTimeout(onOverdue, PATIENCE_MS).unref();
+  }
+
+  /** Sends statements, and notes whether they change rows that other tasks have locked. */
+  async watch<T>(statements: Statement[], sender: Sender, send: () => Promise<T>): Promise<T> {
+    const others = this.#open().filter((one) => !isOwn(one, sender) && statements.some(mayWrite));
+    const before = new Map<Holder, Set<string> | undefined>();
+    for (const holder of others) before.set(holder, await this.#rows(holder));
     const result = await send();
-    for (const lock of locks) {
-      const before = rows.get(lock);
-      const after = before && (await this.#read(lock));
-      const changed = before && after && changedColumns(before, after);
-      if (changed?.length === 0) continue;
-      // ORMs set the time of the last change in every update.
-      const columns = changed?.filter((column) => !(after?.[0]?.[column] instanceof Date)) ?? [];
-      const passed = this.#passed.get(lock.holder) ?? [];
-      this.#passed.set(lock.holder, passed);
-      if (columns.length > 0) passed.push({ tables: lock.tables, columns });
+    for (const [holder, rows] of before) {
+      const after = rows && (await this.#rows(holder));
+      holder.isStale ||= !rows || [...rows].some((row) => !after?.has(row));
     }
     return result;
   }
 
-  /** All columns of the locked rows, or `undefined` if the read cannot be repeated. */
-  async #read({ statement, values }: Lock): Promise<Row[] | undefined> {
-    const { driver } = this;
-    const [, rest] = /^\s*select\s[^?$('#/]*?\s(from\s[^]*)/i.exec(statement.text) ?? [];
-    if (!rest || UNREPEATABLE.test(plain(rest))) return undefined;
+  #blocks(holder: Holder, statements: Statement[], sender: Sender): boolean {
+    if (!holder.reads) return true;
+    if (mayBeOwn(holder, sender)) return false;
+    if (!holder.wait) {
+      holder.wait = "begun";
+      this.startTimer(() => {
+        holder.wait = "overdue";
+        this.onOverdue();
+      });
+    }
+    // No read gives the rows of an update, or those that an advisory lock stands for.
+    const mayConflict = ({ code }: Statement) =>
+      (takesLock(code) && !ROW_LOCK.test(code)) ||
+      (!PLAIN_INSERT.test(code) &&
+        code.split(/[\s"`.,()]+/).some((word) => holder.updatedTables.has(word.toLowerCase())));
+    return holder.wait === "begun" || statements.some(mayConflict);
+  }
+
+  #open(): Holder[] {
+    return (this.#holders = this.#holders.filter(({ savepoint }) => savepoint.isOpen));
+  }
+
+  #find(savepoint: Savepoint): Holder | undefined {
+    return this.#holders.find((one) => one.savepoint === savepoint);
+  }
+
+  #add(savepoint: Savepoint, scope: Scope | undefined): Holder {
+    let span = scope;
+    while (span && span.kind !== "span") span = span.parent;
+    const call = savepoint.call ?? span;
+    const holder: Holder = { savepoint, call, reads: [], updatedTables: new Set() };
+    this.#holders.push(holder);
+    return holder;
+  }
+
+  /** The locked rows with all columns, or `undefined` if they cannot be read. */
+  async #rows({ reads }: Holder): Promise<Set<string> | undefined> {
+    if (!reads) return undefined;
+    const [{ driver }, rows] = [this, new Set<string>()];
     // There, an error would fail the whole transaction.
-    const isGuarded = driver.dialect === "postgres";
+    const isGuarded = driver.dialect === "postgres" && reads.length > 0;
     if (isGuarded) await driver.query("SAVEPOINT handfast_rows");
     try {
-      return (await driver.query(`SELECT * ${rest}`, values)) as Row[];
+      for (const [at, read] of reads.entries()) {
+        for (const row of (await driver.query(...read)) as unknown[]) rows.add(textOf([at, row]));
+      }
+      return rows;
     } catch (error) {
       if (isGuarded || (await driver.isInTransaction())) return undefined;
       throw error;

@@ -14,7 +14,8 @@ import {
   ROLLED_BACK,
   type Send,
 } from "./drivers/driver.js";
-import { KEEP_APART, LockedRows } from "./locked-rows.js";
+import { LockedRows } from "./locked-rows.js";
+import { JobQueue } from "./queue.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
 import { type Statement, split } from "./split.js";
@@ -37,14 +38,19 @@ const INTERLEAVED =
   "two nested transactions take locks at the same time, but share the block's connection, so " +
   "neither would wait and an update could be lost: end one before you begin the other";
 const OVERWRITES =
-  "a nested transaction would overwrite another task's change to a row that it has locked, " +
-  `since they share a connection: ${KEEP_APART}`;
+  "a nested transaction could overwrite another task's change to a row that it has locked, " +
+  "since they share a connection: run them one after another, or put that write in the callback " +
+  "of a transaction";
+const WRITE_STALLED =
+  "the transaction ended while a write waited for the locks of another task's nested transaction: " +
+  "if that one awaits the write, send it from its own code, or run them one after another";
 const UNFINISHED = "a nested transaction is still open: await it inside the block";
 const ENDED_BY_STATEMENT =
   "a stored procedure or a prepared text has ended the transaction: remove its COMMIT, " +
   "ROLLBACK, START TRANSACTION or DDL";
 /** PostgreSQL's code for every statement after the one that has failed. */
 const IN_FAILED_TRANSACTION = "25P02";
+const DONE = Promise.resolve();
 
 function senderOf(borrower: Loan, values?: unknown): Sender {
   const [trail, callbackEpoch] = [currentTrail(), currentCallbackEpoch()];
@@ -62,8 +68,9 @@ export class SharedConnection {
   onLateWork: ((error: Error) => void) | undefined;
   readonly #savepoints = new Savepoints();
   readonly #turns = new Turns();
-  readonly #lockedRows: LockedRows;
-  #queue: Promise<unknown> = Promise.resolve();
+  /** Made for the first nested transaction. */
+  #lockedRows: LockedRows | undefined;
+  readonly #queue = new JobQueue(() => (this.#failure ? undefined : this.#lockedRows));
   #unfinishedStatements = 0;
   #acceptedStatements = 0;
   #isSealed = false;
@@ -75,9 +82,7 @@ export class SharedConnection {
   #statementError: unknown;
   #tableLocks: TableLocks | undefined;
 
-  constructor(readonly driver: DriverConnection) {
-    this.#lockedRows = new LockedRows(driver);
-  }
+  constructor(readonly driver: DriverConnection) {}
 
   /** Tells how to repeat what the SDK has sent, before the application sends anything. */
   openedBy(...openings: Opening[]): void {
@@ -104,7 +109,7 @@ export class SharedConnection {
   async idle(): Promise<void> {
     for (let seen = -1; seen !== this.#acceptedStatements;) {
       seen = this.#acceptedStatements;
-      await this.#queue;
+      if (this.#queue.isRunning) await this.#queue.paused();
       await setImmediate();
     }
   }
@@ -116,7 +121,12 @@ export class SharedConnection {
     }
     this.#isSealed = true;
     this.#turns.endAll();
-    return this.#queue;
+    if (this.#queue.isEmpty) return DONE;
+    return this.#queue.paused().then(() => {
+      if (this.#queue.isEmpty) return;
+      this.#failure ??= new UsageError(WRITE_STALLED, { cause: refusal });
+      this.#queue.recheck();
+    });
   }
 
   /** Seals the connection. Throws if its work must not be committed. */
@@ -173,27 +183,39 @@ export class SharedConnection {
       this.onLateWork?.(this.#refusal);
       return Promise.reject(this.#refusal);
     }
-    this.#unfinishedStatements += 1;
     this.#acceptedStatements += 1;
-    return this.#enqueue(() =>
-      this.#text(statements, sender, send).finally(() => (this.#unfinishedStatements -= 1)),
-    );
+    return this.#enqueue(statements, sender, 1, () => this.#text(statements, sender, send));
   }
 
   /** As a real pool would, this rolls back a transaction that the borrower has left open. */
   async #takeBack(sender: Sender): Promise<void> {
     if (this.#isSealed) return;
-    await this.#enqueue(async () => {
+    await this.#enqueue([], sender, 0, async () => {
       const open = this.#savepoints.find(undefined, sender.borrower);
       if (open) await this.#rollBack(open, sender, (sql = "") => this.driver.query(sql));
       this.#savepoints.disown(sender.borrower);
     });
   }
 
-  #enqueue<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#queue.then(() => (this.#failure ? Promise.reject(this.#failure) : work()));
-    this.#queue = result.catch((cause: unknown) => this.#noteError(cause));
-    return result;
+  /** `count` is what the job adds to the unfinished statements. */
+  async #enqueue<T>(
+    statements: Statement[],
+    sender: Sender,
+    count: number,
+    work: () => Promise<T>,
+  ): Promise<T> {
+    this.#unfinishedStatements += count;
+    await new Promise<void>((start) => this.#queue.add({ statements, sender, start }));
+    try {
+      if (this.#failure) throw this.#failure;
+      return await work();
+    } catch (error) {
+      await this.#noteError(error);
+      throw error;
+    } finally {
+      this.#unfinishedStatements -= count;
+      this.#queue.done();
+    }
   }
 
   /** In MySQL, a deadlock ends the transaction, and later statements would commit by themselves. */
@@ -231,17 +253,18 @@ export class SharedConnection {
   #sendOrdinary<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
     const { driver } = this;
     const nested = this.#savepoints.find(undefined, sender.borrower);
+    const sendUnwatched = () => this.#sendAfterLocks(statements, send);
     const sendNow = () =>
-      this.#lockedRows.watch(statements, sender, () => this.#sendAfterLocks(statements, send));
+      this.#lockedRows?.watch(statements, sender, sendUnwatched) ?? sendUnwatched();
     if (!nested) return sendNow();
     const locks = statements.some(({ code }) => takesLock(code));
     if (this.#savepoints.noteLocks(nested, locks)) {
       return Promise.reject((this.#failure = new UsageError(INTERLEAVED)));
     }
-    if (this.#lockedRows.wouldOverwrite(nested, statements)) {
+    this.#lockedRows ??= new LockedRows(driver, () => this.#queue.recheck());
+    if (this.#lockedRows.note(nested, statements, sender)) {
       return Promise.reject((this.#failure = new UsageError(OVERWRITES)));
     }
-    if (locks) this.#lockedRows.note(nested, statements, sender);
     if (driver.dialect !== "postgres") return sendNow();
     return nested.localSettings.save(driver, statements).then(sendNow);
   }

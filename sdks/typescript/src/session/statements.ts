@@ -45,6 +45,23 @@ const LOCKS = new RegExp(
   "i",
 );
 
+/** Any other word before a parenthesis may be a function that writes. */
+const HARMLESS =
+  "select|from|join|lateral|on|using|where|and|or|not|in|any|all|exists|as|by|having|union|" +
+  "distinct|when|then|else|over|filter|values|array|row|cast|count|sum|min|max|avg|coalesce|" +
+  String.raw`nullif|lower|upper|concat|now|row_number|(?:array|string)_agg|(?:to_)?jsonb?(?:_\w+)?|` +
+  "set_config|current_setting";
+const WRITES = new RegExp(
+  String.raw`^(?!(?:select|with|show|set)\b)|\b(?:insert|update|delete|merge)\s|` +
+    String.raw`(?:\b(?!(?:${HARMLESS})\b)\w+|["\`\x80-\uffff])\s*\(`,
+  "i",
+);
+
+/** Whether a statement may change or lock rows, also through a function. */
+export function mayWrite({ code }: { code: string }): boolean {
+  return FIRST_WORDS.test(code) ? COMPOUND.test(code) : WRITES.test(code) || takesLock(code);
+}
+
 /** Whether this `code` asks for a lock by name, as `SELECT … FOR UPDATE` does. */
 export function takesLock(code: string): boolean {
   return LOCKS.test(code);
