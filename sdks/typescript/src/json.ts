@@ -80,17 +80,46 @@ export function parseJson(
   );
 }
 
+/** A part that JSON would lose. `why` has the cure too. */
+export interface Loss {
+  readonly path: readonly string[];
+  readonly why: string;
+}
+
+/** Says why a part would be lost, or gives the object whose fields are searched next. */
+export type LossRule = (part: unknown, path: readonly string[]) => string | object | undefined;
+
+/** The first loss in a value or its fields. The value may contain itself. */
+export function findLoss(
+  value: unknown,
+  path: readonly string[],
+  rule: LossRule,
+  seen = new Set<unknown>(),
+): Loss | undefined {
+  const found = seen.has(value) ? undefined : rule(value, path);
+  if (found === undefined) return undefined;
+  if (typeof found === "string") return { path, why: found };
+  seen.add(value);
+  for (const [key, field] of Object.entries(found)) {
+    const loss = findLoss(field, [...path, key], rule, seen);
+    if (loss) return loss;
+  }
+  return undefined;
+}
+
+const emptying: LossRule = (part) => {
+  if (typeof part !== "object" || part === null || "toJSON" in part) return undefined;
+  if (part instanceof Promise) return "a promise, which JSON would send as {}: await it";
+  const hasEntries = (part instanceof Map || part instanceof Set) && part.size > 0;
+  return hasEntries
+    ? "a Map or Set, which JSON would send as {}: pass an array or a plain object"
+    : part;
+};
+
 /** @throws TypeError if the value holds a promise, or a Map or Set with entries. */
 export function refuseEmptying(value: unknown, field: string): void {
-  if (typeof value !== "object" || value === null || "toJSON" in value) return;
-  if (value instanceof Promise) {
-    throw new TypeError(`\`${field}\` is a promise, which JSON would send as {}: await it`);
-  }
-  if ((value instanceof Map || value instanceof Set) && value.size > 0) {
-    const cure = "pass an array or a plain object";
-    throw new TypeError(`\`${field}\` is a Map or Set, which JSON would send as {}: ${cure}`);
-  }
-  for (const [key, inner] of Object.entries(value)) refuseEmptying(inner, `${field}.${key}`);
+  const loss = findLoss(value, [field], emptying);
+  if (loss) throw new TypeError(`\`${loss.path.join(".")}\` is ${loss.why}`);
 }
 
 /**

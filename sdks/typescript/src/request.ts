@@ -1,7 +1,7 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
 import { msOf } from "./durations.js";
-import { Decimal, fitsNumber, refuseEmptying } from "./json.js";
+import { Decimal, type Loss, findLoss, fitsNumber, refuseEmptying } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
 import type { Strings, TransactionRequest } from "./strings.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
@@ -50,13 +50,19 @@ function isRounded(value: unknown): value is bigint | Decimal {
   return value instanceof Decimal && !fitsNumber(value.text);
 }
 
+/** The first number in `value` that the node would round. */
+export function findRounding(value: unknown, path: string[] = []): Loss | undefined {
+  return findLoss(value, path, (part) => {
+    if (isRounded(part)) return "send it as a string";
+    return typeof part === "object" && part !== null ? part : undefined;
+  });
+}
+
 /** @throws TypeError if the node would round a number in `value`. */
 export function refuseRounding(value: unknown, field: string): void {
-  if (isRounded(value)) {
-    throw new TypeError(`the node would round the number in \`${field}\`: send it as a string`);
-  }
-  if (typeof value !== "object" || value === null) return;
-  for (const [key, inner] of Object.entries(value)) refuseRounding(inner, `${field}.${key}`);
+  const loss = findRounding(value, [field]);
+  if (!loss) return;
+  throw new TypeError(`the node would round the number in \`${loss.path.join(".")}\`: ${loss.why}`);
 }
 
 function parameter(value: unknown): unknown {

@@ -1,6 +1,6 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
-import { Decimal, refuseEmptying } from "./json.js";
+import { Decimal, type LossRule, findLoss, refuseEmptying } from "./json.js";
 import { writeOutput } from "./sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
 import type * as wire from "./wire.js";
@@ -68,13 +68,13 @@ function mapStrings(given: unknown, write: (text: string | Template) => unknown)
 }
 
 /** Throws if JSON would lose a part of a value that may hold templates. */
-function refuseLosses(value: unknown, path: string): void {
-  if (!isObject(value) || typeof value.toJSON === "function") return;
-  const fields = Object.entries(value);
+const refuseInEvent: LossRule = (part, path) => {
+  if (!isObject(part) || typeof part.toJSON === "function") return undefined;
   // Only for objects that hold no template, which would itself count as a loss.
-  if (fields.length === 0 || Symbol.toStringTag in value) writeOutput(value, path, true);
-  for (const [key, field] of fields) refuseLosses(field, `${path}.${key}`);
-}
+  const isOpaque = Object.keys(part).length === 0 || Symbol.toStringTag in part;
+  if (isOpaque) writeOutput(part, path.join("."), true);
+  return part;
+};
 
 /** Keeps the strings in a value from being read as templates, whatever the client's option is. */
 export function asText(value: unknown): unknown {
@@ -127,7 +127,7 @@ export class Strings {
     const calls = ["do", "undo", "try", "confirm", "cancel"].map(
       (field) => [field, (call: unknown) => this.#call(call, field)] as const,
     );
-    refuseLosses(branch.events, "events");
+    findLoss(branch.events, ["events"], refuseInEvent);
     const data = (value: unknown) => mapStrings(value, (text) => this.#inEvent(text));
     return mapFields(branch, {
       ...Object.fromEntries(calls),

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Decimal, parseJson, stringifyJson } from "../src/index.js";
+import { refuseEmptying } from "../src/json.js";
 
 test("a number is a number only if that is exact", () => {
   const text = '[9007199254740991,9007199254740993,1.10,0.1234567890123456789,1e400,"1e999 \\" 2"]';
@@ -25,6 +26,12 @@ test("what JSON cannot hold is refused", () => {
   for (const text of ["[01]", '"open', "{1:2}", ""]) {
     assert.throws(() => parseJson(text), SyntaxError);
   }
+});
+
+test("a loss is found behind a cycle", () => {
+  const order = { lines: [] as unknown[], tags: new Set([1]) };
+  order.lines.push({ order });
+  assert.throws(() => refuseEmptying(order, "input"), /`input.tags` is a Map or Set/);
 });
 
 test("a key named __proto__ stays a key", () => {

@@ -3,7 +3,7 @@
 import { types } from "node:util";
 
 import { UsageError } from "../errors.js";
-import { Decimal, parseJson, stringifyJson } from "../json.js";
+import { Decimal, type Loss, findLoss, parseJson, stringifyJson } from "../json.js";
 import { inThePast } from "./clock.js";
 import { type Schema, SchemaMismatch, isStandard, parse } from "./schema.js";
 import { type Path, differences, isTree, nameOf, partAt, withPart } from "./trees.js";
@@ -13,12 +13,6 @@ export interface WrittenInput {
   readonly json: unknown;
   /** The defaults that were made for this start, and would be others in a repeated start. */
   readonly made: Path[];
-}
-
-/** A part that JSON would lose. `why` has the cure too. */
-interface Loss {
-  readonly path: Path;
-  readonly why: string;
 }
 
 /** Marks an output that was too long, and of which the node has nothing or only a part. */
@@ -70,19 +64,15 @@ function lossOf(value: unknown): string | undefined {
 }
 
 /** The first loss in a value or its fields, also those of a class, as JSON would write them. */
-function findLoss(value: unknown, path: Path, seen = new Set<unknown>()): Loss | undefined {
-  const why = lossOf(value);
-  if (why) return { path, why };
-  if (typeof value !== "object" || seen.has(value) || Buffer.isBuffer(value)) return undefined;
-  seen.add(value);
-  const written = afterToJson(value, path.at(-1));
-  if (typeof written !== "object" || written === null) return undefined;
-  if (hasOnlyGetters(written)) return { path, why: "a class with only getters: give it `toJSON`" };
-  for (const [key, field] of Object.entries(written)) {
-    const loss = findLoss(writtenCollection(field, key), [...path, key], seen);
-    if (loss) return loss;
-  }
-  return undefined;
+function lossIn(value: unknown, root: Path): Loss | undefined {
+  return findLoss(value, root, (given, path) => {
+    const part = path === root ? given : writtenCollection(given, path.at(-1));
+    const why = lossOf(part);
+    if (why || typeof part !== "object" || Buffer.isBuffer(part)) return why;
+    const written = afterToJson(part, path.at(-1));
+    if (typeof written !== "object" || written === null) return undefined;
+    return hasOnlyGetters(written) ? "a class with only getters: give it `toJSON`" : written;
+  });
 }
 
 /** A Map with `toJSON`, as in Mongoose, loses nothing. */
@@ -127,7 +117,7 @@ export function writeOutput(value: unknown, name: string, isRead: boolean): unkn
     }
     // JSON has all the bytes, as of a row of Prisma, and only a function would miss their class.
     const isLostField = path.length > 0 && lossOf(part) && !types.isUint8Array(part);
-    const loss = (isRead || isLostField) && findLoss(writtenCollection(part, path.at(-1)), path);
+    const loss = (isRead || isLostField) && lossIn(writtenCollection(part, path.at(-1)), path);
     if (loss) throw new UsageError(`\`${nameOf(name, loss.path)}\` is no JSON, but ${loss.why}`);
     return exactNumber(part);
   });
@@ -142,7 +132,7 @@ function jsonOf(value: unknown, isTyped: boolean, at: Path = []): unknown {
       if (isTyped && typeof part === "bigint" && BigInt.asIntN(64, part) !== part) {
         return BigInt.asUintN(64, part) === part ? part : String(part);
       }
-      const loss = findLoss(part, path);
+      const loss = lossIn(part, path);
       if (!loss) return part;
       throw new SchemaMismatch(`${nameOf("input", loss.path)}: it is no JSON, but ${loss.why}`);
     },
