@@ -8,13 +8,14 @@ import subprocess
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
 
 import httpx
 import pytest
 
 from handfast import AsyncHandfast, Handfast
 from handfast._http import Request
-from handfast.idempotency import AsgiMiddleware, Rule, StepNotRecorded, WsgiMiddleware
+from handfast.idempotency import AsgiMiddleware, Rule, WsgiMiddleware
 from handfast.idempotency._fingerprint import fingerprint
 from handfast.testing import Node, binary
 
@@ -145,10 +146,22 @@ def test_a_new_run_skips_recorded_steps(node):
     assert [service.send().text] == keys
 
 
+@pytest.mark.parametrize("value", [{"wei": 2**70 + 1}, [Decimal(1) / 3], {"handfast.json": "1"}])
+def test_a_step_with_a_long_number_runs_once_and_keeps_all_digits(node, value):
+    keys, results = [], []
+
+    def work(run):
+        run.end = "retry"
+        results.append(run.step("charge", lambda key: keys.append(key) or value))
+        return 503, [b""]
+
+    service = Service("wsgi", node.url, work=work)
+    assert [service.send().status_code for _ in range(2)] == [503, 503]
+    assert (len(keys), results) == (1, [value, value])
+
+
 def test_a_step_reports_a_result_that_a_new_run_would_get_changed(node, caplog):
     def work(run):
-        with pytest.raises(StepNotRecorded, match=r"`charge\.wei` has more digits"):
-            run.step("charge", lambda key: {"wei": 2**70 + 1})
         run.step("plain", lambda key: {"a": [1, 0.1, None, ("b", True)]})
         assert "resumed request" not in caplog.text
         for name, value in [("keys", {7: "a"}), ("id", [uuid.uuid4()])]:

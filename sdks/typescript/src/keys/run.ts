@@ -8,7 +8,7 @@ import { Backoff, TIMER_MS_MAX } from "../backoff.js";
 import { ProblemError, UnknownError, messageOf } from "../errors.js";
 import { parseJson, refuseEmptying, stringifyJson } from "../json.js";
 import { warn } from "../log.js";
-import { refuseRounding } from "../request.js";
+import { findRounding } from "../request.js";
 import { hasCode, mayPass, persist } from "../retry.js";
 import { type CallOptions, escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
@@ -20,6 +20,8 @@ const WAIT_MS_MAX = 25_000;
 const KEEP_TRYING_MS = 600_000;
 /** Most begins without a response that are followed up at once. */
 const LOST_MAX = 4096;
+/** The only field of a recorded result that is kept as JSON text. */
+const AS_TEXT = "handfast.json";
 
 /** A request that is running under its idempotency key. */
 export interface KeyRun {
@@ -45,6 +47,20 @@ function warnOfEmptying(result: unknown, step: string): void {
   } catch (error) {
     warn("HANDFAST_STEP_RESULT", `a step loses a part of its result: ${messageOf(error)}`);
   }
+}
+
+function isText(data: unknown): data is Record<typeof AS_TEXT, string> {
+  const fields = Object(data) as Record<string, unknown>;
+  return typeof fields[AS_TEXT] === "string" && Object.keys(fields).length === 1;
+}
+
+/** The node would round a long number, and after an error a later run would repeat the work. */
+function recordOf(data: unknown): unknown {
+  return findRounding(data) || isText(data) ? { [AS_TEXT]: stringifyJson(data) } : data;
+}
+
+function resultOf(data: unknown = null): unknown {
+  return isText(data) ? parseJson(data[AS_TEXT]) : data;
 }
 
 /** The keys of one service at a node. */
@@ -155,15 +171,15 @@ export class Run implements KeyRun {
     if (this.#steps.has(name)) throw new Error(`there is already a step \`${name}\``);
     this.#steps.add(name);
     const recorded = this.grant.points?.find((point) => point.name === name);
-    if (recorded) return (recorded.data ?? null) as T;
+    if (recorded) return resultOf(recorded.data) as T;
     try {
       this.#over.signal.throwIfAborted();
       const result = (await work(this.key(name))) ?? null;
       // Through JSON, so that the first run gets the same value as a later one.
       const data = parseJson(stringifyJson(result));
       warnOfEmptying(result, name);
-      refuseRounding(data, name);
-      const record = (): Promise<unknown> => this.#tell("checkpoint", { point: { name, data } });
+      const point = { name, data: recordOf(data) };
+      const record = (): Promise<unknown> => this.#tell("checkpoint", { point });
       await persist(record, undefined, new Backoff(50, 5000, this.grant.lease_ms));
       return data as T;
     } catch (error) {

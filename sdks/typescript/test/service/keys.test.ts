@@ -207,11 +207,20 @@ for (const [framework, application] of Object.entries(FRAMEWORKS)) {
       assert.deepEqual(keys, Array(3).fill(keys[0]));
     });
 
-    test("a step refuses a number that a second run would get rounded", async () => {
-      await using service = await start({}, async (_, run) => ({
-        body: await run!.step("charge", () => ({ wei: 2n ** 70n + 1n })).then(() => "", String),
-      }));
-      assert.match(await (await service.post()).text(), /round the number in `charge.wei`/);
+    test("a step with a long number runs once, and each run gets all digits", async () => {
+      const values = [{ wei: 2n ** 70n + 1n }, { "handfast.json": "1" }];
+      const [worked, results]: [unknown[], unknown[]] = [[], []];
+      await using service = await start({ retry: [503] }, async (_, run) => {
+        for (const [at, value] of values.entries()) {
+          results.push(
+            await run!.step(`step${at}`, () => (worked.push(value), value)).catch(String),
+          );
+        }
+        return { status: 503, body: "" };
+      });
+      await service.post();
+      await service.post();
+      assert.deepEqual([worked, results], [values, [...values, ...values]]);
     });
 
     test("a step warns of a Map or Set in its result, and is recorded", async (t) => {

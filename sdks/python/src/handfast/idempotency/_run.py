@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
+from .. import json
 from .._db.connection import blocking, resolved
 from .._http import Request, Response
 from .._io import Backoff, block
@@ -24,6 +25,8 @@ from ._rule import Rule
 log = logging.getLogger("handfast")
 # How long to try to end a run while the node is away.
 KEEP_TRYING = 600
+# The only field of a recorded result that is kept as JSON text.
+AS_TEXT = "handfast.json"
 
 
 class StepNotRecorded(Exception):
@@ -38,12 +41,21 @@ def _is_plain_json(value: object) -> bool:
     return value is None or isinstance(value, (str, int, float, Decimal))
 
 
+def _is_text(data: object) -> bool:
+    return isinstance(data, Mapping) and len(data) == 1 and isinstance(data.get(AS_TEXT), str)
+
+
+def _recorded(result: object) -> object:
+    """The node would round a long number, and after an error a later run would repeat the work."""
+    try:
+        refuse_rounded(result, "result")
+    except ValueError:
+        return {AS_TEXT: json.dumps(result)}
+    return {AS_TEXT: json.dumps(result)} if _is_text(result) else result
+
+
 def _check_result(name: str, result: object) -> None:
     """A later run gets the result as the node has stored it."""
-    try:
-        refuse_rounded(result, name)
-    except ValueError as error:
-        raise StepNotRecorded(f"the result of `{name}` is not recorded: {error}") from error
     if not _is_plain_json(result):
         log.warning(
             "the result of the step `%s` is not plain JSON, so a resumed request gets other types: "
@@ -94,7 +106,8 @@ class Run:
             raise ValueError(f"there is already a step `{name}`: give each its own name")
         if name in self._points:
             self._steps.add(name)
-            return self._points[name]
+            data = self._points[name]
+            return json.loads(data[AS_TEXT]) if _is_text(data) else data
         if self._renewal.is_refused:
             raise StepNotRecorded(f"another run has taken over before the step `{name}`")
         self._steps.add(name)
@@ -104,7 +117,7 @@ class Run:
             self._steps.discard(name)
             raise
         _check_result(name, result)
-        body = {**self._owner, "point": {"name": name, "data": result}}
+        body = {**self._owner, "point": {"name": name, "data": _recorded(result)}}
         try:
             await self._link.json(
                 "POST", f"{self._path}:checkpoint", body, patience=self._lease_ms / 1000
