@@ -186,6 +186,23 @@ async def test_a_post_that_urllib_turns_into_a_get_warns(app, caller, urlopen, s
 
 
 @ONE
+async def test_a_named_post_that_urllib_turns_into_a_get_aborts(app, caller, urlopen):
+    with pytest.raises(Aborted, match="GET"), caller:
+        headers = caller.headers("post")
+        caller.joined(urlopen("POST", "/old/200", headers))
+    assert headers["Handfast-Join-Method"] == "POST"
+
+
+@ONE
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+async def test_a_named_get_of_urllib_joins(app, caller, urlopen):
+    with caller:
+        caller.joined(urlopen("POST", "/200", caller.headers("POST")))
+        caller.joined(urlopen("GET", "/old/200", caller.headers("GET")))
+    assert app.ended() == "committed"
+
+
+@ONE
 async def test_an_intended_get_of_urllib_joins_by_its_headers(app, caller, urlopen):
     with caller:
         caller.joined(urlopen("POST", "/200", caller.headers()))

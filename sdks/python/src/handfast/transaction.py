@@ -22,9 +22,13 @@ A = TypeVar("A", bound="AsyncOutbox")
 class _Calls(Generic[W]):
     _run: W
 
-    def headers(self) -> dict[str, str]:
-        """The headers with which one call lets another service join. Do not log them."""
-        return self._run.headers()
+    def headers(self, method: str | None = None) -> dict[str, str]:
+        """The headers with which one call lets another service join. Do not log them.
+
+        With urllib, pass the HTTP `method`: its response does not show that a redirect has turned
+        a POST into a GET.
+        """
+        return self._run.headers(method)
 
     def joined(self, response: R) -> R:
         """Notes which branches a called service has added, and returns `response`.

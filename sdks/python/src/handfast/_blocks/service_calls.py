@@ -28,6 +28,7 @@ class Calls:
         self._call_of_branch = re.compile(f"{re.escape(prefix)}[0-9]+(?=[:.]|$)")
         self._lock = threading.Lock()
         self._names: list[str] = []
+        self._methods: dict[str, str | None] = {}
         self._joined: set[str] = set()
         # For each `none` of an unknown call, how many calls there were when it came.
         self._unnamed: list[int] = []
@@ -39,7 +40,7 @@ class Calls:
     def has_response(self) -> bool:
         return bool(self._seen)
 
-    def next(self) -> tuple[str, str]:
+    def next(self, method: str | None = None) -> tuple[str, str]:
         """The name of a new call, and its `Handfast-Join`."""
         with self._lock:
             name = f"{self._prefix}{len(self._names) + 1}"
@@ -47,6 +48,7 @@ class Calls:
                 cure = "call from an outer service"
                 raise ValueError(f"the call `{name}` is nested too deeply: {cure}")
             self._names.append(name)
+            self._methods[name] = method
         return name, f"{self._ticket}/{name}"
 
     def note(self, response: Any) -> str | None:
@@ -65,13 +67,7 @@ class Calls:
                 "let its route join the transaction, and let proxies pass both headers"
             )
         if names and _is_get_of_urllib(response):
-            # A refusal would also stop the programs that mean to send a GET.
-            warnings.warn(
-                "urllib does not show whether a redirect has turned this call into a GET: correct "
-                "the call's address, or pass `response.headers` to `tx.joined` if you sent a GET",
-                RuntimeWarning,
-                stacklevel=2,
-            )
+            self._check_get(names | {received.get(JOINED_CALL.lower(), "")})
         call, branches = self._call_of_request(response), names - {NO_BRANCHES}
         with self._lock:
             if id(headers) in self._seen:
@@ -91,6 +87,23 @@ class Calls:
             else:
                 self._unnamed.append(len(self._names))
         return None
+
+    def _check_get(self, names: set[str]) -> None:
+        """Judges the response to a GET by the method that was given for its call."""
+        with self._lock:
+            calls = [found[0] for one in names if (found := self._call_of_branch.match(one))]
+            methods = {self._methods.get(call) for call in calls or self._waiting()}
+            if methods and not methods & {None, "GET"}:
+                self._failure = self._failure or "a redirect has turned a call into a GET"
+                return
+        if methods - {"GET"}:
+            # A refusal would also stop the programs that mean to send a GET.
+            warnings.warn(
+                "urllib does not show whether a redirect has turned this call into a GET: "
+                'name the method that you send, as in `tx.headers("POST")`',
+                RuntimeWarning,
+                stacklevel=3,
+            )
 
     def _call_of_request(self, response: Any) -> str | None:
         value = None

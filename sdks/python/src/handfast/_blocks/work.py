@@ -22,7 +22,7 @@ from ..branches import exact
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import Committed, path_of, seen_in, step_time, unknown, wait
 from .added_branch import Addition, can_be_held
-from .join_headers import JOIN
+from .join_headers import JOIN, JOIN_METHOD
 from .service_calls import CallNotJoined, Calls
 
 log = logging.getLogger("handfast")
@@ -194,12 +194,13 @@ class Work:
         for addition in self._irrevocable:
             addition.is_wanted()
 
-    def headers(self) -> dict[str, str]:
+    def headers(self, method: str | None = None) -> dict[str, str]:
         with self._running("`tx.headers`"), self._adding():
             self._check_additions()
-            name, value = self._require_calls().next()
+            method = method.upper() if method else None
+            name, value = self._require_calls().next(method)
             self._irrevocable.append(Addition(name, "call", None, 0, self._savepoints()))
-            return {JOIN: value, **self._trace()}
+            return {JOIN: value, **({JOIN_METHOD: method} if method else {}), **self._trace()}
 
     def joined(self, response: object) -> None:
         with self._running("`tx.joined`"), self._adding():

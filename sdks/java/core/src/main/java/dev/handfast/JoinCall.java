@@ -4,8 +4,10 @@ import java.io.IOException;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.NullMarked;
 import org.jspecify.annotations.Nullable;
 
@@ -22,8 +24,10 @@ public final class JoinCall {
   /** The header of the response that has the service's branches. */
   public static final String JOINED_HEADER = "Handfast-Joined";
 
+  static final String METHOD_HEADER = "Handfast-Join-Method";
   static final String JOINED_CALL_HEADER = "Handfast-Joined-Call";
   static final String NO_BRANCHES = "none";
+  private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
   /** A call's response does not say which branches its service has added. */
   static final class NoReportException extends IllegalStateException {
@@ -40,16 +44,28 @@ public final class JoinCall {
   private volatile String obstacle;
   private volatile boolean hasResponse;
 
-  JoinCall(Transaction tx, String ticket, Map<String, String> trace) {
+  JoinCall(Transaction tx, String ticket, @Nullable String method, Map<String, String> trace) {
     Map<String, String> all = new HashMap<>(trace);
     all.put(JOIN_HEADER, ticket);
+    if (method != null) {
+      all.put(METHOD_HEADER, method.toUpperCase(Locale.ROOT));
+    } else if (!HAS_WARNED.getAndSet(true)) {
+      System.getLogger("dev.handfast")
+          .log(
+              System.Logger.Level.WARNING,
+              "with `call()`, a POST that a redirect turns into a GET counts as joined: "
+                  + "pass the method, as in `call(\"POST\")`");
+    }
     this.tx = tx;
     this.name = ticket.substring(ticket.lastIndexOf('/') + 1);
     this.headers = Map.copyOf(all);
     this.obstacle = "the call `" + name + "` has no response yet: wait for it inside the block";
   }
 
-  /** The ticket and the trace. The ticket is a secret: send it only to your own services. */
+  /**
+   * The ticket, the method and the trace. The ticket is a secret: send it only to your own
+   * services.
+   */
   public Map<String, String> headers() {
     return headers;
   }

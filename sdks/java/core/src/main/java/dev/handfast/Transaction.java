@@ -31,6 +31,7 @@ import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.NullMarked;
 import org.jspecify.annotations.NullUnmarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * An open transaction, as its block sees it. It is safe for concurrent use.
@@ -256,12 +257,27 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     track(() -> send(branch));
   }
 
-  /** Begins a request to a service that joins the transaction. */
+  /**
+   * Begins a request to a service that joins the transaction.
+   *
+   * @param method the HTTP method, so that the service can refuse a GET that a redirect has made of
+   *     it
+   */
+  public final JoinCall call(String method) {
+    return beginCall(Objects.requireNonNull(method, "method"));
+  }
+
+  /** Use {@link #call(String)}: this is safe only if the HTTP client follows no redirects. */
   public final JoinCall call() {
+    return beginCall(null);
+  }
+
+  private JoinCall beginCall(@Nullable String method) {
     return track(
         () -> {
           JoinCall call =
-              new JoinCall(this, member.ticket(serviceCalls.incrementAndGet()), member.trace());
+              new JoinCall(
+                  this, member.ticket(serviceCalls.incrementAndGet()), method, member.trace());
           forbidRollback();
           joinCalls.add(call);
           return call;
@@ -277,7 +293,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   public final <T> HttpResponse<T> send(
       HttpClient http, HttpRequest request, HttpResponse.BodyHandler<T> body)
       throws IOException, InterruptedException {
-    JoinCall call = call();
+    JoinCall call = call(request.method());
     try {
       if (http.followRedirects() != HttpClient.Redirect.NEVER) {
         throw new IllegalArgumentException("the HttpClient must not follow redirects");

@@ -33,7 +33,7 @@ public final class JoinCapability implements Capability {
       Transaction global = services.transactionFor(target);
       return global == null
           ? client.execute(request, options)
-          : send(client, global.call(), request, options);
+          : send(client, global.call(request.httpMethod().name()), request, options);
     };
   }
 

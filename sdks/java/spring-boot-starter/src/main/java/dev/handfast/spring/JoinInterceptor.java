@@ -40,7 +40,7 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
         request.getAttributes().remove(UNJOINED) instanceof UnjoinedCall earlier
                 && earlier.transaction() == global
             ? earlier.call()
-            : global.call();
+            : global.call(request.getMethod().name());
     call.headers().forEach(request.getHeaders()::set);
     request.getHeaders().set(METHOD_HEADER, request.getMethod().name());
     ClientHttpResponse response = null;

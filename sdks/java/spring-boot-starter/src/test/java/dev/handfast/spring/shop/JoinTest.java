@@ -10,6 +10,10 @@ import dev.handfast.spring.stock.Entry;
 import feign.Feign;
 import feign.RequestLine;
 import jakarta.servlet.http.HttpServletResponse;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -236,6 +240,25 @@ class JoinTest extends ShopTestBase {
           };
       assertThrows(UnexpectedRollbackException.class, () -> in.required(work));
     }
+    assertBooks(100, 10);
+  }
+
+  @Test
+  void anotherClientsPostThatBecomesAGetHasNotJoined() {
+    redirectAtGateway(302);
+    var client = HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build();
+    var request =
+        HttpRequest.newBuilder(URI.create(shop.url + "/stock-gateway"))
+            .POST(HttpRequest.BodyPublishers.noBody());
+    Work work =
+        () -> {
+          debitBySql();
+          JoinCall call = transactions.current().call("POST");
+          call.headers().forEach(request::header);
+          var response = client.send(request.build(), HttpResponse.BodyHandlers.ofString());
+          call.responded(response.statusCode(), response.headers().allValues("Handfast-Joined"));
+        };
+    assertSays("400", assertThrows(UnexpectedRollbackException.class, () -> in.required(work)));
     assertBooks(100, 10);
   }
 
