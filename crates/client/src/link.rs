@@ -194,6 +194,12 @@ impl Link {
         self.send(Ask::new(method, path, body, self.attempt(), patience).once()).await
     }
 
+    /// As [`Self::call_once`], but one attempt may take the whole timeout.
+    pub async fn post_slow_once(&self, path: String, body: Bytes) -> Call {
+        let attempt = self.timeout.max(self.attempt());
+        self.send(Ask::new(Method::POST, path, Some(body), attempt, self.timeout).once()).await
+    }
+
     /// A call for which the node itself needs up to `own` before it answers.
     pub async fn call_within(
         &self,

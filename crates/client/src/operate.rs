@@ -191,7 +191,7 @@ impl Handfast {
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
     pub async fn rerun_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked_once("/v1/transactions:rerun".into(), json(bulk)).await
+        self.send_bulk("rerun", json(bulk)).await
     }
 
     /// Compares one page of the transactions that ended at a resource with its data.
@@ -250,9 +250,9 @@ impl Handfast {
     ///
     /// # Errors
     /// The node did not confirm the command; some transactions may have received it. It is safe to
-    /// send it again.
+    /// send it again. The client does not, because the result would lack those that have ended.
     pub async fn retry_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked("/v1/transactions:retry".into(), json(bulk)).await
+        self.send_bulk("retry", json(bulk)).await
     }
 
     /// Commits many transactions that are held or open.
@@ -261,7 +261,7 @@ impl Handfast {
     /// The node did not confirm the command; some transactions may have received it. The client
     /// does not repeat it after a lost answer, because the filter may select others by then.
     pub async fn commit_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked_once("/v1/transactions:commit".into(), json(bulk)).await
+        self.send_bulk("commit", json(bulk)).await
     }
 
     /// Aborts many transactions that are not decided.
@@ -269,7 +269,7 @@ impl Handfast {
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
     pub async fn abort_all(&self, bulk: &Bulk) -> Result<BulkDone, Error> {
-        self.asked_once("/v1/transactions:abort".into(), json(bulk)).await
+        self.send_bulk("abort", json(bulk)).await
     }
 
     /// Gives the same new calls to a branch of many transactions.
@@ -277,7 +277,7 @@ impl Handfast {
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
     pub async fn edit_all(&self, bulk: &BulkEdit) -> Result<BulkDone, Error> {
-        self.asked_once("/v1/transactions:edit".into(), json(bulk)).await
+        self.send_bulk("edit", json(bulk)).await
     }
 
     /// Declares how branches of many transactions ended, as an operator saw them.
@@ -285,7 +285,7 @@ impl Handfast {
     /// # Errors
     /// As [`commit_all`](Self::commit_all).
     pub async fn resolve_all(&self, bulk: &BulkResolve) -> Result<BulkDone, Error> {
-        self.asked_once("/v1/transactions:resolve".into(), json(bulk)).await
+        self.send_bulk("resolve", json(bulk)).await
     }
 
     /// `own` is the time that the node itself may need before it answers.
@@ -314,6 +314,10 @@ impl Handfast {
         T: serde::de::DeserializeOwned,
     {
         self.link.parsed(self.tell(path, body, Duration::ZERO).await)
+    }
+
+    async fn send_bulk(&self, verb: &str, body: Bytes) -> Result<BulkDone, Error> {
+        self.link.parsed(self.link.post_slow_once(format!("/v1/transactions:{verb}"), body).await)
     }
 
     async fn asked_once<T>(&self, path: String, body: Bytes) -> Result<T, Error>

@@ -303,3 +303,11 @@ async fn a_message_is_not_aborted_once_its_local_transaction_may_have_committed(
     assert!(message.commit().await.unwrap().is_committed());
     assert!(node.heard()[2].line.contains(":commit"));
 }
+
+#[tokio::test]
+async fn a_bulk_retry_whose_response_is_lost_reports_no_partial_count() {
+    let steps = vec![Step::HangUp, answer(200, json!({ "taken": [] }))];
+    let node = Script::new(steps).await;
+    node.client().retry_all(&Bulk::default()).await.unwrap_err();
+    assert_eq!(node.heard().len(), 1);
+}
