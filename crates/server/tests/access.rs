@@ -373,7 +373,7 @@ async fn the_role_read_cannot_measure_a_hidden_error() {
 }
 
 #[tokio::test]
-async fn the_role_read_cannot_confirm_a_guess_of_a_hidden_header() {
+async fn only_an_operator_can_confirm_a_guess_of_a_hidden_header() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&borrowed(&flags(&[("resources.svc.url", &service.url)])));
     let saga = |key: &str, undo: &str| {
@@ -383,11 +383,13 @@ async fn the_role_read_cannot_confirm_a_guess_of_a_hidden_header() {
     };
     ok(&world, "PUT /v1/sagas/a", saga("hush", "POST /undo")).await;
     let line = "POST /v1/sagas/a:compare";
-    for (undo, status) in [("POST /undo", 200), ("POST /other", 409)] {
-        let right = send(&world, "reader", line, saga("hush", undo)).await;
-        let wrong = send(&world, "reader", line, saga("guess", undo)).await;
-        assert_eq!([right.status, wrong.status], [status; 2], "{undo}");
-        assert_eq!(right.body["detail"], wrong.body["detail"]);
+    for token in ["reader", "writer"] {
+        for (undo, status) in [("POST /undo", 200), ("POST /other", 409)] {
+            let right = send(&world, token, line, saga("hush", undo)).await;
+            let wrong = send(&world, token, line, saga("guess", undo)).await;
+            assert_eq!([right.status, wrong.status], [status; 2], "{undo}");
+            assert_eq!(right.body["detail"], wrong.body["detail"]);
+        }
     }
-    assert_eq!(send(&world, "writer", line, saga("guess", "POST /undo")).await.status, 409);
+    assert_eq!(send(&world, "root", line, saga("guess", "POST /undo")).await.status, 409);
 }

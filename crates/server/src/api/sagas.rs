@@ -240,7 +240,7 @@ async fn compare(
     request: Request,
 ) -> Result<Response, Problem> {
     let definition: wire::SagaDefinition = body::json(request).await?;
-    let stored = match role == Read {
+    let stored = match role < Role::Operate {
         // Neither the status nor the place of a difference may confirm a guess of a credential.
         true => sagas.compare_as_shown(name, &definition, |it| it.without_credentials()).await?,
         false => sagas.compare(name, &definition).await?,
