@@ -1,5 +1,5 @@
-//! Syntax that only the whole template of a field shows: GraphQL in a query or a form, and a list
-//! of JSON that has a value before its first quote, as in `ids=[{{input.id}}]`.
+//! Syntax that only the whole template of a field shows: a query language in a URL or a form, and
+//! a list of JSON that has a value before its first quote, as in `ids=[{{input.id}}]`.
 
 use std::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ fn is_json(text: &str) -> bool {
 
 impl Values<'_> {
     /// Checks the fields of a form, or of the query of a path. Returns the values that stand within
-    /// GraphQL, escaped and percent-encoded, by their positions among the segments.
+    /// a query language, escaped and percent-encoded, by their positions among the segments.
     pub(super) fn escape_fields(
         &self,
         segments: &[Segment<'_>],
@@ -87,12 +87,38 @@ impl Values<'_> {
         for field in fields_of(segments, is_path) {
             let Some((name, template)) = field.split() else { continue };
             self.check_list(&template)?;
+            let positions = field.values.iter().map(|(.., at)| *at);
             if name == "query" && is_graphql(&literal_text(&template)) {
-                let positions = field.values.iter().map(|(.., at)| *at);
                 escaped.extend(positions.zip(self.in_graphql(&template)?));
+            } else if matches!(name, "query" | "match[]") {
+                let values = positions.zip(self.in_query_strings(&template)?);
+                escaped.extend(values.filter_map(|(at, value)| Some((at, value?))));
             }
         }
         Ok(escaped)
+    }
+
+    /// Each value of a query such as `up{job="a"}`; `None` for one that needs no escapes there.
+    fn in_query_strings(
+        &self,
+        segments: &[Segment<'_>],
+    ) -> Result<Vec<Option<String>>, TemplateError> {
+        let mut query = EmbeddedJson::of_query(&literal_text(segments));
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        for segment in segments {
+            match *segment {
+                Segment::Text(literal) => query.read(literal),
+                Segment::Value(it) => {
+                    let value = self.within_json(&query, it)?.map(|text| percent_encoded(&text));
+                    bytes += value.as_ref().map_or(0, String::len);
+                    values.push(value);
+                }
+            }
+            if bytes > BODY_BYTES_MAX {
+                return Err(too_long());
+            }
+        }
+        Ok(values)
     }
 
     fn in_graphql(&self, segments: &[Segment<'_>]) -> Result<Vec<String>, TemplateError> {

@@ -264,3 +264,32 @@ async fn polls_follow_relative_addresses_operations_and_redirections() {
     ends(&world, "rule", "committed").await;
     assert_eq!(service.calls().last().unwrap(), "poll GET /jobs/1");
 }
+
+#[tokio::test]
+async fn a_text_stays_in_its_string_of_promql() {
+    let service = answering("", 200, Json::Null).await;
+    let world = world(&service);
+    for (query, text, written) in [
+        (r#"up{job="@"}"#, r#"a"} or b{c="\"#, Some(r#"a\"} or b{c=\"\\"#)),
+        (r#"rate(up{a='\'"', job=~"@"}[5m])"#, r#"a""#, Some(r#"a\""#)),
+        ("up{job='@'}", r#"a"\'"#, Some(r#"a"\'"#)),
+        ("up{job = '@'}", "a',b='", None),
+        ("up{job='@'}", r"a\", None),
+        ("up{job=~`@`}", r"a\.b", Some(r"a\.b")),
+        ("up{job=~`@`}", r"a\`", None),
+        (r#"up{job="a"} @"#, "> 0.5", Some("> 0.5")),
+        (r#"title:"@""#, r"a\b", Some(r"a\b")),
+    ] {
+        let encoded: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
+        let field = format!("query={}", encoded.replace("%40", "{{input.q}}"));
+        for call in [json!(format!("POST /q?{field}")), typed(FORM, &json!(field))] {
+            let before = service.heard().len();
+            send(&world, &json!({ "q": text }), &[step("a", json!({ "do": call }))]).await;
+            let sent = service.heard().get(before).map(|heard| {
+                let form = heard.call.split_once('?').map_or(&*heard.text, |(_, query)| query);
+                form_urlencoded::parse(form.as_bytes()).next().unwrap().1.into_owned()
+            });
+            assert_eq!(sent, written.map(|it| query.replace('@', it)), "{call}");
+        }
+    }
+}

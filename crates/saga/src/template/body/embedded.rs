@@ -20,6 +20,26 @@ enum Position {
     Outside,
     InString,
     AfterBackslash,
+    /// In a query, after the operator of a matcher such as `job=` or `job!~`.
+    AfterOperator,
+    /// In a matcher's value that is between `'` or backticks.
+    InOtherQuotes {
+        quote: u8,
+        is_escaped: bool,
+    },
+}
+
+impl Position {
+    /// The position after a byte between `'` or backticks. The latter have no escapes.
+    fn in_other_quotes(self, byte: u8) -> Self {
+        match self {
+            Self::InOtherQuotes { quote, is_escaped } if is_escaped || byte != quote => {
+                let is_escaped = !is_escaped && byte == b'\\' && quote == b'\'';
+                Self::InOtherQuotes { quote, is_escaped }
+            }
+            _ => Self::Outside,
+        }
+    }
 }
 
 /// Reads the author's text of one value, to find the templates that stand within JSON there.
@@ -56,9 +76,21 @@ impl EmbeddedJson {
 
     pub(super) fn read_byte(&mut self, byte: u8) {
         use Position::{
-            AfterBackslash, BeforeFirstKey, InLiteral, InString, InText, Outside, Start,
+            AfterBackslash, AfterOperator, BeforeFirstKey, InLiteral, InOtherQuotes, InString,
+            InText, Outside, Start,
         };
         match (self.position, byte) {
+            (Outside, b'=' | b'~') if self.is_graphql && self.depth > 1 => {
+                self.position = AfterOperator
+            }
+            (AfterOperator, b'\'' | b'`') => {
+                self.position = InOtherQuotes { quote: byte, is_escaped: false }
+            }
+            (AfterOperator, _) if !byte.is_ascii_whitespace() => {
+                self.position = Outside;
+                self.read_byte(byte);
+            }
+            (InOtherQuotes { .. }, _) => self.position = self.position.in_other_quotes(byte),
             (Start, b'{') => (self.position, self.depth) = (BeforeFirstKey, self.depth + 1),
             (Start, b'[') | (Outside, b'{' | b'[') => self.depth += 1,
             (Start | BeforeFirstKey | Outside, b'"') if self.depth > 0 => {
@@ -84,7 +116,7 @@ impl EmbeddedJson {
                 self.position = InString;
                 self.string.get_or_insert_default().read_escaped(byte);
             }
-            (Start | BeforeFirstKey | InText | Outside, _) => {}
+            (Start | BeforeFirstKey | InText | Outside | AfterOperator, _) => {}
         }
     }
 
@@ -99,10 +131,11 @@ impl EmbeddedJson {
             Position::Start
             | Position::BeforeFirstKey
             | Position::InLiteral(_)
+            | Position::AfterOperator
             | Position::InText => false,
             // There a value may be meant as a part of the query, such as a list of fields.
             Position::Outside => !self.is_graphql,
-            Position::InString | Position::AfterBackslash => true,
+            Position::InString | Position::AfterBackslash | Position::InOtherQuotes { .. } => true,
         }
     }
 
@@ -114,6 +147,11 @@ impl EmbeddedJson {
         match (self.position, &self.string) {
             (Position::AfterBackslash, _) => Err("used after a backslash in JSON: double that"),
             (Position::Outside, _) => outside_of_quotes(value, false),
+            (start @ Position::InOtherQuotes { .. }, _)
+                if value.text().bytes().fold(start, Position::in_other_quotes) != start =>
+            {
+                Err("a text that would end its string in the query: put double quotes around it")
+            }
             (_, Some(string)) => Ok(escaped(&string.written(value)?)),
             (_, None) => Ok(value.text().into()),
         }
