@@ -106,8 +106,8 @@ codes! {
     NO_SUCH_TRANSACTION "no_such_transaction" 404 "No such transaction"
         "This node has no transaction with this gid: it never began here, was aborted by a crash \
          before it was recorded, or finished more than `retention_ms` ago."
-        "Check the gid. If the node does not know a gid, that transaction did not commit, or it \
-         ended before the retention period. If you sent it to a node with a different log or \
+        "Check the gid. An unknown transaction did not commit, ended before the retention period, \
+         or was lost in a restore or failover. If you sent it to a node with a different log or \
          store, ask that node, and do not send it again until that node has answered.";
     NO_SUCH_BRANCH "no_such_branch" 404 "No such branch"
         "The transaction has no branch of that name."
