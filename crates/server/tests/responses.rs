@@ -5,6 +5,7 @@ mod jobs;
 mod polls;
 mod resources;
 mod success;
+mod tries;
 mod values;
 
 use std::{

@@ -7,7 +7,11 @@
 use handfast_wire::{self as wire, BranchState, Outcome, State, When};
 
 use crate::{
-    coordinator::{Transactions, next_try, quote_without_stack},
+    coordinator::{
+        Transactions,
+        next_try::{self, TryStarter},
+        quote_without_stack,
+    },
     platform::{
         backoff::Backoff,
         retry_gids::{TRIES_MAX, gid_of},
@@ -24,9 +28,16 @@ pub(crate) enum Fate {
     /// It has aborted, and that is the saga's answer.
     Aborted,
     /// It is undone, and another run may succeed.
-    Again(String),
+    Again(RunFailure),
     /// It has aborted, and another run would be wrong.
-    Blocked(String),
+    Blocked(RunFailure),
+}
+
+/// An abort that is not the saga's answer.
+pub(crate) struct RunFailure {
+    pub why: String,
+    /// See [`next_try::is_permanent`].
+    pub is_permanent: bool,
 }
 
 /// What the caller of [`RetriedRuns::next`] is to do.
@@ -34,7 +45,7 @@ pub(crate) enum NextStep {
     /// Begin a run under this gid, and ask again.
     Begin(String),
     /// The last gid is used up, for this reason.
-    GiveUp(String),
+    GiveUp(RunFailure),
     /// The run is not `Open`. After `Again`, a later walk goes on with the next gid.
     Settled(Fate),
 }
@@ -43,6 +54,7 @@ pub(crate) enum NextStep {
 pub(crate) struct RetriedRuns<'a> {
     transactions: &'a Transactions,
     first_gid: &'a str,
+    starter: TryStarter,
     /// The try that is looked at, from 1.
     pub number: usize,
     pub has_begun: bool,
@@ -50,8 +62,15 @@ pub(crate) struct RetriedRuns<'a> {
 }
 
 impl<'a> RetriedRuns<'a> {
-    pub fn new(transactions: &'a Transactions, first_gid: &'a str) -> Self {
-        Self { transactions, first_gid, number: 1, has_begun: false, backoff: Backoff::new() }
+    pub fn new(transactions: &'a Transactions, first_gid: &'a str, starter: TryStarter) -> Self {
+        Self {
+            transactions,
+            first_gid,
+            starter,
+            number: 1,
+            has_begun: false,
+            backoff: Backoff::new(),
+        }
     }
 
     pub fn gid(&self) -> String {
@@ -80,20 +99,16 @@ impl<'a> RetriedRuns<'a> {
         }
     }
 
-    /// The last try that is known.
-    pub async fn find_last(&mut self) -> Result<Option<wire::Transaction>, Problem> {
+    /// The fate of the last try that is known, once that is no longer [`Fate::Open`].
+    pub async fn wait_for_last(&mut self) -> Result<Option<Fate>, Problem> {
         self.go_to_known((1..=TRIES_MAX).rev().collect()).await?;
-        self.find().await
-    }
-
-    /// As [`Self::find_last`], once that try is no longer [`Fate::Open`].
-    pub async fn wait_for_last(&mut self) -> Result<Option<wire::Transaction>, Problem> {
-        let mut last = self.find_last().await?;
-        while last.as_ref().is_some_and(|run| matches!(fate(run), Fate::Open)) {
+        loop {
+            let last = self.find().await?.map(|run| fate(&run, self.starter));
+            if !matches!(last, Some(Fate::Open)) {
+                return Ok(last);
+            }
             self.backoff.wait().await;
-            last = self.find().await?;
         }
-        Ok(last)
     }
 
     /// Waits until there is something to do. `check` gets each view of a run, and whether this walk
@@ -110,7 +125,7 @@ impl<'a> RetriedRuns<'a> {
                 return Ok(NextStep::Begin(self.gid()));
             };
             check(&run, self.has_begun)?;
-            match fate(&run) {
+            match fate(&run, self.starter) {
                 Fate::Open => self.backoff.wait().await,
                 Fate::Again(why) if self.number == TRIES_MAX => return Ok(NextStep::GiveUp(why)),
                 Fate::Again(_) if !self.has_begun => {
@@ -139,7 +154,7 @@ fn is_undone(run: &wire::Transaction) -> bool {
     run.state == State::Aborted || run.branches.iter().any(is_delayed)
 }
 
-pub(crate) fn fate(run: &wire::Transaction) -> Fate {
+pub(crate) fn fate(run: &wire::Transaction, starter: TryStarter) -> Fate {
     match run.outcome {
         Outcome::Committed => return Fate::Kept,
         Outcome::Unknown if next_try::has_waited(run) || has_passed_no_return(run) => {
@@ -150,22 +165,20 @@ pub(crate) fn fate(run: &wire::Transaction) -> Fate {
     }
     let Some(reason) = next_try::failure(run) else { return Fate::Aborted };
     let message = quote_without_stack(&run.branches, &reason.message);
-    let (gid, why) = (&run.gid, format!("{}: {message}", reason.code));
+    let failure = |what: &str| RunFailure {
+        why: format!("{} {what}: {}: {message}", run.gid, reason.code),
+        is_permanent: next_try::is_permanent(reason),
+    };
     match run.state {
         _ if next_try::has_taken_signal(run) => {
-            Fate::Blocked(format!("{gid} took a signal, and aborted: {why}"))
+            Fate::Blocked(failure("took a signal, and aborted"))
         }
         _ if is_undone(run) && next_try::has_step_without_undo(run) => {
-            Fate::Blocked(format!("{gid} has a step without `undo`, and aborted: {why}"))
+            Fate::Blocked(failure("has a step without `undo`, and aborted"))
         }
-        State::Aborted => Fate::Again(format!("{gid} aborted: {why}")),
+        _ if is_undone(run) && starter.gives_up(run) => Fate::Blocked(failure("aborted")),
+        State::Aborted => Fate::Again(failure("aborted")),
         State::Aborting if !run.stuck => Fate::Open,
-        _ => Fate::Blocked(format!("{gid} aborted, and is not undone: {why}")),
+        _ => Fate::Blocked(failure("aborted, and is not undone")),
     }
-}
-
-/// Why a run has failed, if another would do and undo the same steps until the cause is corrected.
-pub(crate) fn permanent_failure(run: &wire::Transaction) -> Option<String> {
-    let (Fate::Again(why) | Fate::Blocked(why)) = fate(run) else { return None };
-    run.reason.as_ref().is_some_and(|reason| !reason.retryable).then_some(why)
 }

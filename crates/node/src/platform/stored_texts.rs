@@ -143,6 +143,21 @@ pub(crate) fn precedes_status(text: &str) -> bool {
     text.ends_with("answered ")
 }
 
+/// The answer of an attempt for whose response a rule has no result. The response follows it.
+pub(crate) fn rule_fails(rule: impl Display, why: &str) -> String {
+    format!("the rule `{rule}` fails: {why}")
+}
+
+/// Whether the reason of an abort quotes a 2xx that no rule has matched, after the text of
+/// [`rule_fails`] or of `Rule::not_confirmed`.
+pub(crate) fn quotes_unmatched_2xx(reason: &str) -> bool {
+    let phrases = ["` fails: ", "` does not hold; if this response is a success or a refusal"];
+    // The service's own text comes after the status.
+    reason.split_once("it answered ").is_some_and(|(own, status)| {
+        status.starts_with('2') && phrases.iter().any(|phrase| own.contains(phrase))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use handfast_wire::{Message, RawJson, SagaDefinition, template::constant};
 use serde_json::value::RawValue;
 
 use crate::{
-    coordinator::{Begin, Coordinator},
+    coordinator::{Begin, Coordinator, next_try::TryStarter},
     events::BranchWork,
 };
 
@@ -22,6 +22,9 @@ pub(crate) struct Caused {
     pub(crate) correlationid: Option<String>,
     /// The id of the message that started the run.
     pub(crate) causationid: Option<String>,
+    /// It counts only with a `causationid`. A node of an earlier release sends none.
+    #[serde(default)]
+    pub(crate) starter: TryStarter,
 }
 
 impl Caused {
@@ -102,7 +105,11 @@ mod tests {
     #[test]
     fn events_get_the_ids_that_their_metadata_lacks() {
         let id = "{{input.n}}";
-        let caused = Caused { correlationid: Some(id.into()), causationid: Some("cause".into()) };
+        let caused = Caused {
+            correlationid: Some(id.into()),
+            causationid: Some("cause".into()),
+            ..Caused::default()
+        };
         let both = json!({"correlationid": id, "causationid": "cause"});
         let own = json!({"correlationid": 1, "causationid": 2});
         for (metadata, wanted) in [
@@ -124,7 +131,11 @@ mod tests {
     #[test]
     fn an_id_from_outside_is_no_template_and_replaces_none() {
         let id = "{{input.secret}} \\{{\"";
-        let caused = Caused { correlationid: Some(id.into()), causationid: Some("cause".into()) };
+        let caused = Caused {
+            correlationid: Some(id.into()),
+            causationid: Some("cause".into()),
+            ..Caused::default()
+        };
         let own = Message { causationid: Some("own".into()), ..Message::default() };
         let body = json!({"causationid": "own", "data": "{{input.n}}"}).to_string();
         let headers = vec![("content-type".into(), EVENT_TYPE.into())];

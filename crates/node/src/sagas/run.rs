@@ -140,7 +140,7 @@ impl RunRequest<'_> {
         self.caused.pass_on(&saga.saga.definition, begin);
         // Only subscriptions and flows name a cause, and both begin further tries.
         if self.caused.causationid.is_some() && split(&begin.gid).1 < TRIES_MAX {
-            next_try::leave_to_last_try(begin);
+            next_try::leave_to_last_try(begin, self.caused.starter);
         }
     }
 }

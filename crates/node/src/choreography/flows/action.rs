@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns},
-    coordinator::{checks::Trace, quote_without_stack},
+    coordinator::{checks::Trace, next_try::TryStarter, quote_without_stack},
     platform::{
         backoff::Backoff, context::Unlimited, numbers::exact, partition_host::Partition,
         refusal_after_restore, retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
@@ -97,10 +97,10 @@ impl Flows {
                         None => self.begin(action, gid).await?,
                     }
                 }
-                NextStep::GiveUp(why) | NextStep::Settled(Fate::Blocked(why)) => {
-                    return Err(ActionGivenUp.write(&why));
+                NextStep::GiveUp(failure) | NextStep::Settled(Fate::Blocked(failure)) => {
+                    return Err(ActionGivenUp.write(&failure.why));
                 }
-                NextStep::Settled(Fate::Again(why)) => return Err(why),
+                NextStep::Settled(Fate::Again(failure)) => return Err(failure.why),
                 NextStep::Settled(_) => return Ok(Tried::Done),
             }
         }
@@ -161,6 +161,7 @@ impl Flows {
             let caused = Caused {
                 correlationid: Some(action.correlationid.clone()),
                 causationid: Some(action.causationid.clone()),
+                starter: TryStarter::Flow,
             };
             self.0.sagas.run_caused(saga, wanted, &caused, &trace, &Unlimited).await
         } else {
@@ -196,7 +197,7 @@ impl Flows {
 
     /// The runs of an action, at the last try that is known. Earlier ones may be forgotten.
     async fn at_last_try<'a>(&'a self, first: &'a str) -> Result<RetriedRuns<'a>, Problem> {
-        let mut runs = RetriedRuns::new(&self.0.transactions, first);
+        let mut runs = RetriedRuns::new(&self.0.transactions, first, TryStarter::Flow);
         runs.go_to_known((1..=TRIES_MAX).rev().collect()).await.map(|()| runs)
     }
 }

@@ -157,7 +157,7 @@ async fn handle_key(subscriber: Arc<Subscriber>, messages: Vec<Read>) -> Result<
         };
         match result {
             Ok(handled) => subscriber.count_handled(handled),
-            Err(NotHandled::Failed(why)) => {
+            Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => {
                 let (stream, is_new) = subscriber.hold(&incoming, park.as_deref()).await?;
                 let subscription = subscriber.name();
                 if is_new && is_loop {

@@ -132,7 +132,9 @@ impl Relay<'_> {
             } else if let Entry::Vacant(failure) = batch.failed.entry(key.clone()) {
                 match self.message(event).await {
                     Ok(it) => batch.unsent.entry(key).or_default().push_back((position, it)),
-                    Err(NotHandled::Failed(why)) => _ = failure.insert((position, why)),
+                    Err(NotHandled::Failed(why) | NotHandled::NeedsOperator(why)) => {
+                        _ = failure.insert((position, why))
+                    }
                     Err(NotHandled::Later(why)) => {
                         batch.trouble = Some(why);
                         break;

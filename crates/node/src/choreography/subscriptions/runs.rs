@@ -8,13 +8,20 @@ use super::{
     subscriber::{Handled, NotHandled, Subscriber, is},
 };
 use crate::{
-    choreography::retried_runs::{Fate, NextStep, RetriedRuns, fate},
+    choreography::retried_runs::{Fate, NextStep, RetriedRuns, RunFailure, fate},
     config::Action,
+    coordinator::next_try::TryStarter::Subscription,
     events::EVENTS,
     platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
     problem::{Problem, codes},
     sagas::{Caused, Definitions},
 };
+
+impl From<RunFailure> for NotHandled {
+    fn from(RunFailure { why, is_permanent }: RunFailure) -> Self {
+        if is_permanent { Self::NeedsOperator(why) } else { Self::Failed(why) }
+    }
+}
 
 impl Subscriber {
     /// Runs a saga, unless it has run for this message.
@@ -30,7 +37,7 @@ impl Subscriber {
         };
         // A gid of the user's may be that of many messages, over a long time.
         let is_given = matches!(self.settings.action, Action::Run { gid: Some(_), .. });
-        let mut runs = RetriedRuns::new(&self.transactions, first);
+        let mut runs = RetriedRuns::new(&self.transactions, first, Subscription);
         if is_given || runs.may_have_later_try().await? {
             runs.go_to_known((1..=TRIES_MAX).collect()).await?;
         }
@@ -40,7 +47,8 @@ impl Subscriber {
                 self.groups.note_run(&branch.id, saga, &message.id);
             }
             // One that waits for its turn does not show its saga yet.
-            let is_queued = run.timeline.is_empty() && matches!(fate(run), Fate::Open);
+            let is_queued =
+                run.timeline.is_empty() && matches!(fate(run, Subscription), Fate::Open);
             let why = || format!("the gid {} was used with another saga or other data", run.gid);
             if is_queued || is_run_of(run, saga, &input, &self.sagas) {
                 Ok(())
@@ -54,11 +62,12 @@ impl Subscriber {
                     self.groups.note_run(&gid, saga, &message.id);
                     self.begin(saga, &gid, &input, message).await?;
                 }
-                NextStep::GiveUp(why) => {
-                    return Err(NotHandled::Failed(format!("no run is left: {why}")));
+                NextStep::GiveUp(failure) => {
+                    let why = format!("no run is left: {}", failure.why);
+                    return Err(RunFailure { why, ..failure }.into());
                 }
-                NextStep::Settled(Fate::Again(why) | Fate::Blocked(why)) => {
-                    return Err(NotHandled::Failed(why));
+                NextStep::Settled(Fate::Again(failure) | Fate::Blocked(failure)) => {
+                    return Err(failure.into());
                 }
                 NextStep::Settled(_) if !runs.has_begun => return Ok(Handled::Repeated),
                 NextStep::Settled(Fate::Aborted) => return Ok(Handled::Aborted),
@@ -79,7 +88,8 @@ impl Subscriber {
         let wanted = wire::RunSaga { gid: Some(gid.into()), input, ..wire::RunSaga::default() };
         // A message without a correlation is the first of its matter.
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
-        let caused = Caused { correlationid, causationid: Some(message.id.clone()) };
+        let causationid = Some(message.id.clone());
+        let caused = Caused { correlationid, causationid, starter: Subscription };
         // The answer does not come while the run waits for a reply.
         let rests = async {
             let mut backoff = Backoff::new();
@@ -108,7 +118,7 @@ impl Subscriber {
         message: &Message,
     ) -> Result<Handled, NotHandled> {
         let by = format!("subscription {}", self.name());
-        let mut runs = RetriedRuns::new(&self.transactions, first);
+        let mut runs = RetriedRuns::new(&self.transactions, first, Subscription);
         loop {
             let gid = runs.gid();
             let signal = wire::SendSignal { name: name.into(), data: message.data.clone() };
@@ -128,10 +138,10 @@ impl Subscriber {
                 }
             }
             let run = if is(&problem, &codes::TOO_LATE) { runs.find().await? } else { None };
-            if !run.is_some_and(|run| matches!(fate(&run), Fate::Again(_))) {
+            if !run.is_some_and(|run| matches!(fate(&run, Subscription), Fate::Again(_))) {
                 return Err(match problem.into() {
                     NotHandled::Failed(why) => NotHandled::Failed(format!("{gid}: {why}")),
-                    later @ NotHandled::Later(_) => later,
+                    other => other,
                 });
             }
             runs.number += 1;

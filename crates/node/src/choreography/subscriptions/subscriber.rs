@@ -60,6 +60,8 @@ pub(super) enum NotHandled {
     Later(String),
     /// It counts as an attempt, and the last one parks the message.
     Failed(String),
+    /// The message is parked, however many attempts are left.
+    NeedsOperator(String),
 }
 
 impl From<Problem> for NotHandled {
@@ -75,7 +77,7 @@ impl From<Problem> for NotHandled {
 
 impl std::fmt::Display for NotHandled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Later(why) | Self::Failed(why)) = self;
+        let (Self::Later(why) | Self::Failed(why) | Self::NeedsOperator(why)) = self;
         f.write_str(why)
     }
 }

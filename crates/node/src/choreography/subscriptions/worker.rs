@@ -11,8 +11,9 @@ use super::{
     subscriber::{Handled, NotHandled, Subscriber},
 };
 use crate::{
-    choreography::retried_runs::{RetriedRuns, permanent_failure},
+    choreography::retried_runs::{Fate, RetriedRuns},
     config::{Action, subscription_store::SubscriptionStore},
+    coordinator::next_try::TryStarter::Subscription,
     events::groups::Side,
     platform::backoff::Backoff,
 };
@@ -82,16 +83,16 @@ async fn handle_key(
         let was_tried = parked.is_none();
         let held = subscriber.settings.broker.is_some().then(|| event.clone());
         let result = match parked {
-            Some(why) => Ok(AttemptResult::NeedsOperator(why)),
+            Some(why) => Err(NotHandled::NeedsOperator(why)),
             None => handle(&subscriber, event).await,
         };
         let (why, needs_operator) = match result {
-            Ok(AttemptResult::Handled(handled)) => {
+            Ok(handled) => {
                 subscriber.count_handled(handled);
                 done.push(position);
                 continue;
             }
-            Ok(AttemptResult::NeedsOperator(why)) => (why, true),
+            Err(NotHandled::NeedsOperator(why)) => (why, true),
             Err(NotHandled::Failed(why)) => (why, false),
             Err(later) => return Err(later),
         };
@@ -115,14 +116,7 @@ async fn handle_key(
     Ok(subscriber.done(&lease, done, false).await?)
 }
 
-/// The result of an attempt that no other follows by itself.
-enum AttemptResult {
-    Handled(Handled),
-    /// The message is parked for this reason, however many attempts are left.
-    NeedsOperator(String),
-}
-
-async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<AttemptResult, NotHandled> {
+async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<Handled, NotHandled> {
     let message = match subscriber.settings.broker {
         Some(_) => {
             let incoming = subscriber.held(&event).await?;
@@ -133,28 +127,20 @@ async fn handle(subscriber: &Subscriber, event: StoredEvent) -> Result<AttemptRe
             if !subscriber.is_retried_by_operator(&event)
                 && let Some(first) = subscriber.first_gid(&message)
             {
-                let last =
-                    RetriedRuns::new(&subscriber.transactions, &first).wait_for_last().await?;
-                if let Some(why) = last.as_ref().and_then(permanent_failure) {
-                    return Ok(AttemptResult::NeedsOperator(why));
+                let mut runs = RetriedRuns::new(&subscriber.transactions, &first, Subscription);
+                if let Some(Fate::Again(failure) | Fate::Blocked(failure)) =
+                    runs.wait_for_last().await?
+                    && failure.is_permanent
+                {
+                    return Err(failure.into());
                 }
             }
             message
         }
         None if SubscriptionStore::is_held_stream(&event.stream) => {
-            return Ok(AttemptResult::Handled(Handled::Ignored));
+            return Ok(Handled::Ignored);
         }
         None => Message::of_event(event, &subscriber.own_source()),
     };
-    let result = subscriber.act(&message, None).await;
-    if let Err(NotHandled::Failed(why)) = &result
-        && let Some(first) = subscriber.first_gid(&message)
-    {
-        // An error of this lookup must not replace the reason.
-        let last = RetriedRuns::new(&subscriber.transactions, &first).find_last().await;
-        if last.is_ok_and(|last| last.as_ref().and_then(permanent_failure).is_some()) {
-            return Ok(AttemptResult::NeedsOperator(why.clone()));
-        }
-    }
-    result.map(AttemptResult::Handled)
+    subscriber.act(&message, None).await
 }

@@ -68,12 +68,13 @@ impl Checks {
 impl Check {
     /// Whether it is a delivery after an abort that another try of the run may make up for.
     async fn is_left_to_later_try(&self, execution: &Execution) -> bool {
-        if !self.filling.rules(self.branch).is_some_and(next_try::is_left_to_last_try) {
+        let Some(starter) = self.filling.rules(self.branch).and_then(next_try::marked_starter)
+        else {
             return false;
-        }
+        };
         let entries = self.entries(execution).await;
         let run = replay(&entries).and_then(|it| execution.shown(&self.gid, &it, &Live::default()));
-        run.is_some_and(|run| next_try::may_run_again(&run.with_timeline(&entries)))
+        run.is_some_and(|run| next_try::may_run_again(&run.with_timeline(&entries), starter))
     }
 
     /// The records of the run. It waits while the log cannot be read.

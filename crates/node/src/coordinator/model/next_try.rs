@@ -6,32 +6,66 @@
 use handfast_core::rules::Rules;
 use handfast_saga::{Expression, functions::is_function};
 use handfast_wire::{self as wire, AbortReason, BranchKind, BranchState, BranchView, When};
+use serde::{Deserialize, Serialize};
 
 use super::{marked_calls::is_function_path, requests::Begin};
 use crate::{
     platform::{
         retry_gids::{TRIES_MAX, split},
-        stored_texts::timeline_kind::{ACCEPTED_FOR_LATER, DECIDED_TO_ABORT, SIGNAL, WAITS},
+        stored_texts::{
+            quotes_unmatched_2xx,
+            timeline_kind::{ACCEPTED_FOR_LATER, DECIDED_TO_ABORT, SIGNAL, WAITS},
+        },
     },
     problem::codes,
 };
 
-/// Begins the `if` of a delivery that is skipped when another try may follow. As a condition it
-/// needs no field in the log. It evaluates to true, so an earlier release sends the delivery.
-const IS_LAST_TRY: &str = "!has(reason.may_run_again)";
+/// The feature that begins the tries of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TryStarter {
+    /// It parks its message after a permanent failure, and an operator can retry that.
+    #[default]
+    Subscription,
+    /// It has no such command, so it must [give up](Self::gives_up).
+    Flow,
+}
+
+impl TryStarter {
+    /// Begins the `if` of a delivery that is skipped when another try may follow. As a condition it
+    /// needs no field in the log. It evaluates to true, so an earlier release sends the delivery.
+    fn mark(self) -> &'static str {
+        match self {
+            Self::Subscription => "!has(reason.may_run_again)",
+            Self::Flow => "!has(reason.may_act_again)",
+        }
+    }
+
+    fn of_condition(only_if: &str) -> Option<Self> {
+        [Self::Subscription, Self::Flow].into_iter().find(|it| only_if.starts_with(it.mark()))
+    }
+
+    /// Whether no try follows this undone run, because it would do and undo the same steps.
+    pub(crate) fn gives_up(self, run: &wire::Transaction) -> bool {
+        self == Self::Flow
+            && failure(run).is_some_and(is_permanent)
+            && run.branches.iter().any(may_have_done_step)
+    }
+}
 
 /// The codes with which an SDK refuses a call whose values do not fit its function.
 const MISFITS: [&str; 2] = ["bad_input", "missing_output"];
 
 /// Marks the deliveries with `when: aborted` of a run that another try may follow.
-pub(crate) fn leave_to_last_try(begin: &mut Begin) {
+pub(crate) fn leave_to_last_try(begin: &mut Begin, starter: TryStarter) {
+    let mark = starter.mark();
     let rules = begin.terms.iter_mut().flat_map(|terms| &mut terms.rules);
     for (_, rules) in rules.filter(|(_, rules)| rules.on_abort) {
         let marked = match &rules.only_if {
             // A comment ends with its line.
-            Some(own) if own.contains("//") => format!("{IS_LAST_TRY} && ({own}\n)"),
-            Some(own) => format!("{IS_LAST_TRY} && ({own})"),
-            None => IS_LAST_TRY.into(),
+            Some(own) if own.contains("//") => format!("{mark} && ({own}\n)"),
+            Some(own) => format!("{mark} && ({own})"),
+            None => mark.into(),
         };
         // A condition at the limits of an expression has no room for the mark.
         if Expression::compile(&marked).is_ok() {
@@ -40,20 +74,29 @@ pub(crate) fn leave_to_last_try(begin: &mut Begin) {
     }
 }
 
-/// Whether [`leave_to_last_try`] has marked this delivery.
-pub(crate) fn is_left_to_last_try(rules: &Rules) -> bool {
-    rules.on_abort && rules.only_if.as_deref().is_some_and(has_mark)
+/// The starter for which [`leave_to_last_try`] has marked this delivery, if it has.
+pub(crate) fn marked_starter(rules: &Rules) -> Option<TryStarter> {
+    rules.only_if.as_deref().filter(|_| rules.on_abort).and_then(TryStarter::of_condition)
 }
 
 /// The `if` of a branch without that mark, which cannot be evaluated before the abort.
 pub(super) fn own_condition(rules: &Rules) -> Option<&str> {
     let only_if = rules.only_if.as_deref()?;
-    only_if.strip_prefix(IS_LAST_TRY).map_or(Some(only_if), |rest| rest.strip_prefix(" && "))
+    let Some(starter) = TryStarter::of_condition(only_if) else { return Some(only_if) };
+    only_if.strip_prefix(starter.mark())?.strip_prefix(" && ")
 }
 
 /// Whether another try may follow this run, once it is undone.
-pub(crate) fn may_run_again(run: &wire::Transaction) -> bool {
-    failure(run).is_some() && !has_taken_signal(run) && !has_step_without_undo(run)
+pub(crate) fn may_run_again(run: &wire::Transaction, starter: TryStarter) -> bool {
+    failure(run).is_some()
+        && !has_taken_signal(run)
+        && !has_step_without_undo(run)
+        && !starter.gives_up(run)
+}
+
+/// Whether another try would have the same [`failure`] until somebody corrects its cause.
+pub(crate) fn is_permanent(reason: &AbortReason) -> bool {
+    !reason.retryable || quotes_unmatched_2xx(&reason.message)
 }
 
 /// The reason of an abort that is not the saga's answer: it may pass, or the saga could not use its
@@ -86,7 +129,7 @@ fn announces_any_abort(run: &wire::Transaction) -> bool {
 }
 
 fn has_mark(only_if: &str) -> bool {
-    only_if.starts_with(IS_LAST_TRY)
+    TryStarter::of_condition(only_if).is_some()
 }
 
 pub(crate) fn has_taken_signal(run: &wire::Transaction) -> bool {
@@ -95,13 +138,15 @@ pub(crate) fn has_taken_signal(run: &wire::Transaction) -> bool {
 
 /// Whether a step may have been done that nothing undoes.
 pub(crate) fn has_step_without_undo(run: &wire::Transaction) -> bool {
+    let has_undo = |branch: &BranchView| branch.calls.iter().any(|call| call.verb == "undo");
+    run.branches.iter().any(|branch| may_have_done_step(branch) && !has_undo(branch))
+}
+
+fn may_have_done_step(branch: &BranchView) -> bool {
     let never = [BranchState::Skipped, BranchState::NotDone, BranchState::Refused];
-    run.branches.iter().any(|branch| {
-        let has_empty_list = branch.items.as_ref().is_some_and(|items| items.count == 0);
-        let is_called = branch.kind == BranchKind::Step && !branch.wait && !has_empty_list;
-        let has_undo = branch.calls.iter().any(|call| call.verb == "undo");
-        is_called && !has_undo && !never.contains(&branch.state)
-    })
+    let has_empty_list = branch.items.as_ref().is_some_and(|items| items.count == 0);
+    let is_called = branch.kind == BranchKind::Step && !branch.wait && !has_empty_list;
+    is_called && !never.contains(&branch.state)
 }
 
 /// Whether the input, the definition or a service's code must change before a run can succeed.

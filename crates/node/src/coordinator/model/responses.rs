@@ -18,7 +18,7 @@ use super::{
     filling::Filling,
     marked_calls::{UNMARKED, needs_mark},
 };
-use crate::template::Strictness;
+use crate::{platform::stored_texts::rule_fails, template::Strictness};
 
 /// What a response means for the machine.
 pub(crate) struct Interpreted {
@@ -255,7 +255,7 @@ impl Received<'_> {
             Match::Failed(rule, why) if self.fails_only_for_amounts(*rule) => {
                 Reply::Broken(self.described(&format!("the rule `{rule}` is undecided: {why}")))
             }
-            Match::Failed(rule, why) => unknown(format!("the rule `{rule}` fails: {why}")),
+            Match::Failed(rule, why) => unknown(rule_fails(rule, why)),
             Match::Unconfirmed(rule) => unknown(rule.not_confirmed()),
             Match::Rule(rule) => match rule.meaning {
                 Meaning::Done => self.response.as_done(),
