@@ -261,7 +261,7 @@ final class Opener implements Member {
     Map<String, Object> body = commitBody(!sessions.isEmpty(), joined);
     List<Session> own = sessions.stream().filter(Session::canCommit).toList();
     if (own.isEmpty()) {
-      return resultOfCommit(calls.post(commitPath(), body, nodeTime), joined);
+      return resultOfCommit(calls.post(commitPath(), body, nodeTime), joined, null);
     }
     Map<String, Object> first = new LinkedHashMap<>(body);
     first.put("own_commits", own.stream().map(session -> session.name).toList());
@@ -287,7 +287,7 @@ final class Opener implements Member {
       response = calls.post(commitPath(), body, left.isNegative() ? Duration.ZERO : left);
       response = mayHaveArrived ? response.afterLostAttempt() : response;
     }
-    return resultOfCommit(response, joined);
+    return resultOfCommit(response, joined, body);
   }
 
   private String commitPath() {
@@ -328,7 +328,11 @@ final class Opener implements Member {
     return result(seen.isCommitted() ? seen : decided, false);
   }
 
-  private Result resultOfCommit(Response response, List<String> joined) {
+  /**
+   * {@code handBack} is the request that leaves this process's own commits to the node, or null.
+   */
+  private Result resultOfCommit(
+      Response response, List<String> joined, Map<String, Object> handBack) {
     Outcome seen = Outcome.of(gid, response);
     dropLeaseAfter(seen);
     if (seen.refusal() != null) {
@@ -344,6 +348,11 @@ final class Opener implements Member {
     if (!seen.isKnown() && Interrupts.isSet()) {
       // The request may not have arrived. The node takes an abort only if it has not decided.
       seen = askForAbort(NodeCalls.BLOCK_FAILED, false);
+      if (handBack != null && !seen.isAborted()) {
+        // The node would wait for those commits, and the caller's next read would miss the rows.
+        Outcome applied = Outcome.of(gid, calls.postToTidyUp(commitPath(), handBack, Map.of()));
+        seen = applied.isKnown() ? applied : seen;
+      }
     }
     return result(seen, false);
   }

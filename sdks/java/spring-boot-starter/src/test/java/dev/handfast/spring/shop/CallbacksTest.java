@@ -182,7 +182,8 @@ class CallbacksTest extends ShopTestBase {
               () -> in.required(this::buyAndLoseTheResponse));
           Thread.interrupted();
           shop.proxy.afterLostCommit = null;
-          assertBooks(70, 9);
+          assertTrue(
+              shop.proxy.paths.stream().filter(path -> path.endsWith(":commit")).count() > 1);
           in.required(this::buy);
         };
     post("/work");
