@@ -1,12 +1,14 @@
 package dev.handfast.saga;
 
 import dev.handfast.internal.barrier.Outputs;
+import dev.handfast.saga.ClassFile.MethodReference;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.Serializable;
 import java.lang.invoke.SerializedLambda;
 import java.lang.reflect.Method;
 import java.util.Objects;
+import java.util.Optional;
 
 /**
  * Refuses a function such as {@code call -> provider.refundAsync(call.key())}. For a void
@@ -21,7 +23,18 @@ final class DroppedResult {
   /** Returns the function, or throws IllegalArgumentException. */
   static <F extends Serializable> F check(F function, String step) {
     Class<?> dropped = typeOf(Objects.requireNonNull(function, "function"));
-    if (Outputs.isAsynchronous(dropped)) {
+    if (dropped == ResultType.Erased.class) {
+      String message =
+          "a function of `%s` drops the result of another function, which may be a future:"
+                  .formatted(step)
+              + " wait for it, as with join(), or put the call in a block on a line of its own if"
+              + " it is none";
+      // Version 0.3 had the other interfaces, and such a function may be correct.
+      if (function instanceof Effect) {
+        throw new IllegalArgumentException(message);
+      }
+      System.getLogger("dev.handfast").log(System.Logger.Level.WARNING, message);
+    } else if (Outputs.isAsynchronous(dropped)) {
       throw new IllegalArgumentException(
           "a function of `%s` returns a %s, for which nobody waits: wait for it in the function,"
                   .formatted(step, dropped.getSimpleName())
@@ -35,29 +48,26 @@ final class DroppedResult {
       Method writeReplace = function.getClass().getDeclaredMethod("writeReplace");
       writeReplace.setAccessible(true);
       ClassLoader loader = function.getClass().getClassLoader();
-      String descriptor = lastCall((SerializedLambda) writeReplace.invoke(function), loader);
-      int result = descriptor.indexOf(")L");
-      if (result < 0) {
-        return void.class;
-      }
-      String name = descriptor.substring(result + 2, descriptor.length() - 1);
-      return Class.forName(name.replace('/', '.'), false, loader);
+      return typeOf((SerializedLambda) writeReplace.invoke(function), loader);
     } catch (ReflectiveOperationException | IOException | RuntimeException | LinkageError e) {
       // It is no lambda, its module is closed, or its class file cannot be read.
       return void.class;
     }
   }
 
-  /** Returns the descriptor of the method that gives the lambda its value. */
-  private static String lastCall(SerializedLambda lambda, ClassLoader loader) throws IOException {
-    String own = lambda.getImplMethodSignature();
-    if (!lambda.getImplMethodName().startsWith("lambda$")) {
-      return own;
+  private static Class<?> typeOf(SerializedLambda lambda, ClassLoader loader)
+      throws IOException, ClassNotFoundException {
+    String name = lambda.getImplMethodName();
+    var own = new MethodReference(lambda.getImplClass(), name, lambda.getImplMethodSignature());
+    if (name.startsWith("lambda$")) {
+      try (InputStream bytes = loader.getResourceAsStream(own.owner() + ".class")) {
+        if (bytes != null) {
+          var file = new ClassFile(bytes.readAllBytes());
+          return ResultType.of(
+              file.droppedCall(name).orElse(own), loader, type -> file.lambdaIn(name, type));
+        }
+      }
     }
-    try (InputStream file = loader.getResourceAsStream(lambda.getImplClass() + ".class")) {
-      return file == null
-          ? own
-          : new ClassFile(file.readAllBytes()).droppedCall(lambda.getImplMethodName()).orElse(own);
-    }
+    return ResultType.of(own, loader, type -> Optional.empty());
   }
 }

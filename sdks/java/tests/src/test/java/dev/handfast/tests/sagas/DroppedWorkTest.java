@@ -5,11 +5,14 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.handfast.saga.SagaCall;
 import dev.handfast.service.Database;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.ForkJoinPool;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.postgresql.ds.PGSimpleDataSource;
@@ -61,6 +64,42 @@ class DroppedWorkTest extends WorkerTestBase {
     node.worker(saga);
     submit().await();
     assertEquals(2, seen.stream().distinct().count());
+  }
+
+  private interface Mailer extends Function<String, CompletableFuture<Void>> {}
+
+  private static <T> T retry(Callable<? extends T> work, int times) throws Exception {
+    return work.call();
+  }
+
+  private static <T> T await(Callable<CompletableFuture<T>> work) throws Exception {
+    return work.call().join();
+  }
+
+  @Test
+  void aTypeVariableDoesNotHideAFuture() {
+    Mailer mailer = key -> new CompletableFuture<>();
+    Function<SagaCall<Job>, CompletableFuture<Boolean>> send = this::sendAsync;
+    List<Executable> declarations =
+        List.of(
+            () -> saga.external("a", call -> retry(() -> sendAsync(call), 3)),
+            () -> saga.afterCommit("a", unused, (db, call) -> retry(() -> sendAsync(call), 3)),
+            () -> saga.afterCommit("a", unused, (db, call) -> mailer.apply(call.key())),
+            () -> saga.external("a", call -> send.apply(call)),
+            () -> saga.external("a", send::apply));
+    for (Executable declare : declarations) {
+      assertHas(assertThrows(IllegalArgumentException.class, declare), "wait for it");
+    }
+  }
+
+  @Test
+  void otherGenericResultsMayBeDropped() {
+    Map<String, CompletableFuture<Void>> pending = new HashMap<>();
+    Function<String, Boolean> note = seen::add;
+    saga.external("a", call -> retry(() -> sendAsync(call).join(), 3));
+    saga.external("b", call -> await(() -> sendAsync(call)));
+    saga.external("c", call -> pending.remove(call.key()));
+    saga.afterCommit("d", unused, (db, call) -> note.apply(call.key()));
   }
 
   /** As in Netty. */
