@@ -28,7 +28,7 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
   private final HandfastTransactionManager manager;
   private final ManagedDataSource source;
   private final boolean isTransactionAware;
-  private boolean isWatchingMerges;
+  private boolean isWatchingEvents;
 
   HibernatePlatform(HandfastTransactionManager manager, DataSource ofUnit) {
     this.manager = manager;
@@ -42,12 +42,14 @@ final class HibernatePlatform implements JtaPlatform, TransactionManager {
     return isTransactionAware;
   }
 
-  synchronized void watchMerges(SessionFactoryImplementor factory) {
-    if (!isWatchingMerges) {
-      isWatchingMerges = true;
-      factory
-          .getEventEngine()
-          .getListenerRegistry()
+  synchronized void watchEvents(SessionFactoryImplementor factory) {
+    if (!isWatchingEvents) {
+      isWatchingEvents = true;
+      var listeners = factory.getEventEngine().getListenerRegistry();
+      var clears = new UnjoinedSession.ClearListener();
+      listeners.getEventListenerGroup(EventType.CLEAR).appendListener(clears);
+      listeners.getEventListenerGroup(EventType.PERSIST).appendListener(clears);
+      listeners
           .getEventListenerGroup(EventType.MERGE)
           .appendListener(new UnjoinedSession.MergeListener());
     }

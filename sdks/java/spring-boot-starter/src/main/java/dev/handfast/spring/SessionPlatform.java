@@ -225,7 +225,7 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
         && (unjoined == null || !unjoined.isWatching())
         && !unit.manager().isChosenByHibernate()
         && !ofThread.scope().transaction().branches().isReadOnly()) {
-      unit.watchMerges(session.getFactory());
+      unit.watchEvents(session.getFactory());
       unjoined = new UnjoinedSession(session, ofThread.scope().transaction());
     }
   }
@@ -288,6 +288,14 @@ final class SessionPlatform implements JtaPlatform, UserTransaction, SessionEven
       boolean tracksThread = session.getFactory().getSessionFactoryOptions().isJtaTrackByThread();
       return new JtaTransactionCoordinatorImpl(
           this, owner, joins, platform, /* preferUserTransactions= */ true, tracksThread) {
+        @Override
+        public boolean isTransactionActive() {
+          if (platform.unjoined != null) {
+            platform.unjoined.noteTransactionCheck();
+          }
+          return super.isTransactionActive();
+        }
+
         @Override
         public void explicitJoin() {
           platform.join(super::explicitJoin);

@@ -4,15 +4,22 @@ import java.util.ArrayList;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
 import org.hibernate.FlushMode;
 import org.hibernate.Hibernate;
+import org.hibernate.action.internal.DelayedPostInsertIdentifier;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.SharedSessionContractImplementor;
 import org.hibernate.engine.spi.Status;
+import org.hibernate.event.spi.ClearEvent;
+import org.hibernate.event.spi.ClearEventListener;
 import org.hibernate.event.spi.MergeContext;
 import org.hibernate.event.spi.MergeEvent;
 import org.hibernate.event.spi.MergeEventListener;
+import org.hibernate.event.spi.PersistContext;
+import org.hibernate.event.spi.PersistEvent;
+import org.hibernate.event.spi.PersistEventListener;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.Type;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -32,6 +39,11 @@ final class UnjoinedSession implements CompletionListener {
   private final ManagedTransaction transaction;
   private final Map<Object, SavedState> detached = new IdentityHashMap<>();
   private final Map<Object, Object[]> merged = new IdentityHashMap<>();
+
+  /** The changes that a joined session would have sent by now, so that `clear` would keep them. */
+  private final Map<Object, SavedState> due = new IdentityHashMap<>();
+
+  private final Map<Object, SavedState> cleared = new IdentityHashMap<>();
   private boolean isClosed;
   private boolean hasJoined;
   private boolean hasOwnTransaction;
@@ -56,6 +68,36 @@ final class UnjoinedSession implements CompletionListener {
   /** Is called when the application begins or ends a transaction on the session. */
   void noteOwnTransaction(boolean isRunning) {
     hasOwnTransaction = isRunning;
+    due.clear();
+  }
+
+  /** Without a transaction, Hibernate has no event for the flush that it skips before a query. */
+  void noteTransactionCheck() {
+    if (isWatching()
+        && !hasOwnTransaction
+        && !session.getHibernateFlushMode().lessThan(FlushMode.AUTO)
+        && StackWalker.getInstance()
+            .walk(
+                frames ->
+                    frames
+                        .limit(8)
+                        .anyMatch(frame -> frame.getMethodName().equals("autoFlushIfRequired")))) {
+      entities()
+          .forEach(
+              (entity, state) -> {
+                if (isUnsaved(entity, state)) {
+                  due.put(entity, state);
+                }
+              });
+    }
+  }
+
+  /** A joined session inserts a row at once if the database makes its id. */
+  private void notePersist(Object entity) {
+    EntityEntry entry = session.getPersistenceContextInternal().getEntry(entity);
+    if (entry != null && entry.getId() instanceof DelayedPostInsertIdentifier) {
+      due.put(entity, new SavedState(entry.getPersister(), null));
+    }
   }
 
   /** Under JTA, its entities would stay managed until the commit. */
@@ -123,6 +165,14 @@ final class UnjoinedSession implements CompletionListener {
 
   @Override
   public void beforeCommit() {
+    for (var entity : cleared.entrySet()) {
+      if (isUnsaved(entity.getKey(), entity.getValue())) {
+        refuse(
+            "cleared unsaved changes to `" + entity.getValue().persister.getEntityName() + "`",
+            "remove those changes");
+        return;
+      }
+    }
     if (hasJoined) {
       return;
     } else if (hasOwnTransaction) {
@@ -150,6 +200,27 @@ final class UnjoinedSession implements CompletionListener {
 
   @Override
   public void afterCompletion(boolean committed) {}
+
+  static final class ClearListener implements ClearEventListener, PersistEventListener {
+    private static Stream<UnjoinedSession> watching(Object session) {
+      return WATCHED.get().stream().filter(one -> one.session == session && one.isWatching());
+    }
+
+    @Override
+    public void onClear(ClearEvent event) {
+      watching(event.getSession()).forEach(watched -> watched.cleared.putAll(watched.due));
+    }
+
+    @Override
+    public void onPersist(PersistEvent event) {
+      watching(event.getSession()).forEach(watched -> watched.notePersist(event.getObject()));
+    }
+
+    @Override
+    public void onPersist(PersistEvent event, PersistContext created) {
+      onPersist(event);
+    }
+  }
 
   /** Another session saves what it merges, as Spring Batch's writer does for its reader. */
   static final class MergeListener implements MergeEventListener {

@@ -39,6 +39,8 @@ class ComparisonTest {
           "anUnjoinedSessionRemoves", "unsaved changes",
           "anUnjoinedSessionChangesACollection", "unsaved changes",
           "anUnjoinedSessionOutlastsItsChange", "unsaved changes",
+          "anUnjoinedSessionClearsAnInsert", "cleared unsaved changes",
+          "anUnjoinedSessionClearsAfterAQuery", "cleared unsaved changes",
           "aCalledServiceRunsNever", "use NOT_SUPPORTED",
           "aCalledServiceRunsNeverInsideSupports", "propagation 'never'");
 

@@ -144,6 +144,31 @@ final class SessionScenarios {
     }
   }
 
+  public void anUnjoinedSessionClearsAnInsert() throws Exception {
+    inOwnSession(
+        (own, owner) -> {
+          own.persist(new Pet("Rex"));
+          own.clear();
+        });
+  }
+
+  public void anUnjoinedSessionClearsAfterAQuery() throws Exception {
+    inOwnSession(
+        (own, owner) -> {
+          owner.credit--;
+          own.createQuery(ownerQuery).getResultList();
+          own.clear();
+        });
+  }
+
+  public void anUnjoinedSessionClearsToDropAChange() throws Exception {
+    inOwnSession(
+        (own, owner) -> {
+          owner.credit--;
+          own.clear();
+        });
+  }
+
   public void anUnjoinedSessionOnlyReads() throws Exception {
     inOwnSession((own, owner) -> trial.visit(owner.pets.size()));
   }
