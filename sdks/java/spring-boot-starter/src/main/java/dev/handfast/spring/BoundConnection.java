@@ -138,10 +138,21 @@ final class BoundConnection implements ThreadResource {
     }
   }
 
-  private static final class ActiveHolder extends ConnectionHolder {
+  private final class ActiveHolder extends ConnectionHolder {
     ActiveHolder(ConnectionHandle handle) {
       super(handle);
       setSynchronizedWithTransaction(true);
+    }
+
+    /** A wrapper around a TransactionAwareDataSourceProxy gets the connection that is kept here. */
+    @Override
+    public Connection getConnection() {
+      if (source != managed) {
+        return super.getConnection();
+      }
+      return managed.isInDryRun()
+          ? DryRun.current().connection(managed.pool())
+          : ConnectionSettings.watch(super.getConnection());
     }
 
     @Override

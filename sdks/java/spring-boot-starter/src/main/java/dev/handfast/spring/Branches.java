@@ -11,6 +11,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.IdentityHashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -45,6 +46,7 @@ final class Branches {
   private final Savepoints savepoints = new Savepoints();
   private Map<ManagedDataSource, Connection> sessions = new LinkedHashMap<>();
   private Map<Connection, DataSource> routerTargets = new IdentityHashMap<>();
+  private Map<ManagedDataSource, List<String>> wrapperSettings = new HashMap<>();
 
   /** The transaction of the only local connection, if that belongs to a resource. */
   private PooledTransaction first;
@@ -95,6 +97,7 @@ final class Branches {
     var method = new Branches(null, isReadOnly, isolation, global);
     method.sessions = sessions;
     method.routerTargets = routerTargets;
+    method.wrapperSettings = wrapperSettings;
     method.sharesSessions = true;
     method.isGivenOut = isGivenOut;
     return method;
@@ -121,6 +124,15 @@ final class Branches {
       node.openAtNode(own);
     }
     return given;
+  }
+
+  /** The settings that a wrapper behind each source has given to its connection. */
+  Map<ManagedDataSource, List<String>> wrapperSettings() {
+    return wrapperSettings;
+  }
+
+  boolean isConnected(ManagedDataSource source) {
+    return locals.containsKey(source) || sessions.containsKey(source);
   }
 
   boolean hasSessions() {

@@ -2,6 +2,7 @@ package dev.handfast.spring;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
@@ -23,9 +24,12 @@ record CustomWrapper(DataSource wrapper, ManagedDataSource managed)
     } else if (source instanceof LazyConnectionDataSourceProxy lazy) {
       lazy.setTargetDataSource(manage(manager, lazy.getTargetDataSource()));
       return source;
-    } else if (ManagedDataSource.wrapperIn(source, LazyConnectionDataSourceProxy.class) != null
-        || ManagedDataSource.wrapperIn(source, TransactionAwareDataSourceProxy.class) != null) {
-      // These connect later, or keep the connection.
+    } else if (source instanceof TransactionAwareDataSourceProxy aware) {
+      // It finds the connection that is bound for its target.
+      manage(manager, aware.getTargetDataSource());
+      return source;
+    } else if (!showsSettings(source, LazyConnectionDataSourceProxy.class)
+        || !showsSettings(source, TransactionAwareDataSourceProxy.class)) {
       return source;
     }
     var custom = new CustomWrapper(source, managed);
@@ -33,20 +37,42 @@ record CustomWrapper(DataSource wrapper, ManagedDataSource managed)
     return new CheckedSource(manager, custom);
   }
 
+  /** These proxies connect later, or keep the connection, which hides a wrapper behind them. */
+  private static boolean showsSettings(
+      DataSource source, Class<? extends DelegatingDataSource> proxyType) {
+    DelegatingDataSource proxy = ManagedDataSource.wrapperIn(source, proxyType);
+    return proxy == null
+        || choosesAtOnce(source) && ManagedDataSource.isManaged(proxy.getTargetDataSource());
+  }
+
+  /** Whether the application's code runs as soon as Spring's own manager asks for a connection. */
+  static boolean choosesAtOnce(DataSource source) {
+    return hasOwnCode(source)
+        && !(source instanceof ReplicaChooser
+            || source instanceof LazyConnectionDataSourceProxy
+            || source instanceof TransactionAwareDataSourceProxy);
+  }
+
   private static boolean isCustom(DataSource source) {
     if (!(source instanceof DelegatingDataSource outer)
-        || source instanceof ManagedDataSource
+        || ManagedDataSource.isManaged(source)
         || source instanceof CheckedSource) {
       return false;
     }
-    Class<?> owner = ClassUtils.getMethod(source.getClass(), "getConnection").getDeclaringClass();
-    return !owner.getName().startsWith("org.springframework.")
-        || isCustom(outer.getTargetDataSource());
+    return hasOwnCode(source) || isCustom(outer.getTargetDataSource());
+  }
+
+  private static boolean hasOwnCode(DataSource source) {
+    return Stream.of("getConnection", "getTargetDataSource")
+        .map(name -> ClassUtils.getMethod(source.getClass(), name).getDeclaringClass())
+        .anyMatch(owner -> !owner.getName().startsWith("org.springframework."));
   }
 
   @Override
   public ThreadResource open(ManagedTransaction transaction) {
-    var connection = new WrapperConnection(this, transaction);
+    var key = new WrapperKey(wrapper, managed, transaction);
+    transaction.add(key);
+    var connection = new WrapperConnection(this, key, transaction);
     transaction.add(connection);
     return new BoundConnection(wrapper, managed, transaction, connection);
   }

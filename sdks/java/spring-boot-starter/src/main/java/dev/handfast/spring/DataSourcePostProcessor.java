@@ -59,6 +59,7 @@ final class DataSourcePostProcessor implements BeanPostProcessor, SmartInitializ
       var manager = beans.getBean(HandfastTransactionManager.class);
       var managed = new ManagedDataSource(manager, name, properties, pool);
       manager.manage(managed);
+      WrapperKey.manage(manager, managed);
       return PoolProxy.of(managed);
     } else if (bean instanceof LazyConnectionDataSourceProxy lazy
         && ManagedDataSource.isBehind(lazy)

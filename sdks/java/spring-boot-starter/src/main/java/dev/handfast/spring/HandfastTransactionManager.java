@@ -278,6 +278,9 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
       return;
     } else if (status.hasTransaction()) {
       for (ThreadResource resource : scopeOf(status).transaction.resources()) {
+        if (scopeOf(status).origin == Origin.SPRING) {
+          resource.noteKey();
+        }
         if (resource.synchronization() != null) {
           TransactionSynchronizationManager.registerSynchronization(resource.synchronization());
         }

@@ -1,6 +1,7 @@
 package dev.handfast.spring;
 
 import javax.sql.DataSource;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 
 /**
@@ -18,6 +19,12 @@ record LazyProxy(DataSource key, ManagedDataSource managed) implements ThreadRes
     } else if (managed.router() != null) {
       managed.router().noteLazyProxy();
     }
+    for (DataSource inner = lazy;
+        inner instanceof DelegatingDataSource outer && !ManagedDataSource.isManaged(inner);
+        inner = outer.getTargetDataSource()) {
+      managed.lateWrappers().add(inner);
+    }
+    managed.lateWrappers().add(managed.pool());
     DataSource chooser = ManagedDataSource.wrapperIn(source, ReplicaChooser.class);
     manager.manage(new LazyProxy(chooser == null ? lazy : chooser, managed));
     return lazy;

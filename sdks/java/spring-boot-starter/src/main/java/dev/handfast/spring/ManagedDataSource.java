@@ -4,7 +4,9 @@ import dev.handfast.internal.jdbc.Guard;
 import dev.handfast.service.LocalScope;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
 import org.springframework.core.InfrastructureProxy;
@@ -21,6 +23,7 @@ final class ManagedDataSource extends DelegatingDataSource
   private final String resource;
   private final boolean isLocalFirst;
   private final Router router;
+  private final Set<DataSource> lateWrappers = ConcurrentHashMap.newKeySet();
 
   ManagedDataSource(
       HandfastTransactionManager manager,
@@ -56,6 +59,12 @@ final class ManagedDataSource extends DelegatingDataSource
     return source instanceof DelegatingDataSource outer && !(outer instanceof ManagedDataSource)
         ? wrapperIn(outer.getTargetDataSource(), type)
         : null;
+  }
+
+  static boolean isManaged(DataSource source) {
+    return source instanceof ManagedDataSource
+        || source instanceof InfrastructureProxy proxy
+            && proxy.getWrappedObject() instanceof ManagedDataSource;
   }
 
   static boolean isBehind(DataSource source) {
@@ -97,6 +106,15 @@ final class ManagedDataSource extends DelegatingDataSource
     return router;
   }
 
+  /** The wrappers that choose at the first statement, without the check of {@link WrapperKey}. */
+  Set<DataSource> lateWrappers() {
+    return lateWrappers;
+  }
+
+  boolean isInDryRun() {
+    return DryRun.current() != null && manager.active() == null;
+  }
+
   String beanName() {
     return beanName;
   }
@@ -120,7 +138,7 @@ final class ManagedDataSource extends DelegatingDataSource
   public Connection getConnection() throws SQLException {
     ManagedTransaction transaction = manager.active();
     if (transaction == null || !isIn(transaction)) {
-      return borrow(pool()::getConnection);
+      return isInDryRun() ? DryRun.current().connection(pool()) : borrow(pool()::getConnection);
     }
     transaction.resources().forEach(resource -> resource.beforeJdbc(this));
     return ConnectionSettings.watch(transaction.connection(this));

@@ -22,6 +22,9 @@ interface ThreadResource {
   /** Is called when an outermost method of a block or a handler begins or ends. */
   default void noteMethod(boolean isRunning) {}
 
+  /** Is called when a method has begun a transaction, where Spring's own managers connect. */
+  default void noteKey() {}
+
   /** Checks a new method's tenant if a library such as MyBatis has kept the connection. */
   default void checkLentConnection() {}
 

@@ -10,6 +10,7 @@ import org.springframework.transaction.IllegalTransactionStateException;
 /** One transaction's connection through a {@link CustomWrapper}, whose settings must not change. */
 final class WrapperConnection implements ThreadResource, ConnectionHandle {
   private final CustomWrapper custom;
+  private final WrapperKey key;
   private final ManagedTransaction transaction;
   private ConnectionSettings first;
 
@@ -27,8 +28,9 @@ final class WrapperConnection implements ThreadResource, ConnectionHandle {
   /** Has checked a method's key meanwhile, and stays open to keep the schema; or null. */
   private Connection probe;
 
-  WrapperConnection(CustomWrapper custom, ManagedTransaction transaction) {
+  WrapperConnection(CustomWrapper custom, WrapperKey key, ManagedTransaction transaction) {
     this.custom = custom;
+    this.key = key;
     this.transaction = transaction;
   }
 
@@ -40,6 +42,7 @@ final class WrapperConnection implements ThreadResource, ConnectionHandle {
     if (!custom.managed().isIn(transaction)) {
       return custom.wrapper().getConnection();
     }
+    key.check();
     // The settings of Hibernate's provider of tenants are not the wrapper's.
     transaction.resources().forEach(resource -> resource.beforeJdbc(custom.managed()));
     isStale = true;

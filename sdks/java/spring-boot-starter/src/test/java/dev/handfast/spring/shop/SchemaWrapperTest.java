@@ -16,24 +16,28 @@ import java.util.Map;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 
-/** The application's own DelegatingDataSource sets a tenant's schema on a pool that is a bean. */
+/** The application's own DelegatingDataSource sets a tenant's schema. */
 class SchemaWrapperTest extends ShopTestBase {
   private static final String QUERY = "SELECT current_setting('search_path')";
 
   private String tenant = "one";
   private boolean usesSql;
-  private final AnnotationConfigApplicationContext context =
-      LocalTransactionsTest.start(
-          Map.of("handfast.url", shop.proxy.url(), "handfast.resources.pool", "ledger"),
-          this::addBeans);
+  private boolean readsMetadata;
+  private int connections;
+  private int span;
+  private AnnotationConfigApplicationContext context;
 
   private final class Wrapper extends DelegatingDataSource {
     Wrapper(DataSource pool) {
@@ -51,19 +55,56 @@ class SchemaWrapperTest extends ShopTestBase {
       } else {
         connection.setSchema(tenant);
       }
+      try (var set = connection.createStatement()) {
+        set.execute("SET application_name = 'span" + span + "'");
+      }
+      if (readsMetadata) {
+        connection.getMetaData().getURL();
+      }
       return connection;
     }
   }
 
-  private void addBeans(AnnotationConfigApplicationContext own) {
+  private void start(String shape) {
+    String bean = shape.equals("only bean") ? "front" : "pool";
+    context =
+        LocalTransactionsTest.start(
+            Map.of("handfast.url", shop.proxy.url(), "handfast.resources." + bean, "ledger"),
+            own -> addBeans(own, shape));
+  }
+
+  private DataSource front(DataSource pool, String shape) {
+    return switch (shape) {
+      case "around lazy" -> new Wrapper(new LazyConnectionDataSourceProxy(pool));
+      case "around aware" -> new Wrapper(new TransactionAwareDataSourceProxy(pool));
+      case "behind lazy" -> new LazyConnectionDataSourceProxy(new Wrapper(pool));
+      case "behind aware" -> new TransactionAwareDataSourceProxy(new Wrapper(pool));
+      case "only bean" -> new Wrapper(new CountingPool());
+      default -> new Wrapper(pool);
+    };
+  }
+
+  class CountingPool extends DriverManagerDataSource {
+    CountingPool() {
+      super(shop.ledger.jdbcUrl());
+    }
+
+    @Override
+    public Connection getConnection() throws SQLException {
+      connections++;
+      return super.getConnection();
+    }
+  }
+
+  private void addBeans(AnnotationConfigApplicationContext own, String shape) {
+    own.registerBean("pool", DataSource.class, () -> new CountingPool());
     own.registerBean(
-        "pool", DataSource.class, () -> new DriverManagerDataSource(shop.ledger.jdbcUrl()));
-    own.registerBean(Wrapper.class, () -> new Wrapper(own.getBean("pool", DataSource.class)));
+        "front", DataSource.class, () -> front(own.getBean("pool", DataSource.class), shape));
     own.registerBean(
         LocalContainerEntityManagerFactoryBean.class,
         () -> {
           var unit = new LocalContainerEntityManagerFactoryBean();
-          unit.setDataSource(own.getBean(Wrapper.class));
+          unit.setDataSource(own.getBean("front", DataSource.class));
           unit.setPackagesToScan(Entry.class.getPackageName());
           unit.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
           return unit;
@@ -80,7 +121,9 @@ class SchemaWrapperTest extends ShopTestBase {
   }
 
   private void byJdbc() {
-    heard.add(new JdbcTemplate(context.getBean(Wrapper.class)).queryForObject(QUERY, String.class));
+    heard.add(
+        new JdbcTemplate(context.getBean("front", DataSource.class))
+            .queryForObject(QUERY, String.class));
   }
 
   private void byJpa() {
@@ -101,20 +144,104 @@ class SchemaWrapperTest extends ShopTestBase {
     for (boolean sql : List.of(false, true)) {
       usesSql = sql;
       heard.clear();
+      tenant = "one";
       assertSays("keep one key", assertThrows(RuntimeException.class, work::run));
       assertEquals(List.of("one", "one"), heard);
     }
   }
 
+  private void withLateKey(Work work) throws Exception {
+    tenant = "one";
+    write(
+        () -> {
+          tenant = "two";
+          work.run();
+        });
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"plain", "around lazy", "around aware", "behind aware", "only bean"})
+  void aKeyCannotChangeBeforeTheFirstStatement(String shape) throws Exception {
+    start(shape);
+    Handfast client = context.getBean(Handfast.class);
+    connections = 0;
+    withLateKey(() -> {});
+    for (boolean sql : List.of(false, true)) {
+      usesSql = sql;
+      for (Work query : List.<Work>of(this::byJdbc, this::byJpa)) {
+        assertSays(
+            "before the method", assertThrows(RuntimeException.class, () -> withLateKey(query)));
+        write(
+            () -> {
+              span++;
+              query.run();
+            });
+      }
+    }
+    Work block = () -> client.transaction(Request.create(), tx -> withLateKey(this::byJdbc));
+    assertSays("before the method", assertThrows(RuntimeException.class, block::run));
+    assertEquals(List.of("two", "two", "two", "two"), heard);
+    assertEquals(4, connections);
+  }
+
   @Test
-  void aMethodNeverReachesASecondSchema() throws Exception {
+  void aLateKeyCannotChooseAnotherPool() throws Exception {
+    context =
+        LocalTransactionsTest.start(
+            Map.of(),
+            own -> {
+              own.registerBean("one", DataSource.class, () -> new CountingPool());
+              own.registerBean("two", DataSource.class, () -> new CountingPool());
+              own.registerBean(
+                  "front",
+                  DataSource.class,
+                  () ->
+                      new DelegatingDataSource() {
+                        @Override
+                        public DataSource getTargetDataSource() {
+                          return own.getBean(tenant, DataSource.class);
+                        }
+                      });
+            });
+    assertSays(
+        "before the method", assertThrows(RuntimeException.class, () -> withLateKey(this::byJdbc)));
+    write(this::byJdbc);
+    assertEquals(1, connections);
+  }
+
+  @Test
+  void aLazyProxyInFrontChoosesAtTheFirstStatement() throws Exception {
+    start("behind lazy");
+    withLateKey(this::byJdbc);
+    withLateKey(this::byJpa);
+    assertEquals(List.of("two", "two"), heard);
+  }
+
+  @Test
+  void aWrapperThatNeedsItsDatabaseCostsOneMoreConnectionOnce() throws Exception {
+    start("plain");
+    usesSql = true;
+    readsMetadata = true;
+    connections = 0;
+    write(this::byJdbc);
+    write(this::byJdbc);
+    assertEquals(List.of("one", "one"), heard);
+    assertEquals(3, connections);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"plain", "around lazy", "around aware"})
+  void aMethodNeverReachesASecondSchema(String shape) throws Exception {
+    start(shape);
     write(() -> withTwoKeys(this::byJdbc));
     assertEquals(List.of("one", "one", "one"), heard);
     assertRefusesTheSecondKey(() -> write(() -> withTwoKeys(this::byJpa)));
   }
 
-  @Test
-  void aBlockRefusesASecondTenant() {
+  @ParameterizedTest
+  @ValueSource(strings = {"plain", "around lazy", "around aware", "only bean"})
+  void aBlockRefusesASecondTenant(String shape) {
+    start(shape);
     Handfast client = context.getBean(Handfast.class);
     assertRefusesTheSecondKey(
         () -> client.transaction(Request.create(), tx -> withTwoKeys(() -> write(this::byJdbc))));
