@@ -1,8 +1,8 @@
 //! One transaction through several services.
 //!
-//! The caller sends [`Open::headers`] with each call, and hands the response to [`Open::joined`].
-//! The called service works in [`Handfast::join`], or with axum behind `JoinLayer`.
-//! `docs/internals/session-protocol.md` has the protocol.
+//! The caller sends [`Open::headers_for`] with each call, and hands the response to
+//! [`Open::joined`]. The called service works in [`Handfast::join`], or with axum behind
+//! `JoinLayer`. `docs/internals/session-protocol.md` has the protocol.
 
 mod account;
 #[cfg(feature = "barrier-axum")]
@@ -27,6 +27,9 @@ use crate::{
         join::{JOIN, JOINED, JoinHeader, NO_BRANCHES, OWNER},
     },
 };
+
+/// The request header with the method that the caller has sent, before any redirect.
+const JOIN_METHOD: &str = "handfast-join-method";
 
 /// The response header that says to which call a `Handfast-Joined: none` belongs.
 const JOINED_CALL: &str = "handfast-joined-call";

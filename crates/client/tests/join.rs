@@ -2,13 +2,17 @@
 
 use std::future::pending;
 
-use axum::{Router, body::Body, routing::post};
+use axum::{
+    Router,
+    body::Body,
+    routing::{any, post},
+};
 use futures_util::FutureExt as _;
 use handfast_client::{
     Message, NotDone, Open, Outcome,
     join::{Callee, Error, JoinLayer},
 };
-use hyper::{HeaderMap, Request, StatusCode};
+use hyper::{HeaderMap, Method, Request, StatusCode};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
@@ -62,7 +66,7 @@ async fn end_of(block: impl FnOnce(&Open)) -> (String, Value) {
 async fn the_commit_names_each_reported_branch_once() {
     let (verb, body) = end_of(|tx| {
         for (number, names) in [(1, "call1:a, call1.1:b"), (2, "none"), (3, "call1:a,call3:c")] {
-            let sent = tx.headers().unwrap();
+            let sent = tx.headers_for(&Method::POST).unwrap();
             assert_eq!(sent["handfast-join"], format!("t-1/5ec2e7/call{number}"));
             assert!(!format!("{sent:?}").contains("5ec2e7"));
             tx.joined(StatusCode::OK, &headers(&[("handfast-joined", names)])).unwrap();
@@ -76,7 +80,7 @@ async fn the_commit_names_each_reported_branch_once() {
 
 #[tokio::test]
 async fn a_call_without_a_report_aborts() {
-    let unseen = end_of(|tx| drop(tx.headers())).await;
+    let unseen = end_of(|tx| drop(tx.headers_for(&Method::POST))).await;
     let ignored = end_of(|tx| assert!(tx.joined(StatusCode::OK, &HeaderMap::new()).is_err())).await;
     for ((verb, body), cure) in [(unseen, "`joined`"), (ignored, "middleware")] {
         assert!(verb == "abort" && body["reason"].as_str().unwrap().contains(cure), "{body}");
@@ -106,7 +110,7 @@ async fn each_call_needs_its_own_response() {
                     Ok(status) => {
                         tx.joined(status, &headers(&[("handfast-joined", names)])).unwrap()
                     }
-                    Err(_) => drop(tx.headers().unwrap()),
+                    Err(_) => drop(tx.headers_for(&Method::POST).unwrap()),
                 }
             }
         })
@@ -120,7 +124,7 @@ async fn each_call_needs_its_own_response() {
 async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
     for (named, expected) in [("call2", "abort"), ("call2.1", "abort"), ("call1", "commit")] {
         let (verb, _) = end_of(|tx| {
-            drop([tx.headers().unwrap(), tx.headers().unwrap()]);
+            drop([tx.headers_for(&Method::POST).unwrap(), tx.headers_for(&Method::POST).unwrap()]);
             let busy = headers(&[("handfast-joined", "none"), ("handfast-joined-call", named)]);
             tx.joined(StatusCode::TOO_MANY_REQUESTS, &busy).unwrap();
             tx.joined(StatusCode::OK, &headers(&[("handfast-joined", "call2:a")])).unwrap();
@@ -134,7 +138,8 @@ async fn a_response_without_branches_counts_only_for_the_call_that_it_names() {
 async fn two_responses_of_a_plain_block_do_not_hide_a_lost_call() {
     let service = Script::new(vec![open(200)]).await.client();
     let (verb, body) = end_of(|tx| {
-        let (_lost, sent) = (tx.headers().unwrap(), tx.headers().unwrap());
+        let (_lost, sent) =
+            (tx.headers_for(&Method::POST).unwrap(), tx.headers_for(&Method::POST).unwrap());
         for _ in 0..2 {
             let joined = service.join(&sent, async |_| Ok::<_, ()>(())).now_or_never().unwrap();
             tx.joined(StatusCode::OK, &joined.unwrap().0).unwrap();
@@ -155,7 +160,7 @@ async fn a_lost_response_is_retryable_unless_the_service_has_aborted_first() {
             "state": "prepared", "joined_by": "call1" }]);
         let script = Script::new(vec![opened_with(json!({})), answer(200, ended)]).await;
         let run = script.client().transaction("t-1").run_with(async |tx| {
-            drop(tx.headers());
+            drop(tx.headers_for(&Method::POST));
             tx.joined(StatusCode::BAD_GATEWAY, &headers(&[("handfast-joined", "call1:a")]))
         });
         let Outcome::Aborted(abort) = run.await.unwrap().outcome else { panic!("not aborted") };
@@ -167,14 +172,16 @@ async fn a_lost_response_is_retryable_unless_the_service_has_aborted_first() {
 async fn a_block_that_has_ended_has_no_headers() {
     let mut kept = None;
     end_of(|tx| kept = Some(tx.clone())).await;
-    assert!(kept.unwrap().headers().unwrap_err().to_string().contains("has ended"));
+    assert!(
+        kept.unwrap().headers_for(&Method::POST).unwrap_err().to_string().contains("has ended")
+    );
 }
 
 #[tokio::test]
 async fn only_a_block_has_headers() {
     let script = Script::new(vec![open(202)]).await;
     let open = script.client().transaction("t-1").open().await.unwrap();
-    assert!(open.headers().unwrap_err().to_string().contains("run_with"));
+    assert!(open.headers_for(&Method::POST).unwrap_err().to_string().contains("run_with"));
 }
 
 #[tokio::test]
@@ -201,14 +208,16 @@ async fn a_called_service_repeats_an_addition_and_reports_nested_branches() {
     let hf = script.client();
     let joined = hf.join(&incoming, async |tx| {
         tell(tx, "mail").await.unwrap();
-        let passed_on = tx.headers();
+        let passed_on = tx.headers_for(&Method::POST);
         tx.joined(StatusCode::OK, &headers(&[("handfast-joined", "call1.1:x")])).unwrap();
         passed_on
     });
     let (response, passed_on) = joined.await.unwrap();
     assert_eq!(response, headers(&[("handfast-joined", "call1.1:x, call1:mail")]));
     let ticket = ("handfast-join", "t-1/5ec2e7/call1.1");
-    assert_eq!(passed_on, headers(&[ticket, ("traceparent", "p"), ("tracestate", "a=1,b=2")]));
+    let method = ("handfast-join-method", "POST");
+    let expected = [ticket, method, ("traceparent", "p"), ("tracestate", "a=1,b=2")];
+    assert_eq!(passed_on, headers(&expected));
     assert_eq!(verbs(&script), ["branches", "branches"]);
     for heard in script.heard() {
         assert!(heard.head.contains("handfast-join: t-1/5ec2e7/call1\r\n"));
@@ -260,7 +269,11 @@ async fn a_handler_that_is_dropped_aborts() {
 async fn the_name_of_a_call_has_a_limit() {
     let hf = Script::new(vec![open(200)]).await.client();
     let deep = headers(&[("handfast-join", &format!("t-1/5ec2e7/{}", "c".repeat(31)))]);
-    let error = hf.join(&deep, async |tx| tx.headers()).now_or_never().unwrap().unwrap_err();
+    let error = hf
+        .join(&deep, async |tx| tx.headers_for(&Method::POST))
+        .now_or_never()
+        .unwrap()
+        .unwrap_err();
     assert!(matches!(error, Error::Block(_)) && !error.to_string().contains("5ec2e7"), "{error}");
 }
 
@@ -292,4 +305,20 @@ async fn the_layer_reports_only_for_a_success_or_refusal_of_its_handler() {
         assert_eq!(named, joined.map(|_| "call1"));
     }
     assert!(script.heard().is_empty());
+}
+
+#[tokio::test]
+async fn a_call_that_a_redirect_has_turned_into_a_get_does_not_join() {
+    let layer = JoinLayer::new(Script::new(vec![open(200)]).await.client());
+    let routes = Router::new().route("/", any(async |_: Callee| "a list")).layer(layer);
+    for (method, expected) in [(Method::POST, "abort"), (Method::GET, "commit")] {
+        let (verb, _) = end_of(|tx| {
+            let mut request = Request::get("/").body(Body::empty()).unwrap();
+            *request.headers_mut() = tx.headers_for(&method).unwrap();
+            let response = routes.clone().oneshot(request).now_or_never().unwrap().unwrap();
+            tx.joined(response.status(), response.headers()).unwrap();
+        })
+        .await;
+        assert_eq!(verb, expected);
+    }
 }

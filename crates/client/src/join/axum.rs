@@ -17,7 +17,7 @@ use hyper::{Method, Request, http::request::Parts};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use super::{Callee, Error, HandlerRun, JOINED_CALL};
+use super::{Callee, Error, HandlerRun, JOIN_METHOD, JOINED_CALL};
 use crate::{
     Handfast,
     wire::{
@@ -26,9 +26,6 @@ use crate::{
         join::{JOINED, NO_BRANCHES},
     },
 };
-
-/// The request header with the method that the caller has sent, before any redirect.
-const JOIN_METHOD: &str = "handfast-join-method";
 
 /// Runs each request as [`Handfast::join`] does. Handlers take a [`Callee`], and fail with any
 /// status from 400. After a 4xx of a handler that has added no branch, the caller can go on.

@@ -1,6 +1,6 @@
 //! The part of an open transaction that a ticket allows.
 
-use hyper::{HeaderMap, StatusCode};
+use hyper::{HeaderMap, Method, StatusCode};
 
 use super::NotJoined;
 use crate::{
@@ -81,9 +81,18 @@ impl Callee {
     /// The headers for one call to a third service. They continue the caller's trace.
     ///
     /// # Errors
-    /// As [`Open::headers`].
+    /// As [`Open::headers_for`].
+    pub fn headers_for(&self, method: &Method) -> Result<HeaderMap, Error> {
+        self.0.headers_for(method)
+    }
+
+    /// As [`headers_for`](Self::headers_for), without the method.
+    ///
+    /// # Errors
+    /// As [`Open::headers_for`].
+    #[deprecated = "a POST that a redirect turns into a GET can count as joined: use `headers_for`"]
     pub fn headers(&self) -> Result<HeaderMap, Error> {
-        self.0.headers()
+        self.0.begin_call()
     }
 
     /// Notes the branches of a third service, to report them to the caller.

@@ -1,8 +1,8 @@
 //! The calling side: the headers of a call, and the branches that its response reports.
 
-use hyper::{HeaderMap, StatusCode, header::HeaderValue};
+use hyper::{HeaderMap, Method, StatusCode, header::HeaderValue};
 
-use super::{JOINED_CALL, secret_value};
+use super::{JOIN_METHOD, JOINED_CALL, secret_value};
 use crate::{
     Error, Open,
     open::Role,
@@ -21,11 +21,31 @@ pub struct NotJoined;
 impl Open {
     /// The headers for **one** call to another service, with which it can [join](crate::join) this
     /// transaction. Hand its response to [`joined`](Self::joined). A savepoint does not take the
-    /// call back.
+    /// call back. By `method`, the service's middleware notices that a redirect has turned the call
+    /// into a GET.
     ///
     /// # Errors
     /// The transaction is not that of a running block, or the calls are nested too deeply.
+    pub fn headers_for(&self, method: &Method) -> Result<HeaderMap, Error> {
+        let mut headers = self.begin_call()?;
+        // A method is a token, and so always a valid value.
+        if let Ok(method) = HeaderValue::from_str(method.as_str()) {
+            headers.insert(JOIN_METHOD, method);
+        }
+        Ok(headers)
+    }
+
+    /// As [`headers_for`](Self::headers_for), without the method.
+    ///
+    /// # Errors
+    /// As [`Open::headers_for`].
+    #[deprecated = "a POST that a redirect turns into a GET can count as joined: use `headers_for`"]
     pub fn headers(&self) -> Result<HeaderMap, Error> {
+        self.begin_call()
+    }
+
+    /// Counts a call, and returns its ticket and trace context.
+    pub(super) fn begin_call(&self) -> Result<HeaderMap, Error> {
         let ticket = match &*self.role {
             Role::Opener { ticket: Some(ticket), .. } => ticket,
             Role::Callee(header) => &header.ticket,

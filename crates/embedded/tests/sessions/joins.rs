@@ -65,7 +65,8 @@ async fn order(tx: &Open, shop: &MySqlPool, http: &Http, url: &str) -> Result<()
     query("UPDATE account SET v = v + 60 WHERE id = 7").execute(&mut *db).await?;
 
     let mut request = Request::post(url).body(String::new())?;
-    request.headers_mut().extend(tx.headers()?);
+    let headers = tx.headers_for(request.method())?;
+    request.headers_mut().extend(headers);
     let response = http.request(request).await?;
     tx.joined(response.status(), response.headers())?;
     if !response.status().is_success() {

@@ -113,7 +113,8 @@ impl Action {
     }
 
     async fn call(&self, tx: Tx<'_>, report: &mut Report) -> Result<()> {
-        let (headers, mut is_fine) = (on_either_side!(tx, tx => tx.headers())?, true);
+        let headers = on_either_side!(tx, tx => tx.headers_for(&Method::POST))?;
+        let mut is_fine = true;
         for _ in 0..self.times.unwrap_or(1) {
             let sent = http::send(Method::POST, &self.url, &headers, self.body.to_string()).await;
             if let (Ok(response), None | Some(true)) = (&sent, self.report) {
