@@ -98,21 +98,29 @@ function suite(stage, joined, { open, read, write }) {
     });
   }
 
-  test("an awaited write that would be lost aborts", async (t) => {
-    const running = run(t, { beside: writes.trigger, isAwaited: true });
-    await assert.rejects(running, because(/could overwrite/));
-    assert.deepEqual(await values(), [0, 0]);
-  });
-
-  const overdue = (lock) => ({ lock, beside: writes.statement, isOverdue: true });
   const update = (db) => write(db, "UPDATE part SET item_id = 5 WHERE id = 1");
+  for (const [name, lock] of Object.entries({ read: lockBy("id"), update })) {
+    test(`an awaited write to the row of a locking ${name} aborts`, async (t) => {
+      const running = run(t, { lock, beside: writes.trigger, isAwaited: true });
+      await assert.rejects(running, because(/could overwrite/));
+      assert.deepEqual(await values(), [0, 0]);
+    });
+  }
+
+  const overdue = (lock) => ({ lock, beside: writes.view, isOverdue: true });
+  const insert = () => write(app.orm, "INSERT INTO item VALUES (1)");
   const count = () => read(app.orm, "SELECT count(*) FROM part");
   for (const [name, options, expected] of [
     ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
     ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],
     ["a read does not wait", { beside: count, isAwaited: true, isOverdue: false }, [1, 0]],
     ["no write passes a read that cannot be repeated", overdue(lockBy("abs(id)")), [11, 0]],
-    ["no write passes an update of its table", overdue(update), [11, 0]],
+    [
+      "an awaited insert passes an update",
+      { lock: update, beside: insert, isAwaited: true },
+      [1, 0],
+    ],
+    ["no update passes an update", overdue(update), [11, 0]],
   ]) {
     test(name, async (t) => {
       await run(t, options);

@@ -10,7 +10,7 @@ import type { Scope } from "./scope.js";
 import type { Statement } from "./split.js";
 import { controlOf, mayWrite, takesLock } from "./statements.js";
 
-type Read = [sql: string, values: unknown];
+type Read = [sql: string, values?: unknown];
 
 /** A nested transaction that may have locks. */
 interface Holder {
@@ -19,7 +19,8 @@ interface Holder {
   call: Scope | undefined;
   /** These give the rows of its locking reads; `undefined` if one cannot be repeated. */
   reads: Read[] | undefined;
-  updatedTables: Set<string>;
+  /** Whether it may have locks that no read gives, as after an update or a function. */
+  hasHiddenLocks?: boolean;
   wait?: "begun" | "overdue";
   /** Whether another task has changed its rows, or may have. */
   isStale?: boolean;
@@ -32,7 +33,12 @@ const ROW_LOCK = /^lock\b|\b(?:for\s+(?:no\s+key\s+)?(?:update|share)|lock\s+in\
 /** These may give other rows or columns than the read has locked. */
 const UNREPEATABLE = /\b(?:join|into|skip|select)\b/i;
 const PLAIN_INSERT = /^insert\b(?![^]*\bupdate\b)/i;
-const UPDATED_TABLE = /^(?:update|insert\s+into)\s+(?:\S+\.)?["`]?([^\s"`(]+)/i;
+const CHANGES_ROWS = /\b(?:update|delete)\s|^(?!(?:insert|select|with|begin|start)\b)/i;
+/** How many rows the connection has updated or deleted, also through triggers and functions. */
+const CHANGED_ROWS = {
+  postgres: "SELECT sum(n_tup_upd + n_tup_del) FROM pg_stat_xact_user_tables",
+  mysql: "SHOW SESSION STATUS WHERE variable_name IN ('Handler_update', 'Handler_delete')",
+};
 
 function textOf(value: unknown): string {
   return JSON.stringify(value, (_, one: unknown) => (typeof one === "bigint" ? `${one}` : one));
@@ -65,8 +71,7 @@ export class LockedRows {
       if (this.#find(savepoint)?.isStale) return true;
       if (PLAIN_INSERT.test(code)) continue;
       const holder = this.#find(savepoint) ?? this.#add(savepoint, scope);
-      const [, table] = UPDATED_TABLE.exec(code) ?? [];
-      if (table) holder.updatedTables.add(table.toLowerCase());
+      holder.hasHiddenLocks ||= !ROW_LOCK.test(code);
       if (!ROW_LOCK.test(code)) continue;
       const [, rest] = /^\s*select\s[^?$('#/]*?\s(from\s[^]*)/i.exec(text) ?? [];
       const isRepeatable =
@@ -105,10 +110,10 @@ export class LockedRows {
   async watch<T>(statements: Statement[], sender: Sender, send: () => Promise<T>): Promise<T> {
     const others = this.#open().filter((one) => !isOwn(one, sender) && statements.some(mayWrite));
     const before = new Map<Holder, Set<string> | undefined>();
-    for (const holder of others) before.set(holder, await this.#rows(holder));
+    for (const holder of others) before.set(holder, await this.#rows(holder, sender));
     const result = await send();
     for (const [holder, rows] of before) {
-      const after = rows && (await this.#rows(holder));
+      const after = rows && (await this.#rows(holder, sender));
       holder.isStale ||= !rows || [...rows].some((row) => !after?.has(row));
     }
     return result;
@@ -124,11 +129,8 @@ export class LockedRows {
         this.onOverdue();
       });
     }
-    // No read gives the rows of an update, or those that an advisory lock stands for.
     const mayConflict = ({ code }: Statement) =>
-      (takesLock(code) && !ROW_LOCK.test(code)) ||
-      (!PLAIN_INSERT.test(code) &&
-        code.split(/[\s"`.,()]+/).some((word) => holder.updatedTables.has(word.toLowerCase())));
+      holder.hasHiddenLocks && (takesLock(code) || CHANGES_ROWS.test(code));
     return holder.wait === "begun" || statements.some(mayConflict);
   }
 
@@ -144,15 +146,17 @@ export class LockedRows {
     let span = scope;
     while (span && span.kind !== "span") span = span.parent;
     const call = savepoint.call ?? span;
-    const holder: Holder = { savepoint, call, reads: [], updatedTables: new Set() };
+    const holder: Holder = { savepoint, call, reads: [] };
     this.#holders.push(holder);
     return holder;
   }
 
   /** The locked rows with all columns, or `undefined` if they cannot be read. */
-  async #rows({ reads }: Holder): Promise<Set<string> | undefined> {
-    if (!reads) return undefined;
-    const [{ driver }, rows] = [this, new Set<string>()];
+  async #rows(holder: Holder, sender: Sender): Promise<Set<string> | undefined> {
+    if (!holder.reads) return undefined;
+    const [{ driver }, reads, rows] = [this, [...holder.reads], new Set<string>()];
+    if (holder.hasHiddenLocks && !mayBeOwn(holder, sender))
+      reads.push([CHANGED_ROWS[driver.dialect]]);
     // There, an error would fail the whole transaction.
     const isGuarded = driver.dialect === "postgres" && reads.length > 0;
     if (isGuarded) await driver.query("SAVEPOINT handfast_rows");
