@@ -1,6 +1,6 @@
 /** The branches that a block adds, and what a rollback to a savepoint means for them. */
 
-import { setImmediate } from "node:timers/promises";
+import { setImmediate } from "node:timers";
 
 import { Decimal, parseJson, stringifyJson } from "./json.js";
 import type { Member } from "./member.js";
@@ -18,11 +18,11 @@ const ENDED = "the transaction has ended: add branches inside its block";
 export interface BlockConnection {
   savepointsAround(scope: Scope | undefined): Savepoint[];
   /** Waits for the statements that were not awaited, and then for a turn of the event loop. */
-  idle(): Promise<void>;
+  onIdle(listener: () => void): void;
   /** Told of each statement that it refuses after `seal`. */
   onLateWork: ((error: Error) => void) | undefined;
   /** Ends the application's use of it. Statements that it has sent run first. */
-  seal(): Promise<unknown>;
+  seal(): Promise<unknown> | undefined;
 }
 
 /** The calls of one block. If any of them fails, the transaction must abort. */
@@ -33,7 +33,7 @@ export class Additions {
   readonly #pending = new Set<Promise<unknown>>();
   /** The node cannot take a branch back, so one that is added in a savepoint waits here. */
   readonly #held = new Map<wire.Branch, Savepoint[]>();
-  #sending: Promise<unknown> = Promise.resolve();
+  #sending: Promise<unknown> | undefined;
   #failure: { error: unknown } | undefined;
   #isOver = false;
   #onLateWork: (() => void) | undefined;
@@ -106,27 +106,38 @@ export class Additions {
     do {
       await Promise.all(this.#pending);
       // Work that was not awaited belongs to the block, for as long as it goes on without a pause.
-      await (this.#onAll((one) => one.idle()) ?? setImmediate());
-      if (!this.#failure) await this.block.runBeforeCommit();
+      await Promise.resolve();
+      await this.#idle();
+      if (!this.#failure && this.block.beforeCommit.length > 0) await this.block.runBeforeCommit();
     } while (this.#pending.size > 0);
-    await this.seal();
+    // Only where there is work, because each `await` runs all promise hooks of the process.
+    const sealing = this.#sealNow();
+    if (sealing) await sealing;
     if (this.#failure) throw this.#failure.error;
-    await this.#send(() => true);
+    const sending = this.#send(() => true);
+    if (sending) await sending;
   }
 
   /** Waits for the calls and statements that the block did not await, and refuses further ones. */
   async seal(): Promise<void> {
     while (this.#pending.size > 0) await Promise.all(this.#pending);
+    await this.#sealNow();
+  }
+
+  #sealNow(): Promise<unknown> | undefined {
     this.#isOver = true;
     this.#stopTrails?.();
     this.#stopTrails = undefined;
-    await this.#onAll((one) => one.seal());
+    const busy = this.#connections.map((one) => one.seal()).filter((one) => one !== undefined);
+    return busy.length > 0 ? Promise.all(busy) : undefined;
   }
 
-  /** Most blocks have one connection, and each further promise runs all hooks of the process. */
-  #onAll(work: (connection: BlockConnection) => Promise<unknown>): Promise<unknown> | undefined {
-    const all = this.#connections.map(work);
-    return all.length > 1 ? Promise.all(all) : all[0];
+  #idle(): Promise<void> {
+    return new Promise((resolve) => {
+      let left = this.#connections.length;
+      if (left === 0) setImmediate(resolve);
+      for (const one of this.#connections) one.onIdle(() => --left === 0 && resolve());
+    });
   }
 
   #noteLateWork(error: Error): Error {
@@ -162,11 +173,11 @@ export class Additions {
   }
 
   /** Keeps the order, because `after` and `order_key` depend on it. */
-  #send(isDue: (savepoints: Savepoint[]) => boolean): Promise<unknown> {
+  #send(isDue: (savepoints: Savepoint[]) => boolean): Promise<unknown> | undefined {
     for (const [branch, savepoints] of this.#held) {
       if (!isDue(savepoints)) continue;
       this.#held.delete(branch);
-      this.#sending = this.#sending.then(() => this.member.add(branch));
+      this.#sending = Promise.resolve(this.#sending).then(() => this.member.add(branch));
     }
     return this.#sending;
   }

@@ -3,6 +3,8 @@
 const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
 /** A quote, which begins a string, or a number. */
 const TOKEN = /"|-?\d[\d.eE+-]*/g;
+/** A `number` keeps up to 15 digits without an exponent. Strings can match too. */
+const MAY_ROUND = /(?:^|[:,[\s])-?\d(?:[\d.]{15}|[\d.]*[eE])/;
 
 /** A JSON number, kept as text because a `number` would round it. */
 export class Decimal {
@@ -60,6 +62,7 @@ export function parseJson(
   readNumber: (text: string) => unknown = exactNumber,
 ): unknown {
   const plain: unknown = JSON.parse(text);
+  if (readNumber === exactNumber && !MAY_ROUND.test(text)) return plain;
   // Node.js 20 does not show a reviver the source, so each number is replaced with its index.
   const numbers: unknown[] = [];
   const token = new RegExp(TOKEN);
@@ -128,15 +131,17 @@ export function refuseEmptying(value: unknown, field: string): void {
  * @throws TypeError for `NaN` and `Infinity`, which would silently become `null`.
  */
 export function stringifyJson(value: unknown): string {
-  const mark = crypto.randomUUID();
+  let mark: string | undefined;
   const text = JSON.stringify(value, function (this: Record<string, unknown>, key, seen: unknown) {
     const own = this[key];
-    if (typeof own === "bigint" || own instanceof Decimal) return `${mark}${own.toString()}`;
+    if (typeof own === "bigint" || own instanceof Decimal)
+      return `${(mark ??= crypto.randomUUID())}${own.toString()}`;
     if (typeof seen === "number" && !Number.isFinite(seen)) {
       throw new TypeError(`\`${key}\` is ${seen}, which JSON cannot hold: send a finite number`);
     }
     return seen;
   }) as string | undefined;
-  const parts = (text ?? "null").split(`"${mark}`);
+  if (text === undefined || mark === undefined) return text ?? "null";
+  const parts = text.split(`"${mark}`);
   return parts.map((part, index) => (index === 0 ? part : part.replace('"', ""))).join("");
 }

@@ -53,10 +53,6 @@ export class Leased extends Open {
     this.gid = name.lease.gidPrefix + name.number;
   }
 
-  override begin(): Promise<undefined> {
-    return Promise.resolve(undefined);
-  }
-
   override async add(branch: wire.Branch): Promise<unknown> {
     await this.open();
     return super.add(branch);

@@ -59,7 +59,7 @@ export class Open extends Member {
   /** The abort, once the node has confirmed it. */
   aborted: AbortedError | undefined;
   commitsItself = true;
-  protected readonly owner = crypto.randomUUID();
+  #owner: string | undefined;
   readonly #given: TransactionRequest;
   /** What {@link begin} has sent; under a lease, only what matters later. */
   #request: wire.BeginTransaction;
@@ -72,6 +72,10 @@ export class Open extends Member {
     super(transport, options);
     this.#given = request;
     this.#request = { ack: request.ack, deadline_ms: request.deadline_ms };
+  }
+
+  protected get owner(): string {
+    return (this.#owner ??= crypto.randomUUID());
   }
 
   /** Opens the transaction. If another run has, waits for that run, and returns its commit. */

@@ -19,7 +19,7 @@ export interface WholeResponse {
 /** The parts of a request that the SDK uses. */
 export interface PlainRequest {
   method: string;
-  headers: Headers;
+  headers: Record<string, string>;
   body: string | undefined;
   signal?: AbortSignal | undefined;
 }
@@ -27,6 +27,25 @@ export interface PlainRequest {
 /** The part of undici's dispatcher that is used. */
 interface Dispatcher {
   dispatch(request: object, handler: object): unknown;
+}
+
+/** Stops one request, in a fraction of the time that an `AbortController` takes to make. */
+export class Stopper {
+  reason: Error | undefined;
+  onStop: ((reason: Error) => void) | undefined;
+
+  stop(reason: Error): void {
+    if (this.reason) return;
+    this.reason = reason;
+    this.onStop?.(reason);
+  }
+
+  /** The signal for a request that goes through `fetch`. */
+  toSignal(): AbortSignal {
+    const controller = new AbortController();
+    this.onStop = (reason) => controller.abort(reason);
+    return controller.signal;
+  }
 }
 
 /** The body of one response. */
@@ -56,54 +75,51 @@ export async function readWhole({ status, headers, body }: Response): Promise<Wh
 export function dispatch(
   url: string,
   { method, headers, body }: PlainRequest,
-  signal: AbortSignal,
+  stopper: Stopper,
 ): Promise<WholeResponse> | undefined {
   const dispatcher = Reflect.get(globalThis, DISPATCHER) as Dispatcher | undefined;
   if (!dispatcher || globalThis.fetch !== ORIGINAL_FETCH) return undefined;
   const { origin, pathname, search } = new URL(url);
-  const request = { origin, path: pathname + search, method, body };
+  const request = { origin, path: pathname + search, method, body, headers };
   return new Promise((resolve, reject) => {
     const chunks = new Chunks();
     let head: { status: number; fields: Buffer[] } = { status: 0, fields: [] };
     let cancel: ((reason: unknown) => void) | undefined;
     const fail = (cause: unknown) => reject(new TypeError("the request has failed", { cause }));
-    signal.addEventListener("abort", () => (fail(signal.reason), cancel?.(signal.reason)));
-    dispatcher.dispatch(
-      { ...request, headers: Object.fromEntries(headers) },
-      {
-        onConnect(abort: (reason: unknown) => void) {
-          cancel = abort;
-          if (signal.aborted) abort(signal.reason);
-        },
-        onHeaders(status: number, fields: Buffer[]) {
-          head = { status, fields };
-          return true;
-        },
-        onData(chunk: Buffer) {
-          try {
-            chunks.add(chunk);
-          } catch (error) {
-            cancel?.(error);
-          }
-          return true;
-        },
-        onComplete: () => resolve(wholeResponse(head.status, head.fields, chunks.text())),
-        onError: fail,
+    stopper.onStop = (reason) => (fail(reason), cancel?.(reason));
+    dispatcher.dispatch(request, {
+      onConnect(abort: (reason: unknown) => void) {
+        cancel = abort;
+        if (stopper.reason) abort(stopper.reason);
       },
-    );
+      onHeaders(status: number, fields: Buffer[]) {
+        head = { status, fields };
+        return true;
+      },
+      onData(chunk: Buffer) {
+        try {
+          chunks.add(chunk);
+        } catch (error) {
+          cancel?.(error);
+        }
+        return true;
+      },
+      onComplete: () => resolve(new DispatchedResponse(head.status, head.fields, chunks.text())),
+      onError: fail,
+    });
   });
 }
 
 /** `fields` has each name, and then its value. Only the headers of a refusal are ever read. */
-function wholeResponse(status: number, fields: Buffer[], text: string): WholeResponse {
-  return {
-    status,
-    text,
-    get headers() {
-      const texts = fields.map((field) => field.toString("latin1"));
-      return new Headers(
-        texts.flatMap((name, at) => (at % 2 ? [] : [[name, texts[at + 1] ?? ""]])),
-      );
-    },
-  };
+class DispatchedResponse implements WholeResponse {
+  constructor(
+    readonly status: number,
+    private readonly fields: Buffer[],
+    readonly text: string,
+  ) {}
+
+  get headers(): Headers {
+    const texts = this.fields.map((field) => field.toString("latin1"));
+    return new Headers(texts.flatMap((name, at) => (at % 2 ? [] : [[name, texts[at + 1] ?? ""]])));
+  }
 }

@@ -17,7 +17,8 @@ export class Run {
   ending: Ending = "unknown";
   readonly #sessions = new Map<string, Session>();
   readonly #block = new Block();
-  readonly #calls: Calls;
+  /** Most blocks call no service. */
+  #calls: Calls | undefined;
 
   /** @param named The resource of each session that the transaction was opened with. */
   constructor(
@@ -25,13 +26,12 @@ export class Run {
     private readonly named: ReadonlyMap<string, string> = new Map(),
   ) {
     this.additions = new Additions(member, this.#block, member.transport.strings);
-    this.#calls = new Calls(member, this.additions);
   }
 
   /** Whether a block that has failed has certainly added nothing, also through its calls. */
   get isUntouched(): boolean {
     const { member, additions } = this;
-    return member.joinedBranches.size === 0 && !additions.hasFailed && !this.#calls.failure();
+    return member.joinedBranches.size === 0 && !additions.hasFailed && !this.#calls?.failure();
   }
 
   /** In the order of their joins. */
@@ -41,14 +41,15 @@ export class Run {
 
   /** The methods that every block has. */
   calledTransaction(): CalledTransaction {
+    const calls = () => (this.#calls ??= new Calls(this.member, this.additions));
     return {
       gid: this.member.gid,
       join: (resource: string, pool: object, name: string = resource) =>
         this.additions.track(() => this.#join(name, resource, pool)) as Promise<never>,
       deliver: (name, resource, delivery) =>
         this.additions.add({ ...delivery, name, resource, kind: "deliver" }) as Promise<void>,
-      headers: () => this.#calls.headers(),
-      joined: (response) => this.#calls.joined(response),
+      headers: () => calls().headers(),
+      joined: (response) => calls().joined(response),
     };
   }
 
@@ -64,7 +65,7 @@ export class Run {
       // The error's text may hold the application's secrets, so the node gets none of it.
       throw await this.#abort("the application's block failed", error, true);
     }
-    const unaccounted = this.#calls.failure();
+    const unaccounted = this.#calls?.failure();
     if (unaccounted) throw await this.#abort(unaccounted.message, unaccounted, true);
     const { decider, commitsItself } = this.member;
     const prepares = await Promise.allSettled(
@@ -80,8 +81,8 @@ export class Run {
   }
 
   /** Runs the hooks for the outcome. */
-  end(): Promise<void> {
-    this.#calls.end();
+  end(): Promise<void> | undefined {
+    this.#calls?.end();
     return this.#block.end(this.ending);
   }
 
@@ -95,7 +96,7 @@ export class Run {
     const isOfCall = error instanceof UnaccountedCall;
     const retryable = hasConflict || (isOfCall && error.retryable);
     // A block that has passed no response at all is more likely wrong than unlucky.
-    const seen = await (isOfCall && this.#calls.hasResponse
+    const seen = await (isOfCall && this.#calls?.hasResponse
       ? member.abortForCall(reason, retryable)
       : member.abort(reason, retryable));
     // Before the prepare, the sessions are rolled back whatever the node says.
@@ -139,7 +140,7 @@ export class Run {
       session.handles.get(source) ??
       session.begun.then((borrowed) => target.handle(this.#block, borrowed));
     session.handles.set(source, handle);
-    return handle;
+    return await handle;
   }
 
   #begin(name: string, resource: string, { pool, level }: JoinTarget): Session {

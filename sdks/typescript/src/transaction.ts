@@ -164,7 +164,7 @@ export class Attempt {
 
   /** Returns only if the transaction has committed. */
   async run<T>(block: (tx: Transaction) => T | Promise<T>): Promise<Finished<T>> {
-    const earlier = await this.open.begin();
+    const earlier = this.open instanceof Leased ? undefined : await this.open.begin();
     if (earlier) return earlier;
     const run = new Run(this.open, new Map(Object.entries(this.#sessions)));
     try {
@@ -173,7 +173,8 @@ export class Attempt {
       run.ending = seen.outcome;
       return Object.assign(orThrow(seen), { ran: true as const, value });
     } finally {
-      await run.end();
+      const ending = run.end();
+      if (ending) await ending;
     }
   }
 }
@@ -190,7 +191,7 @@ export async function runTransaction<T>(
     gid === undefined && fitsLease(transport, options)
       ? await SessionLeases.of(transport).take(Object.values(sessions), deadlineMs)
       : undefined;
-  return new Attempt(transport, gid, options, name).run(block);
+  return await new Attempt(transport, gid, options, name).run(block);
 }
 
 /** Whether the node needs to know none of these options before the block runs. */

@@ -14,7 +14,13 @@ import {
   messageOf,
 } from "./errors.js";
 import { parseJson, stringifyJson } from "./json.js";
-import { type PlainRequest, type WholeResponse, dispatch, readWhole } from "./responses.js";
+import {
+  type PlainRequest,
+  Stopper,
+  type WholeResponse,
+  dispatch,
+  readWhole,
+} from "./responses.js";
 import { Strings } from "./strings.js";
 import type * as wire from "./wire.js";
 import { tokenOf } from "./token.js";
@@ -254,12 +260,14 @@ export class Transport {
     return readWhole(await (this.#options.fetch ?? fetch)(url, { ...init, redirect: "manual" }));
   }
 
-  #headers(options: CallOptions): Headers {
-    const headers = new Headers({ ...options.headers, ...traceHeaders(this.trace(options)) });
+  #headers(options: CallOptions): Record<string, string> {
+    const given = { ...options.headers, ...traceHeaders(this.trace(options)) };
+    // `Headers` checks the caller's fields, and gives their names in lower case.
+    const headers = Object.keys(given).length > 0 ? Object.fromEntries(new Headers(given)) : {};
     const token = this.#token();
-    if (token) headers.set("authorization", `Bearer ${token}`);
-    if (options.body !== undefined) headers.set("content-type", "application/json");
-    if (options.reason) headers.set("handfast-reason", encodeURIComponent(options.reason));
+    if (token) headers.authorization = `Bearer ${token}`;
+    if (options.body !== undefined) headers["content-type"] = "application/json";
+    if (options.reason) headers["handfast-reason"] = encodeURIComponent(options.reason);
     return headers;
   }
 
@@ -271,17 +279,21 @@ export class Transport {
     isDirect: boolean,
   ): Promise<Attempt> {
     init.signal?.throwIfAborted();
-    const attempt = new AbortController();
-    const stop = (why: string) => () => attempt.abort(new Error(why));
+    const attempt = new Stopper();
+    const stop = (why: string) => () => attempt.stop(new Error(why));
     const late = stop(`no response within ${Math.round(withinMs)} ms`);
     const timer = setTimeout(late, Math.min(withinMs, TIMER_MS_MAX));
     const unwatch = this.addresses.watch(at, stop("the node does not even answer `/healthz`"));
     init.signal?.addEventListener("abort", late);
     try {
       const url = this.addresses.base(at) + target;
-      const { signal } = attempt;
       const sent =
-        (isDirect && dispatch(url, init, signal)) || this.#fetch(url, { ...init, signal });
+        (isDirect && dispatch(url, init, attempt)) ||
+        this.#fetch(url, {
+          ...init,
+          headers: new Headers(init.headers),
+          signal: attempt.toSignal(),
+        });
       const answer = answerOf(await sent);
       const why = answer.problem?.detail ?? `HTTP status ${answer.status}`;
       return { answer, why, next: nextAfter(init.method, answer) };

@@ -101,9 +101,13 @@ export class Block extends Scope {
   }
 
   /** Runs the hooks for the outcome. Their errors are warnings, since they cannot change it. */
-  async end(ending: Ending): Promise<void> {
+  end(ending: Ending): Promise<void> | undefined {
     // Otherwise a block that schedules the next one would keep all before it in memory.
     this.parent = undefined;
+    return this.afterEnd.length > 0 ? this.#runAfterEnd(ending) : undefined;
+  }
+
+  async #runAfterEnd(ending: Ending): Promise<void> {
     for (const hook of this.afterEnd.splice(0)) {
       await outsideTransaction(() => hook(ending)).catch((error: unknown) => {
         const warning = `a hook failed after the transaction had ended: ${messageOf(error)}`;

@@ -32,8 +32,8 @@ export class Borrowed {
   }
 
   /** Takes a connection of its own, also inside a block that has joined the pool. */
-  static async from(pool: DriverPool): Promise<Borrowed> {
-    return new Borrowed(new SharedConnection(await withoutScope(() => pool.take())));
+  static from(pool: DriverPool): Promise<Borrowed> {
+    return withoutScope(() => pool.take()).then((one) => new Borrowed(new SharedConnection(one)));
   }
 
   /** Sends the SDK's statements. Throws if the transaction turns out to be rolled back. */

@@ -15,15 +15,22 @@ const REMEMBERED_MS = 60_000;
 const RESOURCES_MAX = 26;
 const DEADLINES_MAX = 16;
 const LEASES = "/v1/session-leases";
-const PLACEHOLDER = /\{\{(number|deadline|first|index|second)\}\}/;
+const KEYS = ["number", "deadline", "first", "index", "second"] as const;
+const PLACEHOLDER = new RegExp(String.raw`\{\{(${KEYS.join("|")})\}\}`);
 
 /** The value of each placeholder. */
-export type Values = Record<"number" | "deadline" | "first" | "index" | "second", string>;
+export type Values = Record<(typeof KEYS)[number], string>;
 
 function compileText(text: string): (values: Values) => string {
   const parts = text.split(PLACEHOLDER);
-  return (values) =>
-    parts.reduce((all, part, at) => all + (at % 2 ? values[part as keyof Values] : part));
+  // A key from `split` would be looked up by its text at each use.
+  const keys = parts.map((part) => KEYS.find((key) => key === part));
+  return (values) => {
+    let all = parts[0] as string;
+    for (let at = 1; at < parts.length; at += 2)
+      all += values[keys[at] as keyof Values] + parts[at + 1];
+    return all;
+  };
 }
 
 function compile(statements: string[] = []): (values: Values) => string[] {

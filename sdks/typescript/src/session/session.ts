@@ -1,6 +1,6 @@
 /** A branch that the application works on, and that is prepared in the same connection. */
 
-import { setImmediate } from "node:timers/promises";
+import { setImmediate } from "node:timers";
 
 import type * as wire from "../wire.js";
 import { Borrowed } from "./borrowed.js";
@@ -59,25 +59,32 @@ export class Session {
   }
 
   /** Waits for the statements that were not awaited, and then for a turn of the event loop. */
-  idle(): Promise<void> {
-    return this.#shared?.idle() ?? setImmediate();
+  onIdle(listener: () => void): void {
+    if (this.#shared) this.#shared.onIdle(listener);
+    else setImmediate(listener);
   }
 
   /** Ends the application's use of the connection. Statements that it has sent run first. */
-  seal(): Promise<unknown> {
-    return this.#active?.borrowed.shared.seal() ?? Promise.resolve();
+  seal(): Promise<unknown> | undefined {
+    return this.#active?.borrowed.shared.seal();
   }
 
   /** Seals the connection. Throws if its work must not be committed. */
   async finish(): Promise<void> {
-    await this.#requireActive().borrowed.shared.finish();
+    const finishing = this.#requireActive().borrowed.shared.finish();
+    if (finishing) await finishing;
   }
 
   /** Prepares the branch. It keeps the connection only if it can commit there, and `mayKeep`. */
   async prepare(mayKeep: boolean): Promise<void> {
     const { borrowed, statements } = this.#requireActive();
-    await borrowed.shared.finish();
-    await this.#closeOnError(borrowed, borrowed.send(statements.prepare));
+    const finishing = borrowed.shared.finish();
+    if (finishing) await finishing;
+    try {
+      await borrowed.send(statements.prepare);
+    } catch (error) {
+      await this.#closeAndThrow(borrowed, error);
+    }
     this.#isPrepared = true;
     if (!mayKeep || !statements.commit?.length) await this.giveUp();
   }
@@ -85,7 +92,11 @@ export class Session {
   /** Commits the prepared branch, or with `decide` the unprepared one, and ends the session. */
   async commit(decide?: string[]): Promise<void> {
     const { borrowed, statements } = this.#requireActive();
-    await this.#closeOnError(borrowed, borrowed.send(decide ?? statements.commit ?? []));
+    try {
+      await borrowed.send(decide ?? statements.commit ?? []);
+    } catch (error) {
+      await this.#closeAndThrow(borrowed, error);
+    }
     this.#active = undefined;
     borrowed.release();
   }
@@ -137,17 +148,19 @@ export class Session {
     this.#shared = borrowed.shared;
     borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
-    await this.#closeOnError(borrowed, borrowed.begin(statements.begin, level));
+    try {
+      await borrowed.begin(statements.begin, level);
+    } catch (error) {
+      await this.#closeAndThrow(borrowed, error);
+    }
     // The first statement is BEGIN.
     borrowed.shared.openedBy(() => borrowed.send(statements.begin.slice(1)));
   }
 
-  #closeOnError(borrowed: Borrowed, sending: Promise<unknown>): Promise<unknown> {
-    return sending.catch(async (error: unknown) => {
-      // The connection's state is not known, so it must not return to its pool.
-      this.#active = undefined;
-      await borrowed.close();
-      throw error;
-    });
+  /** The connection's state is not known, so it must not return to its pool. */
+  async #closeAndThrow(borrowed: Borrowed, error: unknown): Promise<never> {
+    this.#active = undefined;
+    await borrowed.close();
+    throw error;
   }
 }

@@ -4,7 +4,7 @@
  * attacks.
  */
 
-import { setImmediate } from "node:timers/promises";
+import { setImmediate } from "node:timers";
 
 import { UsageError, isConflict } from "../errors.js";
 import {
@@ -50,7 +50,6 @@ const ENDED_BY_STATEMENT =
   "ROLLBACK, START TRANSACTION or DDL";
 /** PostgreSQL's code for every statement after the one that has failed. */
 const IN_FAILED_TRANSACTION = "25P02";
-const DONE = Promise.resolve();
 
 function senderOf(borrower: Loan, values?: unknown): Sender {
   const [trail, callbackEpoch] = [currentTrail(), currentCallbackEpoch()];
@@ -67,7 +66,7 @@ export class SharedConnection {
   onForbidden: ((error: Error) => void) | undefined;
   onLateWork: ((error: Error) => void) | undefined;
   readonly #savepoints = new Savepoints();
-  readonly #turns = new Turns();
+  #turns: Turns | undefined;
   /** Made for the first nested transaction. */
   #lockedRows: LockedRows | undefined;
   readonly #queue = new JobQueue(() => (this.#failure ? undefined : this.#lockedRows));
@@ -107,21 +106,26 @@ export class SharedConnection {
 
   /** Waits for statements that were not awaited, and for those that follow them at once. */
   async idle(): Promise<void> {
-    for (let seen = -1; seen !== this.#acceptedStatements;) {
-      seen = this.#acceptedStatements;
-      if (this.#queue.isRunning) await this.#queue.paused();
-      await setImmediate();
-    }
+    await Promise.resolve();
+    await new Promise<void>((resolve) => this.onIdle(resolve));
   }
 
-  /** Refuses all further statements, and waits for those that were accepted. Never throws. */
-  seal(refusal?: Error): Promise<unknown> {
+  /** As {@link idle}, without a promise. */
+  onIdle(listener: () => void): void {
+    const seen = this.#acceptedStatements;
+    const check = () => (seen === this.#acceptedStatements ? listener() : this.onIdle(listener));
+    if (this.#queue.isRunning) void this.#queue.paused().then(() => setImmediate(check));
+    else setImmediate(check);
+  }
+
+  /** Refuses all further statements, and waits for any that are left. Never throws. */
+  seal(refusal?: Error): Promise<unknown> | undefined {
     if (refusal && !this.#isSealed) {
-      this.#refusal = this.#turns.hasWaiter ? new Error(STALLED, { cause: refusal }) : refusal;
+      this.#refusal = this.#turns?.hasWaiter ? new Error(STALLED, { cause: refusal }) : refusal;
     }
     this.#isSealed = true;
-    this.#turns.endAll();
-    if (this.#queue.isEmpty) return DONE;
+    this.#turns?.endAll();
+    if (this.#queue.isEmpty) return undefined;
     return this.#queue.paused().then(() => {
       if (this.#queue.isEmpty) return;
       this.#failure ??= new UsageError(WRITE_STALLED, { cause: refusal });
@@ -130,8 +134,11 @@ export class SharedConnection {
   }
 
   /** Seals the connection. Throws if its work must not be committed. */
-  async finish(): Promise<void> {
-    await this.seal();
+  finish(): Promise<void> | undefined {
+    return this.seal()?.then(() => this.#requireSuccess()) ?? void this.#requireSuccess();
+  }
+
+  #requireSuccess(): void {
     if (this.#failure) throw this.#failure;
     if (this.#statementError) throw new Error(ROLLED_BACK, { cause: this.#statementError });
     if (this.#savepoints.hasTransaction) throw new UsageError(UNFINISHED);
@@ -152,8 +159,8 @@ export class SharedConnection {
     const loan: Loan = {
       run: (sql, send, values) => {
         const [sender, statements] = [senderOf(loan, values), split(sql, this.driver.dialect)];
-        if (this.#needsTurn(statements, sender) && !this.#turns.isUnended(turn)) {
-          const [next, previousEnd] = this.#turns.take(sender);
+        if (this.#needsTurn(statements, sender) && !this.#turns?.isUnended(turn)) {
+          const [next, previousEnd] = (this.#turns ??= new Turns()).take(sender);
           [turn, waiting] = [next, previousEnd ?? waiting];
         }
         turn?.savepoint?.noteTrail(sender);
@@ -174,7 +181,7 @@ export class SharedConnection {
   #updateTurn(turn: Turn, borrower: Loan): void {
     turn.savepoint = this.#savepoints.find(undefined, borrower);
     if (!this.#failure && turn.savepoint) turn.hasBegun = true;
-    else this.#turns.end(turn);
+    else this.#turns?.end(turn);
   }
 
   #accept<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
@@ -225,22 +232,34 @@ export class SharedConnection {
     this.#failure = new Error(ROLLED_BACK, { cause });
   }
 
-  async #text<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
+  #text<T>(statements: Statement[], sender: Sender, send: Send<T>): Promise<T> {
     const { dialect } = this.driver;
     const controls = statements.map(({ code }) => controlOf(code, dialect));
     const control = controls.find((one) => one !== undefined);
     if (!control) {
-      const result = await this.#work(sender, () => this.#sendOrdinary(statements, sender, send));
-      const mayHaveEnded = dialect === "mysql" && statements.some((s) => hidesStatements(s.code));
-      if (!mayHaveEnded || (await this.driver.isInTransaction())) return result;
-      throw (this.#failure = new UsageError(ENDED_BY_STATEMENT));
+      const sent = this.#work(sender, () => this.#sendOrdinary(statements, sender, send));
+      const mayEnd = dialect === "mysql" && statements.some((s) => hidesStatements(s.code));
+      if (!mayEnd) return sent;
+      return sent.then(async (result) => {
+        if (await this.driver.isInTransaction()) return result;
+        throw (this.#failure = new UsageError(ENDED_BY_STATEMENT));
+      });
     }
     if (statements.length === 1) return this.#statement(control, sender, send);
     if (dialect === "mysql") {
       if (control.kind === "forbidden") throw this.#forbid(control);
       throw this.#forbid(control, "Send it as a statement of its own");
     }
-    // As node-postgres does, this returns a list of results.
+    return this.#each(statements, controls, sender, send);
+  }
+
+  /** As node-postgres does, this returns a list of results. */
+  async #each<T>(
+    statements: Statement[],
+    controls: (Control | undefined)[],
+    sender: Sender,
+    send: Send<T>,
+  ): Promise<T> {
     const results: T[] = [];
     for (const [at, one] of statements.entries()) {
       const sendOne: Send<T> = (sql) => send(sql ?? one.text);
@@ -320,16 +339,14 @@ export class SharedConnection {
     return error;
   }
 
-  async #work<T>(sender: Sender, send: () => Promise<T>): Promise<T> {
+  #work<T>(sender: Sender, send: () => Promise<T>): Promise<T> {
     this.#savepoints.noteStatement(sender);
-    try {
-      return await send();
-    } catch (error) {
+    return send().catch((error: unknown) => {
       const { code, severity } = error as { code?: unknown; severity?: unknown };
       const isOfServer = this.driver.dialect === "postgres" && severity !== undefined;
       if (isOfServer && code !== IN_FAILED_TRANSACTION) this.#statementError = error;
       throw error;
-    }
+    });
   }
 
   async #begin<T>(name: string | undefined, sender: Sender, send: Send<T>): Promise<T> {

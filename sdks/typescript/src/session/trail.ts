@@ -16,18 +16,19 @@ export type Trail = readonly { readonly isOpen: boolean }[];
 /** The promise that a promise waits for. A WeakMap would be slow for all promises of a process. */
 const AWAITED = Symbol("handfast.awaited");
 const CALLBACK_EPOCH = Symbol("handfast.callbackEpoch");
+/** Marks the result of a statement, which must not pass on the trail of the statement before it. */
+const OPENED = Symbol("handfast.opened");
 const NONE: Trail = [];
 
 type Continuation = Promise<unknown> & {
-  [AWAITED]?: Promise<unknown> | undefined;
+  [AWAITED]?: Continuation | undefined;
   [CALLBACK_EPOCH]?: number;
+  [OPENED]?: Trail;
 };
 
 /** The trail of the code that has made a promise, and the trail that its waiters gain. */
 const trailsAtCreation = new WeakMap<object, Trail>();
 const trailsPassedOn = new WeakMap<object, Trail>();
-/** The results of statements, which must not pass on the trail of the statement before them. */
-const statementResults = new WeakSet<object>();
 
 let current = NONE;
 /** What the running code has settled since it last made a promise. */
@@ -62,7 +63,13 @@ const HOOKS: v8.HookCallbacks = {
       // It is frozen. `Reflect.set` would not throw, but takes longer than all the rest.
     }
     callbackEpoch = promise[CALLBACK_EPOCH] ?? 0;
-    current = union(trailsAtCreation.get(promise), awaited && trailsPassedOn.get(awaited));
+    const opened = awaited?.[OPENED];
+    // Until a savepoint has been awaited, there is no trail to look up.
+    if (!stopPassing && !opened?.length) return;
+    current = union(
+      trailsAtCreation.get(promise),
+      opened ?? (awaited && trailsPassedOn.get(awaited)),
+    );
     if (current.length > 0) stopPassing ??= v8.promiseHooks.createHook(PASSING) as () => void;
   },
 };
@@ -70,7 +77,7 @@ const HOOKS: v8.HookCallbacks = {
 /** These have work only once there is a trail, and most blocks have no savepoint. */
 const PASSING: v8.HookCallbacks = {
   settled(promise) {
-    if (current.length > 0 && !statementResults.has(promise)) settledLast.push(promise);
+    if (current.length > 0 && !(OPENED in promise)) settledLast.push(promise);
   },
   after() {
     callbackEpoch = undefined;
@@ -116,10 +123,11 @@ export function currentCallbackEpoch(): number {
 
 /** The result of a statement. Code that waits for it gains the savepoints that it has `opened`. */
 export function withTrail<T>(result: Promise<T>, opened: Trail): Promise<T> {
-  const passed = result.then((value) => value);
-  // The connection has noted the error, so a statement that is not awaited ends no process.
-  passed.catch(() => undefined);
-  statementResults.add(passed);
-  trailsPassedOn.set(passed, opened);
+  const passed: Promise<T> & Continuation = result.catch((error: unknown) => {
+    // The connection has noted the error, so a statement that is not awaited ends no process.
+    passed.catch(() => undefined);
+    throw error;
+  });
+  passed[OPENED] = opened;
   return passed;
 }
