@@ -198,6 +198,7 @@ impl<S> State<S> {
 
 impl<S> Working<'_, S> {
     /// Runs a step of the work. If the branch is aborted meanwhile, the step is dropped.
+    /// Pass a large step pinned, because this future holds it twice.
     pub(crate) async fn run<T>(&mut self, step: impl Future<Output = T>) -> Result<T, Refusal> {
         // The sender is in the list until this guard is dropped, so it cannot be gone.
         let stopped = async { drop(self.stop.wait_for(|stop| *stop).await) };

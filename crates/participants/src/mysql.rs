@@ -37,7 +37,7 @@ mod warnings;
 mod work;
 mod xa;
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -333,7 +333,7 @@ impl Mysql {
         let (sql, mut working) = self.branches.start(&branch.id, work)?;
         let task = Task::new(self, branch, &sql, within, way);
         // Until the branch is ended or prepared, closing its session is enough to undo everything.
-        let worked = working.run(timeout_at(deadline, self.work(&task))).await;
+        let worked = working.run(timeout_at(deadline, pin!(self.work(&task)))).await;
         let worked = worked.map_err(Prepared::no)?.map_err(|_| {
             let full = self.sessions.full.lock().clone();
             let full = full.map(|why| format!("; no connection: {why}")).unwrap_or_default();
@@ -343,7 +343,7 @@ impl Mysql {
         let (mut session, rows, proof) = worked??;
         // Of a held branch nothing stays if its session ends; a prepared one may arrive late.
         let in_between = if way.is_held() { Prepared::no } else { Prepared::lost };
-        let ended = working.run(timeout_at(deadline, task.end_work(&mut session))).await;
+        let ended = working.run(timeout_at(deadline, pin!(task.end_work(&mut session)))).await;
         let late = |_| in_between(refusal(refusal::TIMEOUT, Passing, "no answer to the prepare"));
         match ended.map_err(in_between)?.map_err(late)? {
             Err(stopped) => return Err(self.not_ended(&task, session, stopped).await),

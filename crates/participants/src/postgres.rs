@@ -30,6 +30,7 @@ mod waits;
 mod work;
 
 use std::{
+    pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -306,12 +307,13 @@ impl Postgres {
         &self,
         question: impl AsyncFnOnce(&Session) -> Result<T, Fault>,
     ) -> Result<T, Unreachable> {
-        let answer = async {
+        // Pinned, because each wrapper would double its size.
+        let answer = pin!(async {
             let lease = self.pool.finish().await?;
             let answer = question(&lease.session).await?;
             self.pool.give_back(lease, None);
             Ok::<_, Fault>(answer)
-        };
+        });
         within(self.finish_timeout, async { answer.await.map_err(Fault::message) }).await
     }
 
@@ -331,7 +333,7 @@ impl Postgres {
     ) -> Result<Prepared, Prepared> {
         let deadline = Instant::now() + within;
         let (sql, mut working) = self.branches.start(&branch.id, work)?;
-        let worked = working.run(self.work(branch, &sql, within, way)).await;
+        let worked = working.run(pin!(self.work(branch, &sql, within, way))).await;
         let (lease, Worked { rows, wrote }) = worked.map_err(Prepared::lost)??;
         let late =
             |what| refusal(refusal::TIMEOUT, Passing, format!("no answer to the {what} in time"));
@@ -344,7 +346,7 @@ impl Postgres {
             Wrote::Prepared(prepared) => Ok(self.vote(lease, prepared, rows)),
             Wrote::Something => {
                 let prepare = timeout_at(deadline, lease.session.prepare(branch));
-                let prepared = working.run(prepare).await.map_err(Prepared::lost)?;
+                let prepared = working.run(pin!(prepare)).await.map_err(Prepared::lost)?;
                 let prepared = prepared.map_err(|_| Prepared::lost(late("prepare")))?;
                 Ok(self.vote(lease, prepared, rows))
             }
@@ -375,7 +377,7 @@ impl Postgres {
             let leased = timeout_at(deadline, self.pool.work()).await;
             let leased = leased.map_err(|_| Prepared::no(late("no connection was free")))?;
             let mut lease = leased.map_err(|fault| Prepared::no(fault.refusal()))?;
-            let worked = timeout_at(deadline, lease.session.work(branch, sql, way)).await;
+            let worked = timeout_at(deadline, pin!(lease.session.work(branch, sql, way))).await;
             let may_be_prepared = lease.session.prepare_sent;
             let fault = match worked {
                 Ok(Ok(worked)) => return Ok((lease, worked)),
@@ -393,7 +395,7 @@ impl Postgres {
                 Ok(Err(fault)) if fault.is(refusal::RESULT_TOO_LARGE) => {
                     // The rest of the rows is still on its way.
                     drop(lease);
-                    return Err(self.take_back(&branch.id, fault).await);
+                    return Err(Box::pin(self.take_back(&branch.id, fault)).await);
                 }
                 Ok(Err(fault)) if may_be_prepared => return Err(Prepared::lost(fault.refusal())),
                 Ok(Err(Fault::Broken(_))) if lease.reused && !lease.session.answered => continue,

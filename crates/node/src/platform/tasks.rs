@@ -41,8 +41,8 @@ impl Tasks {
         self.spawn_unboxed(task.boxed())
     }
 
-    /// As [`Tasks::spawn`], for a task on a request's path. It saves an allocation, and costs
-    /// about 30 KB of unoptimised code for each type of future.
+    /// As [`Tasks::spawn`], for a small task on a request's path. It saves an allocation, and
+    /// costs about 30 KB of unoptimised code for each type of future.
     pub(crate) fn spawn_unboxed(
         &self,
         task: impl Future<Output = ()> + Send + 'static,

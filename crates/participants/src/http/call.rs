@@ -1,6 +1,6 @@
 //! Calls over HTTP: a few connections that are kept, bounded bodies, bounded time.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
@@ -246,8 +246,11 @@ impl Caller {
             return Err(CallError::Busy);
         };
         let mut may_be_sent = false;
-        let exchange = self.exchange(request, body_bytes_max, closes, &mut may_be_sent);
-        match timeout_at(until, exchange).await {
+        let answered = {
+            let exchange = pin!(self.exchange(request, body_bytes_max, closes, &mut may_be_sent));
+            timeout_at(until, exchange).await
+        };
+        match answered {
             Ok(answer) => answer,
             Err(_) if may_be_sent => Err(CallError::NoAnswer("no answer in time".into())),
             Err(_) => Err(CallError::NotSent("no connection in time".into())),

@@ -80,7 +80,10 @@ where
                 None => (Box::pin(self.connect()).await?, true),
             };
             // One whose last request was answered before it was read whole is never ready again.
-            if !is_new && !matches!(timeout(READY_WITHIN, connection.ready()).await, Ok(Ok(()))) {
+            if !is_new
+                && !connection.is_ready()
+                && !matches!(timeout(READY_WITHIN, connection.ready()).await, Ok(Ok(())))
+            {
                 continue;
             }
             *may_be_sent = true;

@@ -65,10 +65,10 @@ impl CallQueue {
     fn run(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
         let (tasks, execution, resource) =
             (execution.role.tasks(), Arc::clone(execution), Arc::clone(resource));
-        tasks.spawn_unboxed(async move {
+        tasks.spawn(async move {
             let mut next = Some(request);
             while let Some(request) = next {
-                // Boxed, because its state is large, and a spawn copies the task ten times.
+                // Boxed, because its state is large, and each wrapper would copy it.
                 let call = Box::pin(request.run(&execution, &resource));
                 // A panic is a bug, but it must not also reduce the number of calls that may run.
                 let _ = std::panic::AssertUnwindSafe(call).catch_unwind().await;

@@ -237,10 +237,11 @@ impl Turn<'_> {
                     voting,
                 );
                 let call = self.branch(gid, run, branch, resource, context);
-                let prepare = move || call.prepare(start, work, one_phase, within, protocol);
+                // Boxed, because its state is large, and a spawn copies the task ten times.
+                let prepare = Box::pin(call.prepare(start, work, one_phase, within, protocol));
                 match self.held.remove(&(run, branch)) {
-                    None => self.spawn((run, branch), prepare()),
-                    Some(held) => self.spawn((run, branch), held.then(Box::pin(prepare()))),
+                    None => self.spawn((run, branch), prepare),
+                    Some(held) => self.spawn((run, branch), held.then(prepare)),
                 }
             }
             Effect::Commit { run, branch, resource, proof, one_phase } => {
@@ -282,7 +283,7 @@ impl Turn<'_> {
     fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
         let tasks = self.execution.role.tasks();
         match self.held.remove(&(call.run, call.branch)) {
-            None => tasks.spawn_unboxed(call.commit(proof, one_phase)),
+            None => tasks.spawn(call.commit(proof, one_phase)),
             Some(held) => tasks.spawn_unboxed(held.then(Box::pin(call.commit(proof, one_phase)))),
         };
     }
