@@ -28,7 +28,7 @@ use rusqlite::Connection;
 
 use crate::{
     files::{Files, make_private, private},
-    journal::Journal,
+    journal::{Address, Group, Journal},
     log::{Batch, Entry, Log, LogError, Position},
     owner::{self, Owner},
     transfer::{Import, LogItem},
@@ -104,6 +104,8 @@ pub struct Sqlite {
     accepted: Option<AcceptedLoss>,
     /// A batch as bytes.
     bytes: Vec<u8>,
+    /// Room for one piece of them, and for its address.
+    piece: (Group, Vec<Address>),
     // The last field, so that the directory is released after everything else is closed.
     _owner: Owner,
 }
@@ -269,9 +271,8 @@ impl Sqlite {
         let head = Head { first: self.mark.position + 1, prunings: self.prunings, at_ms: now_ms };
         self.bytes.clear();
         written::write(head, batch, &mut self.bytes);
-        for piece in written::pieces(&self.bytes) {
-            self.journal.push(&piece, &mut Vec::new())?;
-        }
+        let (group, addresses) = &mut self.piece;
+        written::for_each_piece(&self.bytes, group, |piece| self.journal.push(piece, addresses))?;
         self.journal.sync(now_ms)
     }
 }

@@ -73,16 +73,17 @@ pub(super) fn write(
 ) -> rusqlite::Result<()> {
     let (streams, records) = rows(connection, names, batches)?;
     let (new, old): (Vec<_>, Vec<_>) = streams.iter().partition(|stream| stream.is_new);
-    insert(connection, INSERT_STREAMS, &new, |stream| {
+    insert(connection, INSERT_STREAMS, "(?,?,?,?,?,?,?,?,?,?,?)", &new, |stream| {
         let Stream { place, mark, first_position, last_position, changed_at_ms, .. } = stream;
         let Changed { stream: name, state, label, open, kept, .. } = stream.last;
         let (first, last, version) = (first_position, last_position, &place.last_version);
         [&place.id, name, state, label, open, first, last, version, changed_at_ms, mark, kept]
     })?;
     old.into_iter().try_for_each(|stream| stream.update(connection))?;
-    insert(connection, INSERT_RECORDS, &records, |record| {
+    let row = format!("(?,?,?,?,{FORMAT},?,?)");
+    insert(connection, INSERT_RECORDS, &row, &records, |record| {
         let Record { position, place, at_ms, body, crc } = record;
-        [position, &place.id, &place.last_version, at_ms, &FORMAT, body, crc]
+        [position, &place.id, &place.last_version, at_ms, body, crc]
     })?;
     for stream in streams.iter().filter(|stream| stream.has_snapshot) {
         connection
@@ -170,10 +171,11 @@ impl<'a> Stream<'a> {
     }
 }
 
-/// Inserts rows of `N` values each, [`ROWS`] at a time.
+/// Inserts rows, [`ROWS`] at a time. `row` is the SQL of one, with `N` parameters.
 fn insert<T, const N: usize>(
     connection: &Connection,
     into: &str,
+    row: &str,
     rows: &[T],
     values: impl Fn(&T) -> [&dyn ToSql; N],
 ) -> rusqlite::Result<()> {
@@ -184,7 +186,6 @@ fn insert<T, const N: usize>(
         if rows.is_empty() {
             continue;
         }
-        let row = format!("({})", ["?"; N].join(","));
         let sql = format!("{into} VALUES {}", vec![row; count].join(","));
         let mut statement = connection.prepare_cached(&sql)?;
         for rows in rows.chunks(count) {

@@ -125,6 +125,7 @@ pub(super) fn open(dir: &Path, options: SqliteOptions, owner: Owner) -> Result<S
         journal,
         accepted,
         bytes: Vec::new(),
+        piece: Default::default(),
         file,
         _owner: owner,
     })

@@ -53,7 +53,8 @@ pub(super) fn write_change(change: &Change, bytes: &mut Vec<u8>) {
     let flag = |is_set, flag| if is_set { flag } else { 0 };
     let flags = flag(change.open, OPEN) | flag(change.kept, KEPT);
     varint::write(flags | flag(change.snapshot, SNAPSHOT), bytes);
-    let mark = change.summary.mark().unwrap_or_default();
+    let marked = Some(&change.summary).filter(|summary| summary.label.starts_with('!'));
+    let mark = marked.and_then(|summary| summary.mark()).unwrap_or_default();
     for text in [&*change.stream, change.summary.state, &change.summary.label, mark] {
         write_text(text, bytes);
     }
@@ -61,17 +62,21 @@ pub(super) fn write_change(change: &Change, bytes: &mut Vec<u8>) {
     change.records.iter().for_each(|body| write_text(body, bytes));
 }
 
-/// The pieces of a batch, each as a group of one frame.
-pub(super) fn pieces(bytes: &[u8]) -> impl Iterator<Item = Group> {
+/// Visits the pieces of a batch, each as a group of one frame. `group` is the room for them.
+pub(super) fn for_each_piece<E>(
+    bytes: &[u8],
+    group: &mut Group,
+    mut visit: impl FnMut(&Group) -> Result<(), E>,
+) -> Result<(), E> {
     let last = bytes.len().div_ceil(PIECE) - 1;
-    bytes.chunks(PIECE).enumerate().map(move |(index, piece)| {
+    bytes.chunks(PIECE).enumerate().try_for_each(|(index, piece)| {
         let first = if index == 0 { FIRST } else { 0 };
-        let mut group = Group::default();
+        group.clear();
         group.add(|payload| {
             payload.push(if index == last { first | LAST } else { first });
             payload.extend(piece);
         });
-        group
+        visit(group)
     })
 }
 
