@@ -5,6 +5,7 @@ use std::{
     fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
 use sha2::{Digest as _, Sha256};
@@ -22,8 +23,10 @@ const READ_AGAIN: [&str; 2] = [".secret_file", ".signing_secret_file"];
 #[derive(Clone)]
 pub struct Source {
     file: Option<PathBuf>,
-    env: Vec<(String, String)>,
+    env: Arc<[(String, String)]>,
     flags: Vec<(String, String)>,
+    /// Without `file`, the settings always name the same files.
+    fixed_files: Arc<OnceLock<Vec<PathBuf>>>,
 }
 
 /// A configuration, with what is needed to tell it from a later one.
@@ -57,7 +60,7 @@ impl Source {
         env: impl Iterator<Item = (String, String)>,
         flags: Vec<(String, String)>,
     ) -> Self {
-        Self { file, env: env.collect(), flags }
+        Self { file, env: env.collect(), flags, fixed_files: Arc::default() }
     }
 
     /// Reads and checks all settings for the first time. Blocks.
@@ -83,7 +86,10 @@ impl Source {
 
     /// The state of all files now. Blocks.
     pub fn stamp(&self) -> Stamp {
-        Stamp::of(self.files())
+        match self.file {
+            Some(_) => Stamp::of(self.files()),
+            None => Stamp::of(self.fixed_files.get_or_init(|| self.files())),
+        }
     }
 
     fn read(mut layers: Layers, stamp: Stamp) -> Result<Loaded, ConfigError> {
