@@ -82,7 +82,7 @@ pub fn uses_among<'a>(
     is_branch: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Use<'a>>, (&'static str, String)> {
     let mut all = Vec::new();
-    for (field, text) in texts(branch).into_iter().filter(|(_, text)| has_template(text)) {
+    for (field, text) in texts(branch) {
         segments(text).map_err(|why| (field, why))?;
         all.extend(placeholders(text).map(|placeholder| (field, placeholder)));
     }
@@ -103,7 +103,7 @@ pub fn uses_among<'a>(
     }
     let mut uses = uses_of(&all, &|root| has_own_value(branch, root) || is_branch(root))?;
     uses.extend(odd_names);
-    if branch.only_if.is_some() || branch.require.is_some() || branch.for_each.is_some() {
+    if has_conditions(branch) {
         for it in conditions::of(branch).flatten() {
             let reads = read_by(it.field, it.text, &it.expression);
             uses.extend(reads.filter(|used| used.name.root != Name::INPUT));
@@ -115,8 +115,12 @@ pub fn uses_among<'a>(
 /// The expressions in the conditions and templates of a branch, with their fields.
 #[doc(hidden)]
 pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
-    let texts = texts(branch).into_iter().filter(|(_, text)| has_template(text));
-    let in_texts = texts.flat_map(|(field, text)| placeholders(text).map(move |it| (field, it)));
+    let texts = texts(branch);
+    if texts.is_empty() && !has_conditions(branch) && branch.statements().next().is_none() {
+        return Vec::new();
+    }
+    let in_texts =
+        texts.into_iter().flat_map(|(field, text)| placeholders(text).map(move |it| (field, it)));
     let in_params = parameters(branch).filter_map(|(field, param)| {
         let named = || param.get("output")?.as_str().map(Placeholder);
         Some((field, named().or_else(|| Placeholder::whole(param.as_str()?))?))
@@ -125,6 +129,10 @@ pub fn expressions(branch: &Branch) -> Vec<(&'static str, Arc<Expression>)> {
     let all = all.take(EXPRESSIONS_MAX);
     let all = all.filter_map(|(field, it)| Some((field, it.expression().ok()??)));
     conditions::of(branch).flatten().map(|it| (it.field, it.expression)).chain(all).collect()
+}
+
+fn has_conditions(branch: &Branch) -> bool {
+    branch.only_if.is_some() || branch.require.is_some() || branch.for_each.is_some()
 }
 
 fn has_template(text: &str) -> bool {
@@ -395,7 +403,7 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
     ))
 }
 
-/// All texts of a branch that can contain names.
+/// All texts of a branch that have templates.
 fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
     let mut texts = Vec::new();
     let calls = [
@@ -407,6 +415,9 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
     ];
     for (field, call) in calls {
         let Some(Call { call, headers, body, .. }) = call else { continue };
+        if headers.is_empty() && body.is_none() && !has_template(call) {
+            continue;
+        }
         texts.push((field, call.as_str()));
         texts.extend(headers.values().map(|header| (field, header.as_str())));
         strings(field, body.as_ref(), &mut texts);
@@ -421,6 +432,7 @@ fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
         texts.extend([kind].into_iter().chain(lines).map(|line| (field, line.as_str())));
         strings(field, data.as_ref(), &mut texts);
     }
+    texts.retain(|(_, text)| has_template(text));
     texts
 }
 

@@ -28,8 +28,10 @@ pub(crate) fn without_try(gid: &str) -> &str {
 /// The gid without the number of its try, and that number. The first try beyond the limit has one
 /// too, so that it can be refused.
 pub(crate) fn split(gid: &str) -> (&str, usize) {
-    let later = gid.rsplit_once(MARK).and_then(|(base, digits)| {
-        let number = digits.parse().ok().filter(|_| !digits.starts_with(['0', '+']))?;
+    let digits = gid.bytes().rev().take_while(u8::is_ascii_digit).count();
+    let (before, digits) = gid.split_at(gid.len() - digits);
+    let later = before.strip_suffix(MARK).and_then(|base| {
+        let number = digits.parse().ok().filter(|_| !digits.starts_with('0'))?;
         (2..=BLOCK_TRIES_MAX + 1).contains(&number).then_some((base, number))
     });
     later.unwrap_or((gid, 1))

@@ -139,7 +139,10 @@ pub fn check_call(call: &Call) -> Result<(), String> {
 /// # Errors
 /// What is wrong with it; it can never be sent.
 pub fn check_rendered_call(call: &Call) -> Result<(), String> {
-    checked(call, &call.path).map(drop)
+    match call.headers.is_empty() {
+        true => method(call).and_then(|_| check_path(&call.path)),
+        false => checked(call, &call.path).map(drop),
+    }
 }
 
 /// A path with something, whatever it is, in the place of every `{{name}}`.
@@ -155,11 +158,15 @@ fn filled_in(mut path: &str) -> String {
     filled + path
 }
 
-/// With this path in the place of its own.
-fn checked(call: &Call, path: &str) -> Result<(Method, HeaderMap), String> {
+fn method(call: &Call) -> Result<Method, String> {
     let method = Method::from_bytes(call.method.as_bytes());
     let method = method.ok().filter(|method| *method != Method::CONNECT);
-    let method = method.ok_or_else(|| format!("{:?} is not a method", call.method))?;
+    method.ok_or_else(|| format!("{:?} is not a method", call.method))
+}
+
+/// With this path in the place of its own.
+fn checked(call: &Call, path: &str) -> Result<(Method, HeaderMap), String> {
+    let method = method(call)?;
     check_path(path)?;
     let is_reserved =
         |name: &str| name != FENCE && is_reserved(name) || CREDENTIALS.contains(&name);
@@ -174,6 +181,9 @@ pub(super) fn check_path(path: &str) -> Result<(), String> {
     }
     if path.len() > PATH_BYTES_MAX {
         return Err(format!("the path is longer than {PATH_BYTES_MAX} bytes"));
+    }
+    if path.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'/'..=b'9' | b'-')) {
+        return Ok(());
     }
     if let Some(odd) = path.chars().find(|c| !c.is_ascii_graphic() || matches!(c, '#' | '\\')) {
         return Err(format!("the path holds {odd:?}"));

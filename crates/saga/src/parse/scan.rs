@@ -31,6 +31,8 @@ pub fn key_twice(text: &str) -> Option<(usize, String)> {
 
 fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
     let bytes = text.as_bytes();
+    // Keys and numbers need these.
+    bytes.iter().find(|byte| matches!(byte, b'0'..=b'9' | b':'))?;
     let mut open = OpenObjects::new();
     let mut at = 0;
     while let Some(byte) = bytes.get(at) {
@@ -40,9 +42,10 @@ fn scan(text: &str, is_kept: fn(&str) -> bool) -> Option<(usize, String)> {
             b'{' => open.begin(),
             b'}' => open.end(),
             b'"' => {
-                at = end_of_text(bytes, at);
-                let is_key = text[at..].trim_start().starts_with(':');
-                if is_key && let Some(key) = open.add(unquoted(&text[begin..at])) {
+                let has_escape;
+                (at, has_escape) = end_of_text(bytes, at);
+                let is_key = bytes[at..].trim_ascii_start().first() == Some(&b':');
+                if is_key && let Some(key) = open.add(unquoted(&text[begin..at], has_escape)) {
                     return Some((begin, format!("the key `{key}` is there twice")));
                 }
             }
@@ -97,20 +100,22 @@ impl<'a> OpenObjects<'a> {
     }
 }
 
-/// The end of a string that began before `at`: the position after its closing quote.
-fn end_of_text(bytes: &[u8], mut at: usize) -> usize {
-    while let Some(byte) = bytes.get(at) {
-        at += match byte {
-            b'"' => return at + 1,
-            b'\\' => 2,
-            _ => 1,
-        };
+/// The end of a string that began before `at`: the position after its closing quote. And whether it
+/// has an escape.
+fn end_of_text(bytes: &[u8], mut at: usize) -> (usize, bool) {
+    let mut has_escape = false;
+    let plain_length = |rest: &[u8]| rest.iter().position(|byte| matches!(byte, b'"' | b'\\'));
+    while let Some(length) = bytes.get(at..).and_then(plain_length) {
+        if bytes[at + length] == b'"' {
+            return (at + length + 1, has_escape);
+        }
+        (at, has_escape) = (at + length + 2, true);
     }
-    bytes.len()
+    (bytes.len(), has_escape)
 }
 
-fn unquoted(quoted: &str) -> Cow<'_, str> {
-    match quoted.contains('\\') {
+fn unquoted(quoted: &str, has_escape: bool) -> Cow<'_, str> {
+    match has_escape {
         true => serde_json::from_str(quoted).unwrap_or_default(),
         false => Cow::Borrowed(&quoted[1..quoted.len() - 1]),
     }

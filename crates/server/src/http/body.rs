@@ -62,7 +62,8 @@ pub struct Json<T>(pub T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        let text = serde_json::to_vec(&self.0).expect("wire types have text keys only");
+        let mut text = Vec::with_capacity(512);
+        serde_json::to_writer(&mut text, &self.0).expect("wire types have text keys only");
         let mut response = Response::new(text.into());
         let json = HeaderValue::from_static("application/json");
         response.headers_mut().insert(header::CONTENT_TYPE, json);
@@ -166,7 +167,11 @@ fn too_large(max: usize) -> Problem {
 }
 
 fn check_content_type(request: &Request) -> Result<(), Problem> {
-    let declared = request.headers().get(header::CONTENT_TYPE).map(|v| v.to_str().unwrap_or("?"));
+    let declared = request.headers().get(header::CONTENT_TYPE);
+    if declared.is_some_and(|value| value == "application/json") {
+        return Ok(());
+    }
+    let declared = declared.map(|value| value.to_str().unwrap_or("?"));
     let media = declared.unwrap_or_default().split(';').next().unwrap_or_default().trim();
     if media.eq_ignore_ascii_case("application/json") {
         return Ok(());

@@ -26,7 +26,7 @@ use handfast_core::{
 };
 use handfast_participants::Capabilities;
 use handfast_wire::{self as wire, AckWhen, BeginTransaction, Decide, Wait, fence::Dialect};
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 
 use super::{
     convert,
@@ -402,15 +402,16 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
         let events = branches.to_mut().iter_mut().flat_map(|one| one.events.iter_mut().flatten());
         events.for_each(|event| event.personal.clear());
     }
+    let mut canonical = Vec::with_capacity(512);
     // This is written as before there was a choice, so that older transactions keep their answers.
-    let canonical = match decide {
+    let written = match decide {
         Decide::Log if is_planned => {
-            serde_json::to_vec(&(branches, hold, "plan", open, input, ask))
+            serde_json::to_writer(&mut canonical, &(branches, hold, "plan", open, input, ask))
         }
-        Decide::Log => serde_json::to_vec(&(branches, hold)),
-        decide => serde_json::to_vec(&(branches, hold, decide)),
+        Decide::Log => serde_json::to_writer(&mut canonical, &(branches, hold)),
+        decide => serde_json::to_writer(&mut canonical, &(branches, hold, decide)),
     };
-    let mut canonical = canonical.expect("text keys only");
+    written.expect("text keys only");
     if !locks.is_empty() {
         serde_json::to_writer(&mut canonical, locks).expect("text keys only");
     }
@@ -424,12 +425,13 @@ fn fingerprint(request: &BeginTransaction, is_planned: bool) -> String {
     if request.joinable {
         canonical.extend(b"joinable");
     }
-    hex(&Sha256::digest(canonical))
+    hex(digest(&SHA256, &canonical).as_ref())
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    halves.map(|half| char::from(b"0123456789abcdef"[usize::from(half)])).collect()
+    let mut text = vec![0; 2 * bytes.len()];
+    super::trace_id::write_hex(&mut text, bytes);
+    String::from_utf8(text).expect("it is ASCII")
 }
 
 /// What the branches of a participant contain.

@@ -1,6 +1,6 @@
 //! The trace of a transaction: its caller's, or one that is made for it.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{DefaultHasher, Hasher};
 
 use handfast_core::{
     id::{BranchId, Cluster, RunId},
@@ -25,7 +25,7 @@ pub(crate) fn traceparent(gid: &str, BranchId { cluster, run, .. }: &BranchId) -
     String::from_utf8(text.into()).expect("it is ASCII")
 }
 
-fn write_hex(field: &mut [u8], bytes: &[u8]) {
+pub(super) fn write_hex(field: &mut [u8], bytes: &[u8]) {
     for (pair, byte) in field.chunks_exact_mut(2).zip(bytes) {
         let digits = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
         pair.copy_from_slice(&digits);
@@ -34,20 +34,33 @@ fn write_hex(field: &mut [u8], bytes: &[u8]) {
 
 /// The trace id that is made for a run, and the id of its transaction's span.
 pub(crate) fn made(cluster: &str, run: RunId, gid: &str) -> (u128, u64) {
-    let [high, low, span] = [0_u8, 1, 2].map(|part| hashed(part, cluster, run, gid));
+    let [high, low, span] = [0_u8, 1, 2].map(hashes(cluster, run, gid));
     // An id of zeros is invalid.
     (u128::from(high) << 64 | u128::from(low.max(1)), span.max(1))
 }
 
-fn hashed(part: u8, cluster: &str, run: RunId, gid: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (part, cluster, run, gid).hash(&mut hasher);
-    hasher.finish()
+/// For each part the hash of `(part, cluster, run, gid)`. One write costs half as much as seven.
+fn hashes(cluster: &str, run: RunId, gid: &str) -> impl FnMut(u8) -> u64 {
+    let mut bytes = Vec::with_capacity(cluster.len() + gid.len() + 15);
+    bytes.push(0);
+    bytes.extend(cluster.as_bytes());
+    bytes.push(0xff);
+    bytes.extend(&run.epoch.to_ne_bytes());
+    bytes.extend(&run.number.to_ne_bytes());
+    bytes.extend(gid.as_bytes());
+    bytes.push(0xff);
+    move |part| {
+        bytes[0] = part;
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&bytes);
+        hasher.finish()
+    }
 }
 
 /// Whether this trace id is the one that is made for a run.
 pub(crate) fn is_made_for(id: u128, cluster: &str, run: RunId, gid: &str) -> bool {
-    let half = |part| u128::from(hashed(part, cluster, run, gid));
+    let mut hashed = hashes(cluster, run, gid);
+    let mut half = |part| u128::from(hashed(part));
     half(0) == id >> 64 && half(1).max(1) == id & u128::from(u64::MAX)
 }
 
@@ -68,6 +81,13 @@ mod tests {
     use handfast_core::transaction::Index;
 
     use super::*;
+
+    #[test]
+    fn a_run_keeps_the_trace_id_that_earlier_versions_made() {
+        let (run, mut hasher) = (RunId { epoch: 3, number: 70_000 }, DefaultHasher::new());
+        std::hash::Hash::hash(&(2_u8, "test", run, "order-1"), &mut hasher);
+        assert_eq!(hashes("test", run, "order-1")(2), hasher.finish());
+    }
 
     #[test]
     fn a_made_traceparent_is_one_for_each_run_and_not_for_each_branch() {

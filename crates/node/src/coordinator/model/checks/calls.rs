@@ -318,7 +318,7 @@ fn bad_call(field: &str, why: &str) -> Problem {
 fn request(field: &str, method: &str, path: &str, call: Call) -> Result<Call, Problem> {
     let call = Call { method: method.into(), path: example_path(path), ..call };
     check_call(&call).map_err(|why| bad_call(field, &why))?;
-    Ok(Call { path: path.into(), ..call })
+    Ok(if call.path == path { call } else { Call { path: path.into(), ..call } })
 }
 
 pub(super) fn check_word(field: &str, word: &str) -> Result<(), Problem> {

@@ -136,6 +136,9 @@ pub(super) fn uses(
     let bad = |(field, why)| Problem::new(&codes::BAD_TEMPLATE, format!("`{field}`: {why}"));
     let is_branch = |name: &str| branches.iter().any(|branch| branch.name == name);
     let named = template::uses_among(&branches[at], &is_branch).map_err(bad)?;
+    if named.is_empty() && branches[at].poll.is_none() {
+        return Ok(Vec::new());
+    }
     let input = input.map(|input| serde_json::from_str::<Json>(input).ok());
     // Polls use the first response.
     let mut uses = BTreeSet::from_iter(branches[at].poll.as_ref().map(|_| at));
