@@ -277,6 +277,10 @@ async fn a_text_stays_in_its_string_of_promql() {
         ("up{job='@'}", r"a\", None),
         ("up{job=~`@`}", r"a\.b", Some(r"a\.b")),
         ("up{job=~`@`}", r"a\`", None),
+        (r#"{__name__="up",job="@"}"#, r#"a""#, Some(r#"a\""#)),
+        (r#"{job="a"} |~ `"id":"@"`"#, r"\d+", Some(r"\d+")),
+        (r#"{job="a"} |= `"` |= "@""#, r#"a""#, Some(r#"a\""#)),
+        (r#"{job="a"} |= `@`"#, "a` or `", None),
         (r#"up{job="a"} @"#, "> 0.5", Some("> 0.5")),
         (r#"title:"@""#, r"a\b", Some(r"a\b")),
     ] {

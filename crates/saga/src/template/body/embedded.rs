@@ -61,8 +61,8 @@ impl EmbeddedJson {
     pub fn of_query(template: &str) -> Self {
         let start = template.split("{{").next().unwrap_or_default();
         let fields = start.split_once('{').filter(|(before, _)| !before.contains('"'));
-        let has_field =
-            fields.is_some_and(|(_, it)| it.trim_start().starts_with(char::is_alphabetic));
+        let begins_name = |it: char| it.is_alphabetic() || it == '_';
+        let has_field = fields.is_some_and(|(_, it)| it.trim_start().starts_with(begins_name));
         if !has_field || template.contains(r#"""""#) {
             return Self::default();
         }
@@ -80,10 +80,9 @@ impl EmbeddedJson {
             InText, Outside, Start,
         };
         match (self.position, byte) {
-            (Outside, b'=' | b'~') if self.is_graphql && self.depth > 1 => {
-                self.position = AfterOperator
-            }
-            (AfterOperator, b'\'' | b'`') => {
+            (Outside, b'=' | b'~') if self.is_graphql => self.position = AfterOperator,
+            // LogQL's filters stand after the braces.
+            (AfterOperator, b'\'' | b'`') if self.depth > 1 || byte == b'`' => {
                 self.position = InOtherQuotes { quote: byte, is_escaped: false }
             }
             (AfterOperator, _) if !byte.is_ascii_whitespace() => {
