@@ -109,7 +109,7 @@ function suite(stage, joined, { open, read, write }) {
 
   const overdue = (lock) => ({ lock, beside: writes.view, isOverdue: true });
   const insert = () => write(app.orm, "INSERT INTO item VALUES (1)");
-  const count = () => read(app.orm, "SELECT count(*) FROM part");
+  const count = () => read(app.orm, "SELECT count(*), round(avg(id)) FROM part");
   for (const [name, options, expected] of [
     ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
     ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],

@@ -50,7 +50,8 @@ const HARMLESS =
   "select|from|join|lateral|on|using|where|and|or|not|in|any|all|exists|as|by|having|union|" +
   "distinct|when|then|else|over|filter|values|array|row|cast|count|sum|min|max|avg|coalesce|" +
   String.raw`nullif|lower|upper|concat|now|row_number|(?:array|string)_agg|(?:to_)?jsonb?(?:_\w+)?|` +
-  "set_config|current_setting";
+  "ifnull|greatest|least|round|floor|ceil|length|trim|substring|unnest|group_concat|extract|date|" +
+  "date_trunc|date_format|to_char|set_config|current_setting";
 const WRITES = new RegExp(
   String.raw`^(?!(?:select|with|show|set)\b)|\b(?:insert|update|delete|merge)\s|` +
     String.raw`(?:\b(?!(?:${HARMLESS})\b)\w+|["\`\x80-\uffff])\s*\(`,
