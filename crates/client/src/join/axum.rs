@@ -153,7 +153,7 @@ impl<E: IntoResponse> IntoResponse for Error<E> {
                 (Error::Incomplete(why), "not_prepared", "The service has not prepared its work.")
             }
         };
-        let cure = "Send the headers of `tx.headers()`, new ones for each call.";
+        let cure = "Send the headers of `tx.headers_for(method)`, new ones for each call.";
         problem(status, code, title, &error.to_string(), if status < 500 { cure } else { "" })
     }
 }
