@@ -9,12 +9,12 @@ import { because, gate, onEachDatabase, openPrisma, openTypeorm } from "./suppor
 const prisma = {
   open: openPrisma,
   read: (on, ...args) => on.$queryRawUnsafe(...args),
-  write: (on, sql) => on.$executeRawUnsafe(sql),
+  write: (on, ...args) => on.$executeRawUnsafe(...args),
 };
 const typeorm = {
   open: openTypeorm,
   read: (on, sql, ...values) => on.query(sql, values),
-  write: (on, sql) => on.query(sql),
+  write: (on, sql, ...values) => on.query(sql, values),
 };
 
 onEachDatabase((stage) => {
@@ -98,8 +98,11 @@ function suite(stage, joined, { open, read, write }) {
     });
   }
 
-  const update = (db) => write(db, "UPDATE part SET item_id = 5 WHERE id = 1");
-  for (const [name, lock] of Object.entries({ read: lockBy("id"), update })) {
+  const second = mark.replace("1", "2");
+  const update = (db) => write(db, `UPDATE part SET item_id = ${mark} WHERE id = ${second}`, 5, 1);
+  const skip = (db) => read(db, "SELECT id FROM part ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED");
+  const comparable = { read: lockBy("id"), update, ...(stage.dialect !== "mysql" && { skip }) };
+  for (const [name, lock] of Object.entries(comparable)) {
     test(`an awaited write to the row of a locking ${name} aborts`, async (t) => {
       const running = run(t, { lock, beside: writes.trigger, isAwaited: true });
       await assert.rejects(running, because(/could overwrite/));
@@ -107,24 +110,38 @@ function suite(stage, joined, { open, read, write }) {
     });
   }
 
-  const overdue = (lock) => ({ lock, beside: writes.view, isOverdue: true });
   const insert = () => write(app.orm, "INSERT INTO item VALUES (1)");
   const count = () => read(app.orm, "SELECT count(*), round(avg(id)) FROM part");
   for (const [name, options, expected] of [
     ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
     ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],
     ["a read does not wait", { beside: count, isAwaited: true, isOverdue: false }, [1, 0]],
-    ["no write passes a read that cannot be repeated", overdue(lockBy("abs(id)")), [11, 0]],
-    [
-      "an awaited insert passes an update",
-      { lock: update, beside: insert, isAwaited: true },
-      [1, 0],
-    ],
-    ["no update passes an update", overdue(update), [11, 0]],
+    ["a write waits for an update", { lock: update, beside: writes.view }, [11, 0]],
   ]) {
     test(name, async (t) => {
       await run(t, options);
       assert.deepEqual(await values(), expected);
+    });
+  }
+
+  const unknown = lockBy("abs(id)");
+  const moving = (db) => write(db, "UPDATE part SET item_id = 5 WHERE id = 1 AND item_id = 0");
+  for (const [name, lock] of Object.entries({ update, skip, unknown, moving })) {
+    test(`awaited work on other rows passes the lock "${name}"`, async (t) => {
+      const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+      const warnings = () =>
+        mock.calls.filter((call) => call.arguments[1]?.code === "HANDFAST_LOCKED_ROW").length;
+      const beside = async () => {
+        await read(app.orm, "SELECT abs(id) FROM part");
+        await insert();
+        assert.equal(warnings(), 0);
+        await write(app.orm, "UPDATE item SET id = 2");
+        await add(2);
+        await add(2);
+      };
+      await run(t, { lock, beside, isAwaited: true });
+      assert.deepEqual(await values(), [1, 20]);
+      assert.equal(warnings(), name in comparable ? 0 : 1);
     });
   }
 
@@ -134,7 +151,8 @@ function suite(stage, joined, { open, read, write }) {
     assert.deepEqual(await values(), [1, 0]);
   });
 
-  test("a write that still waits at the block's end aborts", async () => {
+  test("a write that still waits at the block's end aborts", async (t) => {
+    t.mock.method(LockedRows.prototype, "startTimer", () => undefined);
     const runner = app.orm.createQueryRunner();
     let other;
     const running = stage.run(async (tx) => {

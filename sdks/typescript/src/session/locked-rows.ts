@@ -1,39 +1,47 @@
 /**
  * The locks of a nested transaction do not keep out other tasks, which share its connection. So
  * their writes wait for its end, whichever rows they reach. But it may be awaiting such a write.
- * Therefore a write passes after a while, if the locked rows can be compared before and after it.
+ * Therefore a write passes after a while, and the locked rows are compared before and after it.
  */
 
+import { warn } from "../log.js";
 import type { DriverConnection } from "./drivers/driver.js";
+import { ROW_LOCK, type Read, readByCondition, repeatedRead } from "./lock-reads.js";
 import type { Savepoint, Sender } from "./savepoints.js";
 import type { Scope } from "./scope.js";
 import type { Statement } from "./split.js";
-import { controlOf, mayWrite, takesLock } from "./statements.js";
+import { controlOf, mayWrite } from "./statements.js";
 
-type Read = [sql: string, values?: unknown];
+/** A statement that may have taken locks. */
+interface Lock {
+  statement: Statement;
+  values: unknown;
+  /** Gives exactly its rows. */
+  repeated?: Read | undefined;
+}
 
 /** A nested transaction that may have locks. */
 interface Holder {
   savepoint: Savepoint;
   /** The call of an ORM that holds all its code, if that is known. */
   call: Scope | undefined;
-  /** These give the rows of its locking reads; `undefined` if one cannot be repeated. */
-  reads: Read[] | undefined;
-  /** Whether it may have locks that no read gives, as after an update or a function. */
-  hasHiddenLocks?: boolean;
+  /** Its first locking reads. One beyond `READS_MAX` stands for the rest. */
+  reads: Lock[];
+  /** Likewise, its updates, functions and the like. */
+  writes: Lock[];
   wait?: "begun" | "overdue";
-  /** Whether another task has changed its rows, or may have. */
+  /** Whether another task has changed its rows. */
   isStale?: boolean;
+  hasWarned?: boolean;
 }
 
 const PATIENCE_MS = 1000;
-/** The most locking reads that are repeated for one write. */
+/** The most reads, and the most writes, of one holder whose rows are compared. */
 const READS_MAX = 16;
-const ROW_LOCK = /^lock\b|\b(?:for\s+(?:no\s+key\s+)?(?:update|share)|lock\s+in\s+share)\b/i;
-/** These may give other rows or columns than the read has locked. */
-const UNREPEATABLE = /\b(?:join|into|skip|select)\b/i;
 const PLAIN_INSERT = /^insert\b(?![^]*\bupdate\b)/i;
-const CHANGES_ROWS = /\b(?:update|delete)\s|^(?!(?:insert|select|with|begin|start)\b)/i;
+const UNCHECKED =
+  "a task has changed rows while another task's nested transaction has locks that cannot be " +
+  "checked: they share a connection, so run them one after another if the rows can be the same";
 /** How many rows the connection has updated or deleted, also through triggers and functions. */
 const CHANGED_ROWS = {
   postgres: "SELECT sum(n_tup_upd + n_tup_del) FROM pg_stat_xact_user_tables",
@@ -67,17 +75,16 @@ export class LockedRows {
 
   /** Notes the statements of a transaction. Returns whether they may write on a stale read. */
   note(savepoint: Savepoint, statements: Statement[], { scope, values }: Sender): boolean {
-    for (const { code, text } of statements.filter(mayWrite)) {
+    for (const statement of statements.filter(mayWrite)) {
       if (this.#find(savepoint)?.isStale) return true;
-      if (PLAIN_INSERT.test(code)) continue;
+      if (PLAIN_INSERT.test(statement.code)) continue;
       const holder = this.#find(savepoint) ?? this.#add(savepoint, scope);
-      holder.hasHiddenLocks ||= !ROW_LOCK.test(code);
-      if (!ROW_LOCK.test(code)) continue;
-      const [, rest] = /^\s*select\s[^?$('#/]*?\s(from\s[^]*)/i.exec(text) ?? [];
-      const isRepeatable =
-        rest && !UNREPEATABLE.test(rest) && !mayWrite({ code: code.replace(ROW_LOCK, "") });
-      if (!isRepeatable || holder.reads?.length === READS_MAX) holder.reads = undefined;
-      holder.reads?.push([`SELECT * ${rest}`, values]);
+      const isRead = ROW_LOCK.test(statement.code);
+      const locks = isRead ? holder.reads : holder.writes;
+      if (locks.length > READS_MAX) continue;
+      const mayRepeat = isRead && locks.length < READS_MAX;
+      const repeated = mayRepeat ? repeatedRead(statement, values) : undefined;
+      locks.push({ statement, values, repeated });
     }
     return false;
   }
@@ -92,7 +99,7 @@ export class LockedRows {
     if (!statements.some((one) => mayWrite(one) || beginsSave(one))) return undefined;
     // A holder waits only for later ones, so that no two wait for each other.
     const later = holders.slice(holders.findLastIndex((one) => isOwn(one, sender)) + 1);
-    return later.find((one) => this.#blocks(one, statements, sender))?.savepoint;
+    return later.find((one) => this.#blocks(one, sender))?.savepoint;
   }
 
   /** Whether the sender is code of this transaction. */
@@ -109,19 +116,42 @@ export class LockedRows {
   /** Sends statements, and notes whether they change rows that other tasks have locked. */
   async watch<T>(statements: Statement[], sender: Sender, send: () => Promise<T>): Promise<T> {
     const others = this.#open().filter((one) => !isOwn(one, sender) && statements.some(mayWrite));
-    const before = new Map<Holder, Set<string> | undefined>();
-    for (const holder of others) before.set(holder, await this.#rows(holder, sender));
+    const checks = [];
+    for (const holder of others) checks.push(await this.#observe(holder, sender));
     const result = await send();
-    for (const [holder, rows] of before) {
-      const after = rows && (await this.#rows(holder, sender));
-      holder.isStale ||= !rows || [...rows].some((row) => !after?.has(row));
-    }
+    for (const check of checks) await check();
     return result;
   }
 
-  #blocks(holder: Holder, statements: Statement[], sender: Sender): boolean {
-    if (!holder.reads) return true;
-    if (mayBeOwn(holder, sender)) return false;
+  /** Reads the holder's rows, and returns the check for after the write. */
+  async #observe(holder: Holder, sender: Sender): Promise<() => Promise<void>> {
+    const { dialect } = this.driver;
+    const writes = mayBeOwn(holder, sender) ? [] : holder.writes;
+    const before = new Map<Read, string[]>();
+    let isComplete = Math.max(holder.reads.length, writes.length) <= READS_MAX;
+    for (const { statement, values, repeated } of [...holder.reads, ...writes]) {
+      const read = repeated ?? readByCondition(statement, values, dialect);
+      const rows = read && (await this.#rows(read));
+      // An update may have taken its rows out of its own condition.
+      if (rows && (repeated || rows.length > 0)) before.set(read, rows);
+      else isComplete = false;
+    }
+    const count = async () => (await this.#rows([CHANGED_ROWS[dialect]]))?.join();
+    const mayWarn = !isComplete && !holder.hasWarned;
+    const counted = mayWarn && (await count());
+    return async () => {
+      for (const [read, rows] of before) {
+        const after = new Set(await this.#rows(read));
+        holder.isStale ||= rows.some((row) => !after.has(row));
+      }
+      if (!mayWarn || (counted && counted === (await count()))) return;
+      holder.hasWarned = true;
+      warn("HANDFAST_LOCKED_ROW", UNCHECKED);
+    };
+  }
+
+  #blocks(holder: Holder, sender: Sender): boolean {
+    if (mayBeOwn(holder, sender) && holder.reads.every((one) => one.repeated)) return false;
     if (!holder.wait) {
       holder.wait = "begun";
       this.startTimer(() => {
@@ -129,9 +159,7 @@ export class LockedRows {
         this.onOverdue();
       });
     }
-    const mayConflict = ({ code }: Statement) =>
-      holder.hasHiddenLocks && (takesLock(code) || CHANGES_ROWS.test(code));
-    return holder.wait === "begun" || statements.some(mayConflict);
+    return holder.wait === "begun";
   }
 
   #open(): Holder[] {
@@ -146,25 +174,19 @@ export class LockedRows {
     let span = scope;
     while (span && span.kind !== "span") span = span.parent;
     const call = savepoint.call ?? span;
-    const holder: Holder = { savepoint, call, reads: [] };
+    const holder: Holder = { savepoint, call, reads: [], writes: [] };
     this.#holders.push(holder);
     return holder;
   }
 
-  /** The locked rows with all columns, or `undefined` if they cannot be read. */
-  async #rows(holder: Holder, sender: Sender): Promise<Set<string> | undefined> {
-    if (!holder.reads) return undefined;
-    const [{ driver }, reads, rows] = [this, [...holder.reads], new Set<string>()];
-    if (holder.hasHiddenLocks && !mayBeOwn(holder, sender))
-      reads.push([CHANGED_ROWS[driver.dialect]]);
+  /** Each row as text, or `undefined` if they cannot be read. */
+  async #rows(read: Read): Promise<string[] | undefined> {
+    const { driver } = this;
     // There, an error would fail the whole transaction.
-    const isGuarded = driver.dialect === "postgres" && reads.length > 0;
+    const isGuarded = driver.dialect === "postgres";
     if (isGuarded) await driver.query("SAVEPOINT handfast_rows");
     try {
-      for (const [at, read] of reads.entries()) {
-        for (const row of (await driver.query(...read)) as unknown[]) rows.add(textOf([at, row]));
-      }
-      return rows;
+      return ((await driver.query(...read)) as unknown[]).map(textOf);
     } catch (error) {
       if (isGuarded || (await driver.isInTransaction())) return undefined;
       throw error;
