@@ -8,21 +8,42 @@ import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.support.JdbcUtils;
 
-/** The schema and the variables that a wrapper sets on a connection before it gives that out. */
+/** The schema, role and tenant that a wrapper sets on a connection before it gives that out. */
 final class ConnectionSettings {
   private static final ThreadLocal<ConnectionSettings> RECORDING = new ThreadLocal<>();
   private static final Pattern SETTING = Pattern.compile("(?i)^\\s*(set|use)\\b|\\bset_config\\b");
-  private static final Pattern NO_KEY =
-      Pattern.compile("(?i)\\s*set\\s+(\\w+\\s+)?(application_name|\\w+_timeout)\\b[^;,]*;?\\s*");
+  private static final Pattern BETWEEN_SETTINGS =
+      Pattern.compile("(?i);|,(?=\\s*[@\\w.]+\\s*:?=)|(?=\\bset_config\\b)");
+  private static final Pattern PARAMETER = Pattern.compile("\\?");
+  private static final Pattern NAME =
+      Pattern.compile(
+          "(?i)\\s*(?:set_config\\s*\\(\\s*|set\\s+(?:session\\s+|local\\s+)?)?([@\\w.'\"`]+)");
+
+  /** Any other variable may change from one call to the next, as a time or a request's id does. */
+  private static final Pattern KEY =
+      Pattern.compile(
+          "(?i)^use$|search_path|schema|role|authorization|tenant|company|customer|account"
+              + "|workspace|shard|organi[sz]ation|(?<![a-z])org");
+
+  private static final Set<Class<?>> WARNED = ConcurrentHashMap.newKeySet();
 
   private final List<String> calls = new ArrayList<>();
   private boolean hasRead;
+
+  /** One of the application's own variables that is no key, or null. */
+  private String ignored;
 
   Connection record(DataSource wrapper) throws SQLException {
     ConnectionSettings outer = RECORDING.get();
@@ -37,6 +58,16 @@ final class ConnectionSettings {
           JdbcUtils.closeConnection(connection);
           throw e;
         }
+      }
+      if (ignored != null && WARNED.add(wrapper.getClass())) {
+        LogFactory.getLog(ConnectionSettings.class)
+            .warn(
+                "`"
+                    + wrapper.getClass().getName()
+                    + "` sets "
+                    + ignored
+                    + ", whose change in a transaction is not refused: if it chooses a tenant, "
+                    + "put `tenant` in its name");
       }
       return connection;
     } finally {
@@ -54,9 +85,21 @@ final class ConnectionSettings {
         || arguments != null && arguments[0] instanceof String sql && SETTING.matcher(sql).find();
   }
 
-  /** A span's name or the time that is left may change from one call to the next. */
-  private static boolean isNoKey(Object[] arguments) {
-    return arguments[0] instanceof String sql && NO_KEY.matcher(sql).matches();
+  private void noteSql(String sql, Map<Integer, String> parameters) {
+    var values = parameters.values().iterator();
+    for (String setting : BETWEEN_SETTINGS.split(sql)) {
+      String filled =
+          PARAMETER
+              .matcher(setting)
+              .replaceAll(mark -> values.hasNext() ? Matcher.quoteReplacement(values.next()) : "?");
+      Matcher start = NAME.matcher(filled);
+      String name = start.lookingAt() ? start.group(1) : "";
+      if (KEY.matcher(name).find()) {
+        calls.add(filled);
+      } else if (name.contains(".") || name.startsWith("@")) {
+        ignored = name;
+      }
+    }
   }
 
   /** A wrapper may look first, and set nothing if the schema is right. */
@@ -71,12 +114,13 @@ final class ConnectionSettings {
             && Proxy.getInvocationHandler(connection) instanceof Watcher) {
       return connection;
     }
-    return (Connection) watch(Connection.class, connection, false);
+    return (Connection) watch(Connection.class, connection, null);
   }
 
   private interface Watcher extends InvocationHandler {}
 
-  private static Object watch(Class<?> type, Object target, boolean isPreparedSetting) {
+  private static Object watch(Class<?> type, Object target, String preparedSetting) {
+    Map<Integer, String> parameters = new TreeMap<>();
     Watcher handler =
         (proxy, method, arguments) -> {
           String name = method.getName();
@@ -88,14 +132,28 @@ final class ConnectionSettings {
           if (settings == null) {
             return result;
           }
-          boolean isSetting = isSetting(name, arguments) && !isNoKey(arguments);
-          if (isSetting || isPreparedSetting && arguments != null && arguments.length > 1) {
-            settings.calls.add(Arrays.deepToString(arguments));
+          String setting = isSetting(name, arguments) ? String.valueOf(arguments[0]) : null;
+          if (name.equals("setSchema") || name.equals("setCatalog")) {
+            settings.calls.add(setting);
+          } else if (name.startsWith("execute") || name.equals("addBatch")) {
+            String sql = setting == null ? preparedSetting : setting;
+            if (sql != null) {
+              settings.noteSql(sql, parameters);
+            }
+          } else if (arguments != null
+              && arguments.length > 1
+              && arguments[0] instanceof Integer at) {
+            Object value = name.equals("setNull") ? null : arguments[1];
+            parameters.put(
+                at,
+                value instanceof Object[] || value instanceof byte[]
+                    ? Arrays.deepToString(arguments)
+                    : String.valueOf(value));
           }
           settings.hasRead |=
               name.equals("getSchema") || name.equals("getCatalog") || name.equals("executeQuery");
           return Statement.class.isAssignableFrom(method.getReturnType())
-              ? watch(method.getReturnType(), result, isSetting)
+              ? watch(method.getReturnType(), result, setting)
               : result;
         };
     return Proxy.newProxyInstance(Watcher.class.getClassLoader(), new Class<?>[] {type}, handler);

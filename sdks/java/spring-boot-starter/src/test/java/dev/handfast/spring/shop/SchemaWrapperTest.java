@@ -33,6 +33,7 @@ class SchemaWrapperTest extends ShopTestBase {
   private static final String QUERY = "SELECT current_setting('search_path')";
 
   private String tenant = "one";
+  private String variable = "search_path";
   private boolean usesSql;
   private boolean readsMetadata;
   private int connections;
@@ -48,15 +49,18 @@ class SchemaWrapperTest extends ShopTestBase {
     public Connection getConnection() throws SQLException {
       Connection connection = super.getConnection();
       if (usesSql) {
-        try (var set = connection.prepareStatement("SELECT set_config('search_path', ?, false)")) {
-          set.setString(1, tenant);
+        String sql = "SELECT set_config('app.request', ?, false), set_config(?, ?, false)";
+        try (var set = connection.prepareStatement(sql)) {
+          set.setString(1, "request" + span);
+          set.setString(2, variable);
+          set.setString(3, tenant);
           set.execute();
         }
       } else {
         connection.setSchema(tenant);
       }
       try (var set = connection.createStatement()) {
-        set.execute("SET application_name = 'span" + span + "'");
+        set.execute("SET application_name = 'span" + span + "'; SET app.ts = " + span);
       }
       if (readsMetadata) {
         connection.getMetaData().getURL();
@@ -136,6 +140,7 @@ class SchemaWrapperTest extends ShopTestBase {
   private void withTwoKeys(Work work) throws Exception {
     for (String key : List.of("one", "one", "two")) {
       tenant = key;
+      span++;
       work.run();
     }
   }
@@ -182,6 +187,15 @@ class SchemaWrapperTest extends ShopTestBase {
     assertSays("before the method", assertThrows(RuntimeException.class, block::run));
     assertEquals(List.of("two", "two", "two", "two"), heard);
     assertEquals(4, connections);
+  }
+
+  @Test
+  void aTenantsVariableIsAKey() {
+    start("plain");
+    usesSql = true;
+    variable = "app.tenant_id";
+    assertSays(
+        "before the method", assertThrows(RuntimeException.class, () -> withLateKey(this::byJdbc)));
   }
 
   @Test
