@@ -126,13 +126,17 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// One after the other: in one build, the program would get the features of the benchmarks' crates.
 fn build(options: &Options, interrupt: &Interrupt) -> Result<()> {
-    let mut build = repo::cargo();
-    build.args(["build", "--profile", &options.profile]);
-    build.args(["-p", "handfast-bench"]);
-    build.args(options.binary.is_none().then_some("--package=handfast-cli"));
-    let built = follow(&mut build, interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?;
-    built.success().then_some(()).ok_or_else(|| "the benchmarks do not build".into())
+    let program = options.binary.is_none().then_some("handfast-cli");
+    for package in program.into_iter().chain(["handfast-bench"]) {
+        let mut build = repo::cargo();
+        build.args(["build", "--profile", &options.profile, "--package", package]);
+        if !follow(&mut build, interrupt, BUILD_WITHIN, |_, line| eprintln!("{line}"))?.success() {
+            return Err(format!("{package} does not build").into());
+        }
+    }
+    Ok(())
 }
 
 /// The servers that these benchmarks need.
