@@ -11,6 +11,7 @@ import contextlib
 import functools
 import multiprocessing
 import os
+import statistics
 import tempfile
 import time
 import uuid
@@ -29,7 +30,9 @@ from handfast.testing import Node
 RESOURCES = ("source", "target")
 AMOUNTS = (-1, 1)
 UPDATE = "UPDATE account SET balance = balance + %s WHERE id = %s"
-WARM_UP = 20
+WARM_UP_SECONDS = 1.0
+# The node records what databases have decided a little later, which must not slow the other way.
+REST_SECONDS = 0.3
 # The number of databases, and `may_decide`.
 CASES = {"the node decides": (2, False), "may_decide": (2, True), "one database": (1, True)}
 
@@ -81,48 +84,62 @@ def by_hand(decisions: int, connections: list[Any], account: int) -> None:
 
 
 def call(
-    urls: list[str], node_url: str | None, log: Path, account: int, start: Any, seconds: float
-) -> tuple[int, float]:
-    """One caller, on its own account. Returns its transfers, and their rate."""
+    urls: list[str], node_url: str, log: Path, account: int, start: Any, lengths: list[float]
+) -> list[tuple[int, float]]:
+    """One caller, on its own account. Returns the transfers of each turn, and their rate.
+
+    The ways take turns, so that a change of the machine's speed meets both.
+    """
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(connect(url)) for url in urls]
-        transfer: Callable[[], None]
-        if node_url:
-            hf = stack.enter_context(Handfast(node_url))
-            transfer = functools.partial(through_sdk, hf, connections, account)
-        elif len(urls) == 1:
-            transfer = functools.partial(locally, connections[0], account)
-        else:
-            decisions = stack.enter_context(log.open("ab"))
-            transfer = functools.partial(by_hand, decisions.fileno(), connections, account)
-        for _ in range(WARM_UP):
-            transfer()
-        start.wait(120)
-        count, began = 0, time.monotonic()
-        while time.monotonic() < began + seconds:
-            transfer()
-            count += 1
-        return WARM_UP + count, count / (time.monotonic() - began)
+        # Each way has its own connections, so that the SDK cannot slow the other.
+        plain, joined = ([stack.enter_context(connect(url)) for url in urls] for _ in range(2))
+        hf = stack.enter_context(Handfast(node_url))
+        decisions = stack.enter_context(log.open("ab")).fileno()
+        ways: list[Callable[[], None]] = [
+            functools.partial(locally, plain[0], account)
+            if len(urls) == 1
+            else functools.partial(by_hand, decisions, plain, account),
+            functools.partial(through_sdk, hf, joined, account),
+        ]
+        turns = []
+        for seconds in lengths:
+            for transfer in ways:
+                start.wait(120)
+                turns.append(repeat(transfer, seconds))
+            time.sleep(REST_SECONDS)
+        return turns
+
+
+def repeat(transfer: Callable[[], None], seconds: float) -> tuple[int, float]:
+    count, began = 0, time.monotonic()
+    while time.monotonic() < began + seconds:
+        transfer()
+        count += 1
+    return count, count / (time.monotonic() - began)
 
 
 def measure(
-    urls: list[str], node_url: str | None, log: Path, callers: int, seconds: float
-) -> float:
-    """Transfers per second. Each caller is a process, so that no interpreter lock limits them."""
+    urls: list[str], node_url: str, log: Path, callers: int, lengths: list[float]
+) -> tuple[float, float]:
+    """The median transfers per second, without the SDK and with it.
+
+    Each caller is a process, so that no interpreter lock limits them.
+    """
     rows = ", ".join(f"({account}, 0)" for account in range(callers))
     for url in urls:
         run(url, "TRUNCATE account")
         run(url, f"INSERT INTO account VALUES {rows}")
     with multiprocessing.Manager() as manager, ProcessPoolExecutor(callers) as pool:
-        start = manager.Barrier(callers)
-        jobs = [pool.submit(call, urls, node_url, log, n, start, seconds) for n in range(callers)]
+        start, lengths = manager.Barrier(callers), [WARM_UP_SECONDS, *lengths]
+        jobs = [pool.submit(call, urls, node_url, log, n, start, lengths) for n in range(callers)]
         results = [job.result() for job in jobs]
     for url, amount in zip(urls, AMOUNTS, strict=False):
         # This fails at a row that a prepared branch still holds.
         balances = run(url, "SELECT balance FROM account ORDER BY id FOR UPDATE NOWAIT")
-        if balances != [(amount * count,) for count, _ in results]:
+        if balances != [(amount * sum(count for count, _ in turns),) for turns in results]:
             raise SystemExit("the databases do not show exactly the transfers that were counted")
-    return sum(rate for _, rate in results)
+    _, _, *rates = (sum(rate for _, rate in turn) for turn in zip(*results, strict=True))
+    return statistics.median(rates[::2]), statistics.median(rates[1::2])
 
 
 def run(url: str, sql: str) -> list[Any]:
@@ -157,7 +174,7 @@ def new_node(urls: list[str], may_decide: bool) -> Iterator[Node]:
             yield node
 
 
-def compare(servers: list[str], case: str, all_callers: list[int], seconds: float) -> None:
+def compare(servers: list[str], case: str, all_callers: list[int], lengths: list[float]) -> None:
     count, may_decide = CASES[case]
     with contextlib.ExitStack() as stack:
         urls = [stack.enter_context(new_database(one)) for one in (servers * 2)[:count]]
@@ -165,7 +182,7 @@ def compare(servers: list[str], case: str, all_callers: list[int], seconds: floa
         # On the same disk as the node's log.
         log, kind = node.directory / "decisions", urlsplit(urls[0]).scheme
         for callers in all_callers:
-            plain, sdk = (measure(urls, url, log, callers, seconds) for url in (None, node.url))
+            plain, sdk = measure(urls, node.url, log, callers, lengths)
             rates = f"{plain:9.0f}  {sdk:5.0f}  {sdk / plain:5.2f}"
             print(f"{kind:10}  {case:16}  {callers:7}  {rates}", flush=True)
 
@@ -174,13 +191,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     about = "a superuser's postgres:// or mysql:// address, or two of one kind with a comma"
     parser.add_argument("servers", nargs="+", metavar="URLS", help=about)
-    parser.add_argument("--seconds", type=float, default=10, help="for each measurement")
+    parser.add_argument("--seconds", type=float, default=2, help="for each measurement")
+    parser.add_argument("--rounds", type=int, default=5, help="how often the ways take turns")
     parser.add_argument("--callers", type=int, nargs="+", default=[1, 32])
     options = parser.parse_args()
     print("database    case              callers  without/s  SDK/s  ratio")
     for servers in options.servers:
         for case in CASES:
-            compare(servers.split(","), case, options.callers, options.seconds)
+            compare(servers.split(","), case, options.callers, [options.seconds] * options.rounds)
 
 
 if __name__ == "__main__":

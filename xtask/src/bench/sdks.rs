@@ -48,7 +48,7 @@ fn commands(part: &str, Options { seconds, rounds, .. }: &Options) -> String {
     match part {
         "python" => format!(
             "python/check install; python/.venv/bin/python python/bench_sessions.py \
-             --seconds {seconds} \"$@\""
+             --seconds {seconds} --rounds {rounds} \"$@\""
         ),
         "typescript" => format!(
             "cd typescript; ./check build; node scripts/bench-sessions.js --seconds {seconds}"
