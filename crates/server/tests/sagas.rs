@@ -30,6 +30,27 @@ async fn apply(world: &World, definition: &Json) -> Answer {
 }
 
 #[tokio::test]
+async fn a_copy_of_an_earlier_version_does_not_get_the_hidden_values_of_the_last() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    for (version, key, undo, status) in [
+        (1, "first", "POST /undo", 200),
+        (2, "(hidden)", "POST /undo", 200),
+        (3, "second", "POST /undo", 200),
+        (1, "(hidden)", "POST /undo", 200),
+        (4, "(hidden)", "POST /undo", 422),
+        (4, "(hidden)", "POST /other", 200),
+    ] {
+        let call = json!({ "call": "POST /pay", "headers": { "X-Api-Key": key } });
+        let saga = json!({ "name": "order", "version": version, "branches": [
+            { "name": "pay", "resource": "svc", "kind": "step", "do": call, "undo": undo }] });
+        assert_eq!(apply(&world, &saga).await.status, status, "{saga}");
+    }
+    assert_eq!(world.post("/v1/sagas/order:run", json!({})).await.status, 200);
+    assert_eq!(service.heard()[0].api_key, "second");
+}
+
+#[tokio::test]
 async fn a_definition_is_compared_by_its_meaning_and_not_stored() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);

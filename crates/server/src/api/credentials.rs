@@ -87,6 +87,25 @@ pub(super) fn restore_in_flow(
     restore(headers_of_flow(sent), &headers_of_flow(&mut stored), is_unchanged, &codes::BAD_FLOW)
 }
 
+/// Refuses a copy of a stored version that would get other hidden values than that version has.
+pub(super) fn refuse_changed_copy(
+    sent: &wire::SagaDefinition,
+    restored: &wire::SagaDefinition,
+    stored: Result<wire::Saga, Problem>,
+) -> Result<(), Problem> {
+    let Some(wire::Saga { definition, .. }) = if_found(stored)? else { return Ok(()) };
+    let (version, description) = (definition.version, sent.description.clone());
+    let copy = wire::SagaDefinition { version: sent.version, description, ..definition };
+    if copy == *restored || copy.without_credentials() != *sent {
+        return Ok(());
+    }
+    let detail = format!(
+        "this may be a copy of version {version}, whose `{HIDDEN}` headers have other values than \
+         those of the last version"
+    );
+    Err(Problem::new(&codes::BAD_SAGA, detail).cure("Send the values of these headers."))
+}
+
 fn if_found<T>(stored: Result<T, Problem>) -> Result<Option<T>, Problem> {
     match stored {
         Err(problem) if problem.wire().status == 404 => Ok(None),

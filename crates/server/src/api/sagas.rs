@@ -15,7 +15,7 @@ use serde::Deserialize;
 use crate::{
     api::{
         Api, Part,
-        credentials::{HasHeaders as _, restore_in_saga},
+        credentials::{HasHeaders as _, refuse_changed_copy, restore_in_saga},
         transactions::begun,
     },
     http::{
@@ -99,13 +99,27 @@ async fn apply(
     let sagas = api.sagas().within(&scope).with_marked_route(marked_route(request.headers()));
     let mut definition: wire::SagaDefinition = body::json(request).await?;
     if definition.has_hidden_values() {
-        let stored = match sagas.show(&name, Some(definition.version)).await {
-            Err(_) => sagas.show(&name, None).await,
-            same_version => same_version,
-        };
-        restore_in_saga(&mut definition, stored)?;
+        restore_hidden_values(&sagas, &name, &mut definition).await?;
     }
     Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
+}
+
+/// A stored version keeps its own values, and a new one gets those of the last version.
+async fn restore_hidden_values(
+    sagas: &Definitions,
+    name: &str,
+    definition: &mut wire::SagaDefinition,
+) -> Result<(), Problem> {
+    if let Ok(same_version) = sagas.show(name, Some(definition.version)).await {
+        return restore_in_saga(definition, Ok(same_version));
+    }
+    let sent = definition.clone();
+    restore_in_saga(definition, sagas.show(name, None).await)?;
+    let line = sagas.list().await?.into_iter().find(|line| line.name == name);
+    for version in line.map(|line| line.versions).unwrap_or_default() {
+        refuse_changed_copy(&sent, definition, sagas.show(name, Some(version)).await)?;
+    }
+    Ok(())
 }
 
 fn marked_route(headers: &HeaderMap) -> Option<String> {
