@@ -6,6 +6,7 @@ import dev.handfast.Call;
 import dev.handfast.Handfast;
 import dev.handfast.Message;
 import dev.handfast.Outbox;
+import dev.handfast.ProblemException;
 import dev.handfast.Request;
 import dev.handfast.Responses;
 import dev.handfast.Result;
@@ -81,6 +82,11 @@ public class Shop {
       return new Response(200, "ordered");
     } catch (AbortedException aborted) {
       return new Response(409, "not ordered: " + aborted.branch().orElse("it") + " failed");
+    } catch (ProblemException problem) {
+      if (!problem.code().equals("other_content")) {
+        throw problem;
+      }
+      return new Response(422, "another order has this gid");
     }
   }
 
@@ -97,9 +103,10 @@ public class Shop {
     } catch (SQLException error) {
       throw new IllegalStateException(error);
     }
+    // Under the order's own gid, the return would count as done.
     Result result =
         outbox.run(
-            Request.of(gid),
+            Request.of("return-" + gid),
             (db, tx) -> {
               update(db, PUT_BACK, returned.item());
               tx.deliver("tell", "mailer", Message.of("ItemReturned").data(returned));

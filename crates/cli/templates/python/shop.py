@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 import psycopg
 from flask import Flask, Response, abort, request
 
-from handfast import Aborted, AlreadyCommitted, Handfast, Refused, Saga, Template
+from handfast import Aborted, AlreadyCommitted, BadRequest, Handfast, Refused, Saga, Template
 from handfast.flask import Steps
 
 TAKE = "UPDATE stock SET free = free - 1 WHERE item = %s AND free > 0"
@@ -85,11 +85,16 @@ def place(gid: str) -> tuple[str, int]:
         hf.run_saga(checkout, order, gid)
     except Aborted as aborted:
         return f"not ordered: {aborted.branch} failed\n", 409
+    except BadRequest as error:
+        if error.code != "other_content":
+            raise
+        reject(422, "another order has this gid")
     return "ordered\n", 200
 
 
 @app.put("/returns/<gid>")
 def take_back(gid: str) -> str:
+    gid = f"return-{gid}"  # Under the order's own gid, the return would count as done.
     item = field("item", str)
     with connect() as db:
         if db.execute(FIND, [item]).fetchone() is None:

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 
 import express, { type ErrorRequestHandler } from "express";
-import { AbortedError, Handfast, Refusal, saga, template } from "handfast";
+import { AbortedError, Handfast, ProblemError, Refusal, saga, template } from "handfast";
 import { steps } from "handfast/express";
 import pg from "pg";
 import { z } from "zod";
@@ -56,12 +56,17 @@ app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, respon
     await hf.saga(checkout, { gid, input: Order.parse(body) });
     response.send("ordered\n");
   } catch (error) {
+    if (error instanceof ProblemError && error.code === "other_content") {
+      response.status(422).type("text").send("another order has this gid\n");
+      return;
+    }
     if (!(error instanceof AbortedError)) throw error;
     response.status(409).send(`not ordered: ${error.branch} failed\n`);
   }
 });
 
-app.put("/returns/:gid", express.json(), async ({ params: { gid }, body }, response) => {
+app.put("/returns/:gid", express.json(), async ({ params, body }, response) => {
+  const gid = `return-${params.gid}`; // Under the order's own gid, the return would count as done.
   const { item } = Order.pick({ item: true }).parse(body);
   if ((await pool.query(FIND, [item])).rowCount === 0) {
     response.status(404).type("text").send("no such item\n");

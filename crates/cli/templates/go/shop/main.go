@@ -90,6 +90,7 @@ func place(ctx context.Context, gid string, order Order) (string, error) {
 }
 
 func takeBack(ctx context.Context, gid string, order Order) (string, error) {
+	gid = "return-" + gid // Under the order's own gid, the return would count as done.
 	if order.Item == "" {
 		return "", badInput("a return needs an item")
 	}
@@ -123,8 +124,11 @@ func serve(work func(context.Context, string, Order) (string, error)) http.Handl
 			return
 		}
 		text, err := work(r.Context(), r.PathValue("gid"), order)
+		problem, isProblem := errors.AsType[*handfast.ProblemError](err)
 		if aborted, ok := errors.AsType[*handfast.AbortedError](err); ok && aborted.Branch != "" {
 			http.Error(w, "not ordered: "+aborted.Branch+" failed", http.StatusConflict)
+		} else if isProblem && problem.Code == "other_content" {
+			http.Error(w, "another order has this gid", http.StatusUnprocessableEntity)
 		} else if cause, ok := errors.AsType[badInput](err); ok {
 			http.Error(w, cause.Error(), http.StatusBadRequest)
 		} else if errors.Is(err, errNoSuchItem) {
