@@ -90,9 +90,10 @@ const NOT_SPREAD: &[&str] = &[
     "locks::locks_of_a_transaction_that_never_was_are_free_after_a_restart",
     // A share knows who waits behind its deliveries only from its last read of the queue.
     "foretold::a_dry_run_tells_which_delivery_it_sets_free",
-    // Each share has its own `open_max`, and its own token.
+    // Each share has its own `open_max`, its own token, and its own pause after a 429.
     "responses::resources::a_service_that_fails_does_not_fill_the_node_for_others",
     "responses::resources::a_token_is_fetched_once_and_renewed_once_after_a_401",
+    "responses::resources::an_abort_does_not_wait_for_its_step_that_another_calls_429_has_paused",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",
 ];

@@ -114,6 +114,36 @@ async fn a_429_pauses_other_calls_only_as_the_settings_say_and_never_an_undo_or_
 }
 
 #[tokio::test]
+async fn an_abort_does_not_wait_for_its_step_that_another_calls_429_has_paused() {
+    let limited = json!({ "@headers": { "retry-after": "60" } });
+    let service = answering("POST /mail", 429, limited).await;
+    let bank = answering("", 200, Json::Null).await;
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.pause_on_429", "resource"),
+        ("resources.svc.connections_max", "1"),
+        ("resources.bank.url", &bank.url),
+    ]);
+    run(&world, "limited", &[mail(json!({}))]).await;
+    until(&world, "limited", |it| it["branches"][0]["last_answer"].is_string()).await;
+    let patient = json!({ "retry": { "call_ms": 60_000, "within": "10m" } });
+    let branches = [step("card", json!({ "resource": "bank" })), step("seat", patient)];
+    // The first waits for the pace, and the others in the queue behind it.
+    for gid in ["first", "second", "third"] {
+        let request = json!({ "gid": gid, "wait": "none", "branches": branches });
+        let answer = world.post("/v1/transactions", request).await;
+        assert!(answer.status.is_success(), "{}", answer.body);
+        until(&world, gid, |it| it["branches"][1]["state"] == "working").await;
+    }
+    for gid in ["second", "first", "third"] {
+        world.post(&format!("/v1/transactions/{gid}:abort"), json!({ "reason": "late" })).await;
+        ends(&world, gid, "aborted").await;
+    }
+    assert_eq!(bank.calls()[3..], ["undo DELETE /card"; 3]);
+    assert_eq!(service.calls(), ["do POST /mail"]);
+}
+
+#[tokio::test]
 async fn a_token_is_fetched_once_and_renewed_once_after_a_401() {
     let issued = AtomicUsize::new(0);
     let issuer = Service::start(move |_| {

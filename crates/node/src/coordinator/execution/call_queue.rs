@@ -4,10 +4,15 @@
 //!
 //! A call that waits for the resource's pace counts as running. So that such calls do not hold an
 //! undo back, undos are first in the queue, and one of those calls returns to the queue for each.
+//! The undos of a run wait for the answers of its steps, so an abort ends the waits of those steps.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use futures_util::FutureExt as _;
+use handfast_core::id::RunId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -18,33 +23,49 @@ use crate::coordinator::resources::Resource;
 pub(crate) struct CallQueue {
     line: Mutex<State>,
     undo_queued: Notify,
+    run_aborted: Notify,
 }
 
 #[derive(Default)]
 struct State {
     running: usize,
     running_max: usize,
-    waiting: VecDeque<QueuedCall>,
-    /// The undos and cancels that wait, if the resource's pace can limit calls.
+    /// With rising numbers. A call that was put back has 0.
+    waiting: VecDeque<(u64, QueuedCall)>,
+    last_number: u64,
+    /// The numbers of the steps and tries in `waiting`, if the resource's pace can limit calls.
+    steps: BTreeSet<(RunId, u64)>,
+    /// The undos and cancels that wait at such a resource, and the steps of aborted runs.
     undos: VecDeque<QueuedCall>,
 }
 
 impl State {
     fn next_call(&mut self) -> Option<QueuedCall> {
-        self.undos.pop_front().or_else(|| self.waiting.pop_front())
+        self.undos.pop_front().or_else(|| self.take_waiting(0))
+    }
+
+    fn take_waiting(&mut self, at: usize) -> Option<QueuedCall> {
+        let (number, request) = self.waiting.remove(at)?;
+        self.steps.remove(&(request.run_id(), number));
+        Some(request)
+    }
+
+    fn take_step_of(&mut self, run: RunId) -> Option<QueuedCall> {
+        let &(_, number) = self.steps.range((run, 0)..=(run, u64::MAX)).next()?;
+        self.take_waiting(self.waiting.partition_point(|(other, _)| *other < number))
     }
 }
 
 impl CallQueue {
     pub(crate) fn new(running_max: usize) -> Self {
         let line = Mutex::new(State { running_max, ..State::default() });
-        Self { line, undo_queued: Notify::new() }
+        Self { line, undo_queued: Notify::new(), run_aborted: Notify::new() }
     }
 
     /// Makes a call now, or as soon as another one has ended.
     pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
-        let goes_first = request.is_undo() && resource.pace.can_limit();
-        let Some(request) = execution.queues(resource).calls.enter(request, goes_first) else {
+        let is_paced = resource.pace.can_limit();
+        let Some(request) = execution.queues(resource).calls.enter(request, is_paced) else {
             return;
         };
         Self::run(execution, resource, request);
@@ -95,19 +116,49 @@ impl CallQueue {
         }
     }
 
-    /// Takes back a call that counts as running but has not left. Its task then runs the next call.
-    pub(super) fn put_back(&self, request: QueuedCall) {
-        self.lock().waiting.push_front(request);
+    /// Ends the waits of an aborted run's steps and tries, which are then answered as not sent.
+    pub(super) fn recall(execution: &Execution, run: RunId) {
+        for resource in execution.resources.values().filter(|it| it.pace.can_limit()) {
+            let queue = &execution.queues(resource).calls;
+            let mut line = queue.lock();
+            while let Some(step) = line.take_step_of(run) {
+                line.undos.push_front(step);
+                queue.undo_queued.notify_one();
+            }
+            drop(line);
+            queue.run_aborted.notify_waiters();
+        }
     }
 
-    fn enter(&self, request: QueuedCall, goes_first: bool) -> Option<QueuedCall> {
+    /// Waits until [`CallQueue::recall`] is called for the run, unless it is decided already.
+    pub(super) async fn until_recalled(&self, execution: &Execution, run: RunId) {
+        loop {
+            let aborted = self.run_aborted.notified();
+            if execution.runs.table().is_decided(run) {
+                return;
+            }
+            aborted.await;
+        }
+    }
+
+    /// Takes back a call that counts as running but has not left. Its task then runs the next call.
+    pub(super) fn put_back(&self, request: QueuedCall) {
+        self.lock().waiting.push_front((0, request));
+    }
+
+    fn enter(&self, request: QueuedCall, is_paced: bool) -> Option<QueuedCall> {
         let mut line = self.lock();
         if line.running >= line.running_max {
-            if goes_first {
+            if is_paced && request.is_undo() {
                 line.undos.push_back(request);
                 self.undo_queued.notify_one();
             } else {
-                line.waiting.push_back(request);
+                line.last_number += 1;
+                let number = line.last_number;
+                if is_paced && request.is_step() {
+                    line.steps.insert((request.run_id(), number));
+                }
+                line.waiting.push_back((number, request));
             }
             return None;
         }

@@ -121,6 +121,8 @@ pub(crate) struct QueuedCall {
 enum WaitEnd {
     Turn,
     Timeout,
+    /// Its run has aborted.
+    Recalled,
     /// The call gives its place among the running calls to an undo.
     UndoWaits,
 }
@@ -130,6 +132,15 @@ impl QueuedCall {
         &self.request.gid
     }
 
+    pub(super) fn run_id(&self) -> RunId {
+        self.request.run
+    }
+
+    /// Whether it is a step's action or a try.
+    pub(super) fn is_step(&self) -> bool {
+        matches!(self.request.verb, Verb::Do | Verb::Try)
+    }
+
     /// Whether it is an undo or a cancel.
     pub(super) fn is_undo(&self) -> bool {
         matches!(self.request.verb, Verb::Undo | Verb::Cancel)
@@ -137,17 +148,18 @@ impl QueuedCall {
 
     /// Waits until the resource's pace lets the call leave. A step must not wait behind a backlog
     /// for longer than its caller allows.
-    async fn wait_for_turn(&self, resource: &Resource, queue: &CallQueue) -> WaitEnd {
-        let CallRequest { verb, within, .. } = self.request;
-        let is_timed = matches!(verb, Verb::Do | Verb::Try);
+    async fn wait_for_turn(&self, execution: &Execution, resource: &Resource) -> WaitEnd {
+        let CallRequest { run, within, .. } = self.request;
+        let (queue, is_step) = (&execution.queues(resource).calls, self.is_step());
         let left = within.saturating_sub(self.since.elapsed());
-        if is_timed && left.is_zero() {
+        if is_step && left.is_zero() {
             return WaitEnd::Timeout;
         }
         tokio::select! {
             biased;
+            () = queue.until_recalled(execution, run), if is_step => WaitEnd::Recalled,
             () = resource.pace.turn(self.is_undo()) => WaitEnd::Turn,
-            () = tokio::time::sleep(left), if is_timed => WaitEnd::Timeout,
+            () = tokio::time::sleep(left), if is_step => WaitEnd::Timeout,
             () = queue.until_undo_waits(), if !self.is_undo() => WaitEnd::UndoWaits,
         }
     }
@@ -156,9 +168,9 @@ impl QueuedCall {
         let mut has_waited = false;
         if resource.pace.is_limited() {
             let queue = &execution.queues(resource).calls;
-            match Box::pin(self.wait_for_turn(resource, queue)).await {
+            match Box::pin(self.wait_for_turn(execution, resource)).await {
                 WaitEnd::Turn => has_waited = true,
-                WaitEnd::Timeout => {}
+                WaitEnd::Timeout | WaitEnd::Recalled => {}
                 WaitEnd::UndoWaits => return queue.put_back(self),
             }
         }

@@ -24,6 +24,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 use super::{
     Execution,
     branches::{BranchCall, PrepareTask},
+    call_queue::CallQueue,
     calls::{self, CallRequest},
     ordered,
     verdicts::{Check, Checks},
@@ -114,6 +115,7 @@ impl Turn<'_> {
             Effect::Recall { run } => {
                 self.decided(run, Outcome::Aborted);
                 self.execution.resources.all_workers().for_each(|workers| workers.recall(&gid));
+                CallQueue::recall(self.execution, run);
             }
             Effect::Close { run } => self.close(&gid, run),
             Effect::Alarm { run, branch, detail } => {
