@@ -50,6 +50,12 @@ pub(crate) async fn open(
     if problem.is_some_and(|problem| problem.code == REUSED) {
         let outcome = handfast.wait(&gid, handfast.link.timeout).await;
         let outcome = or_unknown(handfast, &gid, outcome);
+        // A saga's run is no earlier run of this block, so its outcome says nothing about it.
+        if let Ok(answer) = &call.last
+            && outcome.transaction().is_some_and(|other| other.saga.is_some())
+        {
+            return Err(handfast.link.error(answer, answer.status));
+        }
         return Ok((gid, Opening::Taken(outcome)));
     }
     let opening = match Open::of(handfast.clone(), &begin, handfast.outcome_of(&gid, call)?) {

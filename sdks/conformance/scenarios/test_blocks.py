@@ -85,6 +85,16 @@ def test_a_refused_delivery_aborts_although_its_error_is_caught(run, left):
     assert left() == ("aborted", [], {})
 
 
+def test_a_sagas_run_does_not_pass_for_an_earlier_run_of_the_block(run, left, name, node):
+    step = {"name": "a", "resource": "service", "kind": "step", "do": "POST /a", "undo": "POST /b"}
+    saga = {"name": name, "version": 1, "branches": [step]}
+    node.http.put(f"/v1/sagas/{name}", json=saga).raise_for_status()
+    node.http.post(f"/v1/sagas/{name}:run", json={"gid": name}).raise_for_status()
+    ended = run()
+    assert ended.get("error") == "other_content", ended
+    assert left() == ("committed", [], {})
+
+
 def test_a_delivery_is_rolled_back_with_its_savepoint(run, left, name):
     ended = run(
         savepoint("a", write(name, 1), deliver("kept")),

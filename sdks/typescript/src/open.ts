@@ -89,6 +89,8 @@ export class Open extends Member {
     this.gid = gid;
     this.isTaken = call.answer?.problem?.code === "other_content";
     const seen = this.isTaken ? await this.poll() : outcomeOf(this.transport, this.gid, call);
+    // A saga's run is no earlier run of this block, so its outcome says nothing about it.
+    if (this.isTaken && seen.transaction?.saga) this.transport.result(call, "POST");
     this.#ticket = seen.transaction?.join ?? undefined;
     // The application may print the outcome.
     delete seen.transaction?.join;

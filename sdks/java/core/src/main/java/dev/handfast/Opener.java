@@ -92,7 +92,10 @@ final class Opener implements Member {
     isTaken = response.code().equals("other_content");
     Outcome seen =
         isTaken ? calls.await(gid, Duration.ZERO) : Outcome.of(gid, response).unlessRefused();
-    if (isTaken || !seen.isRunning()) {
+    if (isTaken && seen.view() != null && !seen.view().text("saga").isEmpty()) {
+      // A saga's run is no earlier run of this block, so its outcome says nothing about it.
+      throw Outcome.failureOf(response);
+    } else if (isTaken || !seen.isRunning()) {
       return result(seen, true);
     } else if (Interrupts.isSet()) {
       throw abort(interrupted(), false, List.of());
