@@ -114,7 +114,7 @@ codes! {
         "Use a name from the transaction's `branches`.";
     NO_SUCH_SAGA "no_such_saga" 404 "No such saga"
         "No saga of that name, or no such version of it, is stored here."
-        "Check /v1/sagas; apply the definition, or start the saga's worker first.";
+        "Use a name and version from /v1/sagas, or first apply the definition or start its worker.";
     NO_SUCH_RESOURCE "no_such_resource" 404 "No such resource"
         "No resource of that name is configured."
         "Use a name from /v1/resources.";
