@@ -51,6 +51,10 @@ impl State {
     }
 
     fn take_step_of(&mut self, run: RunId) -> Option<QueuedCall> {
+        let mut put_back = self.waiting.iter().take_while(|(number, _)| *number == 0);
+        if let Some(at) = put_back.position(|(_, it)| it.is_step() && it.run_id() == run) {
+            return self.take_waiting(at);
+        }
         let &(_, number) = self.steps.range((run, 0)..=(run, u64::MAX)).next()?;
         self.take_waiting(self.waiting.partition_point(|(other, _)| *other < number))
     }
