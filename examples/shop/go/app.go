@@ -107,12 +107,15 @@ func receipt(order any) handfast.Branch {
 
 func respond(w http.ResponseWriter, id string, status int, err error) {
 	var detail any
+	problem, isProblem := errors.AsType[*handfast.ProblemError](err)
 	if aborted, ok := errors.AsType[*handfast.AbortedError](err); ok {
 		if status, detail = http.StatusConflict, aborted.Error(); aborted.Body != nil {
 			detail = aborted.Body
 		}
 	} else if _, ok := errors.AsType[*handfast.UnknownError](err); ok {
 		status, detail = http.StatusAccepted, "not known yet: send the order again"
+	} else if isProblem && problem.Code == "other_content" {
+		status, detail = http.StatusUnprocessableEntity, "another order has this id"
 	} else if errors.Is(err, handfast.ErrNotFound) {
 		status, detail = http.StatusNotFound, "no such reservation"
 	} else if err != nil {

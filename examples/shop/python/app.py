@@ -13,7 +13,7 @@ from fastapi.responses import JSONResponse
 from reservations import NewOrder, order_sessions, reservation
 from tables import Item, Order, sessions
 
-from handfast import Aborted, AlreadyCommitted, Handfast, NotFound, TooLate, Unknown
+from handfast import Aborted, AlreadyCommitted, BadRequest, Handfast, NotFound, TooLate, Unknown
 from handfast.fastapi import Steps
 
 app, hf = FastAPI(), Handfast(literal_strings=True)
@@ -56,6 +56,10 @@ def respond(id: str, work: Callable[[], object], status: int = 201) -> JSONRespo
         pass
     except Aborted as aborted:
         return JSONResponse({"detail": aborted.body or aborted.message}, 409)
+    except BadRequest as error:
+        if error.code != "other_content":
+            raise
+        return JSONResponse({"detail": "another order has this id"}, 422)
     except Unknown:
         return JSONResponse({"detail": "not known yet: send the order again"}, 202)
     return JSONResponse({"order": id}, status)

@@ -187,6 +187,8 @@ def test_the_books_balance_through_a_deployment_with_open_reservations(shop, log
     shop.deploy("2")
     shop.reserve("r4")
     assert shop.confirm("r4") == 201
+    other = {"id": "or4", "item": "book", "count": 2, "card": "alice"}
+    assert shop.http.post(shop.said["shop"] + "/orders", json=other).status_code == 422
     check_books(shop)
 
 

@@ -104,6 +104,13 @@ app.post("/reservations/:id/confirm", async (request, response) => {
   response.status({ committed: 201, aborted: 409, unknown: 202 }[outcome]).json({ outcome });
 });
 
+const refuseUsedId: express.ErrorRequestHandler = (error: unknown, _request, response, next) => {
+  if (error instanceof ProblemError && error.code === "other_content")
+    response.status(422).json({ why: "another order has this id" });
+  else next(error);
+};
+app.use(refuseUsedId);
+
 await barrier.createTable(pool);
 await step.register(hf);
 app.listen(Number(setting("SHOP_APP_PORT")), "127.0.0.1", (error) => {

@@ -170,6 +170,7 @@ test("the shop keeps its books through kills of every process, and a deployment"
     assert.equal(await reserve("patient"), 202);
     assert.deepEqual([await confirm("patient"), await confirm("poor")], [201, 409]);
     assert.equal(await reserveAndConfirm("later"), 201);
+    await post("/orders", { id: "later", item: "book", count: 2, card: "alice" }, [422]);
     assert.equal((await hf.get("order-later")).saga, "reservation@2");
     told.push("patient", "later");
   } finally {

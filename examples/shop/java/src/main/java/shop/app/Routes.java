@@ -69,6 +69,9 @@ class Routes {
     if (e instanceof ProblemException problem && problem.code().equals("no_such_transaction")) {
       return respond(HttpStatus.NOT_FOUND, "no such reservation");
     }
+    if (e instanceof ProblemException problem && problem.code().equals("other_content")) {
+      return respond(HttpStatus.valueOf(422), "another order has this id");
+    }
     return respond(HttpStatus.SERVICE_UNAVAILABLE, "send the order again: " + e.getMessage());
   }
 
