@@ -103,7 +103,7 @@ public class Shop {
     } catch (SQLException error) {
       throw new IllegalStateException(error);
     }
-    // Under the order's own gid, the return would count as done.
+    // Under the order's own gid, the return would be refused.
     Result result =
         outbox.run(
             Request.of("return-" + gid),

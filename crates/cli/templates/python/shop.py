@@ -94,7 +94,7 @@ def place(gid: str) -> tuple[str, int]:
 
 @app.put("/returns/<gid>")
 def take_back(gid: str) -> str:
-    gid = f"return-{gid}"  # Under the order's own gid, the return would count as done.
+    gid = f"return-{gid}"  # Under the order's own gid, the return would be refused.
     item = field("item", str)
     with connect() as db:
         if db.execute(FIND, [item]).fetchone() is None:

@@ -66,7 +66,7 @@ app.put("/orders/:gid", express.json(), async ({ params: { gid }, body }, respon
 });
 
 app.put("/returns/:gid", express.json(), async ({ params, body }, response) => {
-  const gid = `return-${params.gid}`; // Under the order's own gid, the return would count as done.
+  const gid = `return-${params.gid}`; // Under the order's own gid, the return would be refused.
   const { item } = Order.pick({ item: true }).parse(body);
   if ((await pool.query(FIND, [item])).rowCount === 0) {
     response.status(404).type("text").send("no such item\n");

@@ -90,7 +90,7 @@ func place(ctx context.Context, gid string, order Order) (string, error) {
 }
 
 func takeBack(ctx context.Context, gid string, order Order) (string, error) {
-	gid = "return-" + gid // Under the order's own gid, the return would count as done.
+	gid = "return-" + gid // Under the order's own gid, the return would be refused.
 	if order.Item == "" {
 		return "", badInput("a return needs an item")
 	}
