@@ -39,7 +39,8 @@ async fn a_copy_of_an_earlier_version_does_not_get_the_hidden_values_of_the_last
         (3, "second", "POST /undo", 200),
         (1, "(hidden)", "POST /undo", 200),
         (4, "(hidden)", "POST /undo", 422),
-        (4, "(hidden)", "POST /other", 200),
+        (4, "(hidden)", "POST /other", 422),
+        (4, "second", "POST /other", 200),
     ] {
         let call = json!({ "call": "POST /pay", "headers": { "X-Api-Key": key } });
         let saga = json!({ "name": "order", "version": version, "branches": [
@@ -48,6 +49,8 @@ async fn a_copy_of_an_earlier_version_does_not_get_the_hidden_values_of_the_last
     }
     assert_eq!(world.post("/v1/sagas/order:run", json!({})).await.status, 200);
     assert_eq!(service.heard()[0].api_key, "second");
+    let shown = world.get("/v1/sagas/order?version=1").await.body["definition"].clone();
+    assert_eq!(world.post("/v1/sagas/order:compare", shown).await.status, 200);
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@ use crate::http::{
 };
 
 const HIDDEN: &str = "(hidden)";
+const SEND_THE_VALUE: &str =
+    "Send the header's value, or move the header to the resource's setting `headers_file`.";
 
 type Headers = BTreeMap<String, String>;
 
@@ -87,23 +89,33 @@ pub(super) fn restore_in_flow(
     restore(headers_of_flow(sent), &headers_of_flow(&mut stored), is_unchanged, &codes::BAD_FLOW)
 }
 
-/// Refuses a copy of a stored version that would get other hidden values than that version has.
-pub(super) fn refuse_changed_copy(
-    sent: &wire::SagaDefinition,
-    restored: &wire::SagaDefinition,
-    stored: Result<wire::Saga, Problem>,
+/// Refuses a hidden header that another version has with another value than the restored one:
+/// nothing tells from which version the definition was read. That version's call may have been
+/// edited, so its destination does not count.
+pub(super) fn refuse_ambiguous_values(
+    sent: &mut wire::SagaDefinition,
+    restored: &mut wire::SagaDefinition,
+    other: Result<wire::Saga, Problem>,
 ) -> Result<(), Problem> {
-    let Some(wire::Saga { definition, .. }) = if_found(stored)? else { return Ok(()) };
-    let (version, description) = (definition.version, sent.description.clone());
-    let copy = wire::SagaDefinition { version: sent.version, description, ..definition };
-    if copy == *restored || copy.without_credentials() != *sent {
-        return Ok(());
+    let Some(wire::Saga { mut definition, .. }) = if_found(other)? else { return Ok(()) };
+    let (version, others) = (definition.version, headers_of_saga(&mut definition));
+    for (sent, (place, restored)) in sent.headers().into_iter().zip(headers_of_saga(restored)) {
+        let Destination { branch, field, .. } = place;
+        let others = others.iter().filter(|(it, _)| it.branch == branch && it.field == field);
+        for (name, value) in others.flat_map(|(_, headers)| headers.iter()) {
+            if sent.get(name).is_some_and(|sent| sent == HIDDEN)
+                && is_credential(name, value)
+                && restored.get(name) != Some(value)
+            {
+                let detail = format!(
+                    "the header `{name}` of `{branch}.{field}` is `{HIDDEN}`, and version \
+                     {version} has another value for it than the last version"
+                );
+                return Err(Problem::new(&codes::BAD_SAGA, detail).cure(SEND_THE_VALUE));
+            }
+        }
     }
-    let detail = format!(
-        "this may be a copy of version {version}, whose `{HIDDEN}` headers have other values than \
-         those of the last version"
-    );
-    Err(Problem::new(&codes::BAD_SAGA, detail).cure("Send the values of these headers."))
+    Ok(())
 }
 
 fn if_found<T>(stored: Result<T, Problem>) -> Result<Option<T>, Problem> {
@@ -139,9 +151,7 @@ fn not_restored(
         "the header `{name}` of `{branch}.{field}` is `{HIDDEN}`, and the stored definition has no \
          value for it that is certain to go to the same resource and call"
     );
-    let cure = "Send the header's value, or move the header to the resource's setting \
-                `headers_file`.";
-    Problem::new(code, detail).cure(cure)
+    Problem::new(code, detail).cure(SEND_THE_VALUE)
 }
 
 fn headers_of_saga(definition: &mut wire::SagaDefinition) -> HeadersByDestination<'_> {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use crate::{
     api::{
         Api, Part,
-        credentials::{HasHeaders as _, refuse_changed_copy, restore_in_saga},
+        credentials::{HasHeaders as _, refuse_ambiguous_values, restore_in_saga},
         transactions::begun,
     },
     http::{
@@ -104,7 +104,7 @@ async fn apply(
     Ok(Json(sagas.apply(&name, definition).await?.without_credentials()))
 }
 
-/// A stored version keeps its own values, and a new one gets those of the last version.
+/// A stored version keeps its own values, and a new one gets those on which all versions agree.
 async fn restore_hidden_values(
     sagas: &Definitions,
     name: &str,
@@ -113,11 +113,11 @@ async fn restore_hidden_values(
     if let Ok(same_version) = sagas.show(name, Some(definition.version)).await {
         return restore_in_saga(definition, Ok(same_version));
     }
-    let sent = definition.clone();
+    let mut sent = definition.clone();
     restore_in_saga(definition, sagas.show(name, None).await)?;
     let line = sagas.list().await?.into_iter().find(|line| line.name == name);
     for version in line.map(|line| line.versions).unwrap_or_default() {
-        refuse_changed_copy(&sent, definition, sagas.show(name, Some(version)).await)?;
+        refuse_ambiguous_values(&mut sent, definition, sagas.show(name, Some(version)).await)?;
     }
     Ok(())
 }
@@ -253,7 +253,12 @@ async fn compare(
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
-    let definition: wire::SagaDefinition = body::json(request).await?;
+    let mut definition: wire::SagaDefinition = body::json(request).await?;
+    if role >= Role::Operate && definition.has_hidden_values() {
+        // A value that stays hidden is a difference, which the comparison reports.
+        let stored = sagas.show(name, Some(definition.version)).await;
+        let _ = restore_in_saga(&mut definition, stored);
+    }
     let stored = match role < Role::Operate {
         // Neither the status nor the place of a difference may confirm a guess of a credential.
         true => sagas.compare_as_shown(name, &definition, |it| it.without_credentials()).await?,
