@@ -74,12 +74,11 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		response.MayHaveArrived = true
 	}
 	var seen outcome
-	if o.isTaken = response.Code() == "other_content"; o.isTaken {
+	// The gid of a saga's run or a plain transaction stays an error: that never ran this block.
+	o.isTaken = response.Code() == "other_content" &&
+		!slices.Contains(response.Problem.Differs, "open")
+	if o.isTaken {
 		seen = o.client.await(ctx, o.gid, 0)
-		// A saga's run is no earlier run of this block, so its outcome says nothing about it.
-		if seen.view != nil && seen.view.Saga != "" {
-			return false, Result{}, failureOf(response)
-		}
 	} else if seen, err = outcomeOf(o.gid, response); err != nil {
 		return false, Result{}, err
 	} else if seen.isRunning() {

@@ -47,15 +47,11 @@ pub(crate) async fn open(
     begin.owner = Some(Uuid::new_v4().simple().to_string());
     let (gid, call) = handfast.send_begin(&begin, is_made).await?;
     let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
-    if problem.is_some_and(|problem| problem.code == REUSED) {
+    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
+    if problem.is_some_and(|it| it.code == REUSED && !it.differs.iter().any(|part| part == "open"))
+    {
         let outcome = handfast.wait(&gid, handfast.link.timeout).await;
         let outcome = or_unknown(handfast, &gid, outcome);
-        // A saga's run is no earlier run of this block, so its outcome says nothing about it.
-        if let Ok(answer) = &call.last
-            && outcome.transaction().is_some_and(|other| other.saga.is_some())
-        {
-            return Err(handfast.link.error(answer, answer.status));
-        }
         return Ok((gid, Opening::Taken(outcome)));
     }
     let opening = match Open::of(handfast.clone(), &begin, handfast.outcome_of(&gid, call)?) {

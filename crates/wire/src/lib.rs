@@ -315,7 +315,7 @@ pub struct Problem {
     /// Who holds the lock, if the problem is that it is held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<Box<LockHeld>>,
-    /// The parts in which a request differs from an earlier one with the same idempotency key.
+    /// The parts in which a request differs from an earlier one with its idempotency key or gid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differs: Vec<String>,
     /// The conditions of an append that were not met: all of them.

@@ -95,6 +95,18 @@ def test_a_sagas_run_does_not_pass_for_an_earlier_run_of_the_block(run, left, na
     assert left() == ("committed", [], {})
 
 
+@pytest.mark.parametrize("hold", [False, True])
+def test_a_plain_transaction_does_not_pass_for_an_earlier_run(run, left, name, node, hold):
+    step = {"name": "a", "resource": "service", "kind": "step", "do": "POST /a", "undo": "POST /b"}
+    plain = {"gid": name, "hold": hold, "branches": [step]}
+    node.http.post("/v1/transactions", json=plain).raise_for_status()
+    ended = run()
+    assert ended.get("error") == "other_content", ended
+    if hold:
+        node.http.post(f"/v1/transactions/{name}:commit", json={}).raise_for_status()
+    assert left() == ("committed", [], {})
+
+
 def test_a_delivery_is_rolled_back_with_its_savepoint(run, left, name):
     ended = run(
         savepoint("a", write(name, 1), deliver("kept")),

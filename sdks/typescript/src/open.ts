@@ -87,10 +87,10 @@ export class Open extends Member {
       this.post("/v1/transactions", { ...this.#request, gid: named }, decisionMs(this.#request)),
     );
     this.gid = gid;
-    this.isTaken = call.answer?.problem?.code === "other_content";
+    const problem = call.answer?.problem;
+    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
+    this.isTaken = problem?.code === "other_content" && !problem.differs?.includes("open");
     const seen = this.isTaken ? await this.poll() : outcomeOf(this.transport, this.gid, call);
-    // A saga's run is no earlier run of this block, so its outcome says nothing about it.
-    if (this.isTaken && seen.transaction?.saga) this.transport.result(call, "POST");
     this.#ticket = seen.transaction?.join ?? undefined;
     // The application may print the outcome.
     delete seen.transaction?.join;

@@ -116,6 +116,7 @@ type Problem struct {
 	Cure        string       `json:"cure,omitzero"`
 	Retryable   bool         `json:"retryable,omitzero"`
 	Prefixes    []string     `json:"prefixes,omitzero"`
+	Differs     []string     `json:"differs,omitzero"`
 	Transaction *Transaction `json:"transaction,omitzero"`
 }
 

@@ -57,8 +57,15 @@ impl Scoped<'_> {
         let is_try = wanted.owner.is_some();
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
+        let gid = begin.gid.clone();
         let mut opened = match is_try {
-            true => self.open_try(begin, trace).await?,
+            true => match self.open_try(begin, trace).await {
+                Err(refusal) if refusal.wire().code == codes::OTHER_CONTENT.name => {
+                    Box::pin(self.api.refuse_gid_of_no_block(&gid)).await?;
+                    return Err(refusal);
+                }
+                opened => opened?,
+            },
             false => self.api.check_and_begin(begin, trace).await?,
         };
         if opened.outcome != wire::Outcome::Unknown {

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_core::{
-    transaction::Command,
+    transaction::{Command, Decision},
     tries::{TryState, TryVerdict, judge},
 };
 use handfast_log::{Line, ListQuery, LogError, LogReader};
@@ -132,6 +132,27 @@ impl Scoped<'_> {
 }
 
 impl Api {
+    /// Clients take the outcome of a used gid for that of their block. This refusal tells them when
+    /// that would claim work which has never run. An abort claims none.
+    pub(super) async fn refuse_gid_of_no_block(&self, gid: &str) -> Result<(), Problem> {
+        let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(()) };
+        let known = saved.known.as_ref();
+        let recorded = known.and_then(|known| known.plan.as_ref());
+        let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
+        if view::run(&saved, &live).is_none_or(|run| run.is_leased())
+            || plan.is_some_and(|plan| plan.terms.open || plan.terms.ask.is_some())
+            || known.is_some_and(|known| matches!(known.decision, Some(Decision::Abort(_))))
+        {
+            return Ok(());
+        }
+        let other = match plan.is_some_and(|plan| plan.terms.saga.is_some()) {
+            true => "a saga's run",
+            false => "a transaction that was sent in one request",
+        };
+        let detail = format!("{gid:?} is the gid of {other}, so this work has not run");
+        Err(Problem::new(&codes::OTHER_CONTENT, detail).differs(vec!["open".into()]))
+    }
+
     async fn stored_tries(&self, gid: &str) -> Result<StoredTries, Rejected> {
         let gid = gid.to_owned();
         self.runs.read_unless_store_is_down(move |reader| StoredTries::read(reader, &gid)).await

@@ -93,8 +93,11 @@ class Open(Work):
             raise
         problem = call.last.problem() if isinstance(call.last, ReceivedResponse) else None
         if problem and problem["code"] == "other_content":
+            if "open" in problem.get("differs", ()):
+                # A saga's run or a plain transaction has the gid, and never ran this block.
+                raise self.link.error(call)
             self.has_other_owner = True
-            await self._await_other_run(call)
+            self._note((await self._outcome()).transaction)
         seen = seen_in(self.link, self.gid, call)
         # Errors keep the transaction, and must not show its ticket.
         if ticket := seen.pop("join", None):
@@ -102,17 +105,6 @@ class Open(Work):
         self._statements = seen.pop("sessions", {})
         self._note(seen)
         self._is_open = True
-
-    async def _await_other_run(self, refused: Call) -> None:
-        """Raises the outcome of the run that has the gid."""
-        try:
-            self._note((await self._outcome()).transaction)
-        except (AlreadyCommitted, Aborted, Unknown) as ended:
-            if not (ended.transaction and ended.transaction.get("saga")):
-                raise
-            # A saga's run is no earlier run of this block, so its outcome says nothing about it.
-            self.outcome, self.result = "unknown", None
-            raise self.link.error(refused) from None
 
     async def _abort_unseen(self, body: dict[str, Any], own: float, error: BaseException) -> None:
         """Frees the locks of a transaction that a cancelled request has opened."""

@@ -89,13 +89,13 @@ final class Opener implements Member {
       // It may hold locks. Only the response shows whether it is this run's to abort.
       response = calls.postToTidyUp(NodeCalls.TRANSACTIONS, body, Map.of()).afterLostAttempt();
     }
-    isTaken = response.code().equals("other_content");
+    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
+    isTaken =
+        response.code().equals("other_content")
+            && !response.problem().texts("differs").contains("open");
     Outcome seen =
         isTaken ? calls.await(gid, Duration.ZERO) : Outcome.of(gid, response).unlessRefused();
-    if (isTaken && seen.view() != null && !seen.view().text("saga").isEmpty()) {
-      // A saga's run is no earlier run of this block, so its outcome says nothing about it.
-      throw Outcome.failureOf(response);
-    } else if (isTaken || !seen.isRunning()) {
+    if (isTaken || !seen.isRunning()) {
       return result(seen, true);
     } else if (Interrupts.isSet()) {
       throw abort(interrupted(), false, List.of());
