@@ -15,6 +15,7 @@ mod errors;
 mod finish;
 mod marker;
 mod params;
+mod pipeline;
 mod pool;
 mod reader;
 mod recheck;

@@ -17,8 +17,8 @@ use tokio::{
     time::timeout,
 };
 use tokio_postgres::{
-    AsyncMessage, Client, Config, NoTls,
-    config::{Host, SslMode, TargetSessionAttrs},
+    AsyncMessage, Client, Config,
+    config::{Host, SslMode, SslNegotiation, TargetSessionAttrs},
     error::{DbError, Severity},
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -26,6 +26,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::{
     errors::{Fault, connect_fault},
     marker::rows,
+    pipeline::{MakeStream, Pipelines},
 };
 use crate::{Secret, Settings, TlsMode, background::CLOSED, refusal, sql::place, tls};
 
@@ -51,6 +52,7 @@ pub(super) struct Connection {
     /// Whether the server has warned of a commit. That is answered with success, and a warning,
     /// when its wait for a synchronous standby was cancelled.
     pub(super) warned: Arc<AtomicBool>,
+    pub(super) pipelines: Arc<Pipelines>,
     driver: AbortHandle,
 }
 
@@ -82,6 +84,11 @@ impl Connector {
             TlsMode::Off => None,
             _ => Some(MakeRustlsConnect::new(tls::database_config(settings)?)),
         };
+        let hosts = config.get_hosts();
+        if tls.is_none() && !hosts.is_empty() && hosts.iter().all(|it| matches!(it, Host::Tcp(_))) {
+            // Only so does the driver hand out its socket, and without a word to the server.
+            config.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
+        }
         if config.get_hosts().len().max(config.get_hostaddrs().len()) > 1 {
             // Whichever of them is the primary, also after a fail-over.
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
@@ -120,20 +127,17 @@ impl Connector {
     /// Asks the server to stop what runs on a connection. It does not say whether it did.
     pub(super) async fn cancel(&self, client: &Client) {
         let token = client.cancel_token();
-        let cancel = async {
-            match &self.tls {
-                None => token.cancel_query(NoTls).await,
-                Some(tls) => token.cancel_query(tls.clone()).await,
-            }
-        };
+        let cancel = token.cancel_query(self.stream_for(Arc::default()));
         drop(timeout(self.timeout, cancel).await);
     }
 
     async fn dial(&self, config: &Config) -> Result<Connection, tokio_postgres::Error> {
-        match &self.tls {
-            None => config.connect(NoTls).await.map(drive),
-            Some(tls) => config.connect(tls.clone()).await.map(drive),
-        }
+        let pipelines = Arc::<Pipelines>::default();
+        Ok(drive(config.connect(self.stream_for(Arc::clone(&pipelines))).await?, pipelines))
+    }
+
+    fn stream_for(&self, pipelines: Arc<Pipelines>) -> MakeStream {
+        MakeStream { tls: self.tls.clone(), pipelines }
     }
 }
 
@@ -257,7 +261,10 @@ fn what_is_wrong(url: &str) -> String {
     }
 }
 
-fn drive<S, T>((client, driver): (Client, tokio_postgres::Connection<S, T>)) -> Connection
+fn drive<S, T>(
+    (client, driver): (Client, tokio_postgres::Connection<S, T>),
+    pipelines: Arc<Pipelines>,
+) -> Connection
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -275,7 +282,7 @@ where
             }
         }
     });
-    Connection { client: Arc::new(client), warned, driver: driver.abort_handle() }
+    Connection { client: Arc::new(client), warned, pipelines, driver: driver.abort_handle() }
 }
 
 /// Whether a warning of PostgreSQL may say that a commit has not reached the synchronous standby.

@@ -24,7 +24,7 @@ pub(super) const FULL: &str = "53300";
 pub(super) const READ_ONLY: &str = "25006";
 
 /// Why a command failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Fault {
     /// Refused: the last statement did nothing, the connection is in order.
     Refused {
@@ -52,6 +52,15 @@ impl Fault {
     /// The branch writes, and the database is read-only.
     pub(super) fn read_only() -> Self {
         Self::Refused { state: READ_ONLY.into(), refusal: refusal::read_only(role::READ_ONLY) }
+    }
+
+    /// The fault of a command that was sent behind the one with this fault.
+    pub(super) fn of_skipped(self) -> Self {
+        match self {
+            // "in_failed_sql_transaction".
+            Self::Refused { refusal, .. } => Self::Refused { state: "25P02".into(), refusal },
+            broken @ Self::Broken(_) => broken,
+        }
     }
 
     /// The SQLSTATE, or nothing.

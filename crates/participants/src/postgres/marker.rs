@@ -335,8 +335,12 @@ pub(super) fn insert(table: &str, branch: &Branch, if_written: bool) -> String {
 
 /// The branch and the gid of a mark, as SQL.
 pub(super) fn values(branch: &Branch) -> String {
-    // A gid needs no quoting; one that does is not ours to judge here.
-    format!("'{}', '{}'", branch.id, branch.gid.replace(['\'', '\\'], ""))
+    format!("'{}', '{}'", branch.id, gid(branch))
+}
+
+/// A gid needs no quoting; one that does is not ours to judge here.
+pub(super) fn gid(branch: &Branch) -> String {
+    branch.gid.replace(['\'', '\\'], "")
 }
 
 /// As [`insert`], with `VALUES` or a `SELECT` for the branch and the gid.

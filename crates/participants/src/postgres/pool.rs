@@ -74,11 +74,12 @@ pub(super) struct Shared {
 }
 
 /// An idle session, maybe still being cleaned.
-type Idle = (Session, Option<Cleaning>);
+type Idle = (Box<Session>, Option<Cleaning>);
 
 /// A session with its permit. Dropping it closes the connection.
 pub(super) struct Lease {
-    pub(super) session: Session,
+    /// Boxed, because each future that holds the lease would copy it.
+    pub(super) session: Box<Session>,
     /// Whether it had been used before, so that the server may have closed it since.
     pub(super) reused: bool,
     permit: OwnedSemaphorePermit,
@@ -233,7 +234,7 @@ impl Pool {
             }
         }
         // Boxed, because its state is large: every call's future would carry and copy it.
-        let session = Box::pin(self.connect()).await?;
+        let session = Box::new(Box::pin(self.connect()).await?);
         Ok(Lease { session, reused: false, permit, working })
     }
 

@@ -27,10 +27,12 @@ use super::{
     connect::Connection,
     errors::Fault,
     marker::{self, Table},
+    pipeline::{Pipeline, Pipelines, texts},
     pool::Shared,
     role::Role,
     stateless::Watches,
     statements::Statements,
+    text::LIMIT_BLOCK,
     work::PROBE,
 };
 use crate::{
@@ -90,12 +92,20 @@ async fn prepare_ours(client: &Client, shared: &Shared, table: &Table) -> Result
         (settle(shared.lock_timeout), marker::insert_row(table, "VALUES ($1, $2)"));
     let prepare = format!(
         "SET LOCAL lock_timeout = 1; PREPARE handfast_settle AS {settle}; \
-         PREPARE handfast_mark AS {mark}"
+         PREPARE handfast_mark AS {mark}; PREPARE handfast_limit AS {LIMIT_BLOCK}"
     );
     match client.batch_execute(&prepare).await.map_err(Fault::from) {
         Err(why @ Fault::Broken(_)) => Err(why),
         prepared => Ok(prepared.is_ok()),
     }
+}
+
+/// A proxy may not let a pipeline use what `PREPARE` has made.
+async fn takes_pipelines(Connection { client, pipelines, .. }: &Connection) -> bool {
+    let mut trial = Pipeline::new();
+    pipelines.has_stream()
+        && trial.execute("handfast_limit", texts(&["handfast", "0", ""])).is_some()
+        && pipelines.run(client, trial).await.error.is_none()
 }
 
 /// A connection that is ours.
@@ -125,6 +135,7 @@ pub(super) struct Session {
     /// Whether our own statements are prepared on it, and no statement of a caller has run since
     /// that could replace them.
     pub(super) has_prepared: bool,
+    pub(super) takes_pipelines: bool,
     /// How durable a commit is here: `on`, or what the server's administrator has chosen beyond.
     synchronous: String,
     /// Whether the server's role, the marker table or one of our statements is not as it was when
@@ -215,6 +226,7 @@ impl Session {
         let (role_query, role) = Role::prepare(client).await?;
         let table = shared.marks.resolve(client, !role.is_read_only).await?;
         *shared.newest_server.lock() = Some(started.clone());
+        let has_prepared = prepare_ours(client, &shared, &table).await?;
         let session = Self {
             role_query,
             vote_query: OnceCell::new(),
@@ -224,7 +236,8 @@ impl Session {
             is_read_only: role.is_read_only,
             server: Server { system, timeline, started, started_s },
             synchronous: row.try_get(3)?,
-            has_prepared: prepare_ours(client, &shared, &table).await?,
+            has_prepared,
+            takes_pipelines: has_prepared && takes_pipelines(&connection).await,
             table,
             probe: client.prepare(PROBE).await?,
             statements: Statements::default(),
@@ -264,6 +277,10 @@ impl Session {
         &self.connection.client
     }
 
+    pub(super) fn pipelines(&self) -> &Pipelines {
+        &self.connection.pipelines
+    }
+
     /// Sends what removes everything that a caller's statements left behind: settings, roles,
     /// locks of the session. `failed` says that a failed block may still be open.
     pub(super) fn clean(&self, failed: bool) -> Cleaning {
@@ -294,27 +311,37 @@ impl Session {
             Ok(table) => &marker::insert(table, branch, false),
             Err(_) => IDENTIFY,
         };
-        let watches = if self.has_prepared { self.watches.commands.as_str() } else { "" };
+        let watches = self.watches.names().filter(|_| self.has_prepared);
+        let watches = watches.fold(String::new(), |all, name| all + "EXECUTE " + &name + "; ");
         let message =
             format!("{}{identify}; {watches}PREPARE TRANSACTION '{}'", self.reset(), branch.id);
-        let ended = match watches {
+        let ended = match watches.as_str() {
             "" => self.end(&message).await,
             _ => self.end_watched(&message).await,
         };
         let (answers, cleaning) = ended.map_err(|error| self.unmarked(error))?;
-        let row = marker::rows(&answers).next();
+        Ok((self.prove_prepared(branch, &answers).await?, cleaning))
+    }
+
+    /// The proof of a block that was just prepared. The first row of `answers` is of its mark.
+    pub(super) async fn prove_prepared(
+        &self,
+        branch: &Branch,
+        answers: &[SimpleQueryMessage],
+    ) -> Result<Proof, Fault> {
+        let row = marker::rows(answers).next();
         let row = row.and_then(|row| Some((row.get(0)?, row.get(1)?, row.get(2)?)));
         match row {
             Some((evidence, name, synchronous)) if name == branch.id.to_string() => {
                 let confirmed = match synchronous == self.synchronous {
                     true => self.confirm_warned().await,
-                    false => self.confirm().await,
+                    false => Box::pin(self.confirm()).await,
                 };
                 confirmed.map_err(|fault| Fault::Broken(fault.message()))?;
-                Ok((self.proof(evidence), cleaning))
+                Ok(self.proof(evidence))
             }
             // It is prepared all the same. Only if that is certainly undone, the branch is refused.
-            _ => match self.end_prepared("ROLLBACK", &branch.id).await {
+            _ => match Box::pin(self.end_prepared("ROLLBACK", &branch.id)).await {
                 Ok(true) => Err(Fault::renamed()),
                 Ok(false) => Err(Fault::Broken("the block that was prepared is gone".into())),
                 Err(fault) => Err(Fault::Broken(fault.message())),
@@ -423,14 +450,23 @@ impl Session {
         &self,
         message: &str,
     ) -> Result<(Vec<SimpleQueryMessage>, Cleaning), Error> {
-        let mut ended = pin!(self.client().simple_query(message));
-        let at_once = ended.as_mut().now_or_never();
+        let (answers, cleaning) =
+            self.with_cleaning(pin!(self.client().simple_query(message))).await;
+        Ok((answers?, cleaning))
+    }
+
+    /// As [`Session::end`], for any request that its first poll sends.
+    pub(super) async fn with_cleaning<T>(
+        &self,
+        mut ended: impl Future<Output = T> + Unpin,
+    ) -> (T, Cleaning) {
+        let at_once = (&mut ended).now_or_never();
         let cleaning = self.clean(false);
         let answers = match at_once {
             Some(answers) => answers,
             None => ended.await,
         };
-        Ok((answers?, cleaning))
+        (answers, cleaning)
     }
 
     /// As [`Session::end`] for a message with a mark and watches, but cleans only if it must.
@@ -439,13 +475,19 @@ impl Session {
         message: &str,
     ) -> Result<(Vec<SimpleQueryMessage>, Cleaning), Error> {
         let answers = self.client().simple_query(message).await;
-        let is_clean = answers.as_ref().is_ok_and(|answers| {
-            // The server's configuration may have lowered it, and the cleaning raises it again.
-            let synchronous = marker::rows(answers).next().and_then(|mark| mark.get(2));
-            self.watches.are_unchanged(answers) && synchronous == Some(&self.synchronous)
-        });
-        let cleaning = if is_clean { ready(Ok(())).boxed() } else { self.clean(false) };
+        let cleaning =
+            answers.as_ref().map_or_else(|_| self.clean(false), |it| self.clean_if_needed(it));
         Ok((answers?, cleaning))
+    }
+
+    /// `answers` are those to a mark and to the chosen watches.
+    pub(super) fn clean_if_needed(&self, answers: &[SimpleQueryMessage]) -> Cleaning {
+        // The server's configuration may have lowered it, and the cleaning raises it again.
+        let synchronous = marker::rows(answers).next().and_then(|mark| mark.get(2));
+        match self.watches.are_unchanged(answers) && synchronous == Some(&self.synchronous) {
+            true => ready(Ok(())).boxed(),
+            false => self.clean(false),
+        }
     }
 }
 

@@ -9,7 +9,6 @@
 
 use std::{
     collections::HashMap,
-    fmt::Write as _,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -54,11 +53,9 @@ const MAY_LEAVE_STATE: &str = "SELECT (SELECT relispartition FROM pg_class \
 #[derive(Default)]
 pub(super) struct Watches {
     by_text: HashMap<String, Watch>,
-    /// The commands that run those of the current work, each with its semicolon. Empty unless all
-    /// its statements are stateless.
-    pub(super) commands: String,
-    /// What they are to answer.
-    expected: Vec<Stamp>,
+    /// The numbers of those of the current work, with what they are to answer. Empty unless all its
+    /// statements are stateless.
+    chosen: Vec<(usize, Stamp)>,
     /// Whether one has answered something else.
     has_changed: AtomicBool,
 }
@@ -80,10 +77,19 @@ enum Verdict {
 }
 
 impl Watches {
-    /// Whether the answers to a mark and to [`Watches::commands`] prove that nothing was left.
+    pub(super) fn are_chosen(&self) -> bool {
+        !self.chosen.is_empty()
+    }
+
+    /// The names of the prepared queries of the chosen watches.
+    pub(super) fn names(&self) -> impl Iterator<Item = String> {
+        self.chosen.iter().map(|(number, _)| watch_name(*number))
+    }
+
+    /// Whether the answers to a mark and to the chosen watches prove that nothing was left.
     pub(super) fn are_unchanged(&self, answers: &[SimpleQueryMessage]) -> bool {
         let stamps = rows(answers).skip(1).map(stamp);
-        let are_unchanged = stamps.eq(self.expected.iter().map(|stamp| Some(stamp.as_str())));
+        let are_unchanged = stamps.eq(self.chosen.iter().map(|(_, stamp)| Some(stamp.as_str())));
         self.has_changed.store(!are_unchanged, Relaxed);
         are_unchanged
     }
@@ -101,10 +107,9 @@ impl Watches {
             let Some(Watch { number, verdict: Verdict::Stateless(stamp), .. }) =
                 self.by_text.get(text)
             else {
-                return self.commands.clear();
+                return self.chosen.clear();
             };
-            let _ = write!(self.commands, "EXECUTE handfast_watch_{number}; ");
-            self.expected.push(stamp.clone());
+            self.chosen.push((*number, stamp.clone()));
         }
     }
 }
@@ -112,8 +117,7 @@ impl Watches {
 impl Session {
     /// Chooses the watches for the next work. Must be called outside of a block.
     pub(super) async fn choose_watches(&mut self, sql: &Sql, prepares: bool) -> Result<(), Fault> {
-        self.watches.commands.clear();
-        self.watches.expected.clear();
+        self.watches.chosen.clear();
         if std::mem::take(self.watches.has_changed.get_mut()) {
             let until = Instant::now() + AFTER_CHANGE;
             for watch in self.watches.by_text.values_mut() {
@@ -160,7 +164,7 @@ impl Session {
         let (Some((table, columns)), Ok(marks)) = (keyed::postgres_names(text), &self.table) else {
             return Ok(None);
         };
-        let (table, name) = (quoted(&table), format!("handfast_watch_{}", watch.number));
+        let (table, name) = (quoted(&table), watch_name(watch.number));
         if !watch.is_prepared {
             self.batch(Some(&format!("PREPARE {name} AS {}", watch_query(&table, marks)))).await?;
             watch.is_prepared = true;
@@ -205,6 +209,10 @@ fn watch_query(table: &str, marks: &str) -> String {
          WHERE {table}::pg_catalog.regclass IS NOT NULL \
          AND {marks}::pg_catalog.regclass IS NOT NULL"
     )
+}
+
+fn watch_name(number: usize) -> String {
+    format!("handfast_watch_{number}")
 }
 
 fn stamp(row: &SimpleQueryRow) -> Option<&str> {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -29,6 +30,8 @@ pub(super) struct Statements {
 /// A statement from the cache.
 pub(super) struct Cached {
     pub(super) parsed: Statement,
+    /// Its name on the server, where the connection tells it.
+    pub(super) name: Option<Arc<str>>,
     /// Whether it must be checked that its parameters still have the same types. After a
     /// migration the server plans a statement again, but reads the parameters as before: a time as
     /// a `date`, or 5000000000 as an `integer`.
@@ -37,6 +40,7 @@ pub(super) struct Cached {
 
 struct Known {
     statement: Statement,
+    name: Option<Arc<str>>,
     /// When the types of its parameters were last checked.
     checked: Instant,
     used: u64,
@@ -60,7 +64,7 @@ impl Statements {
         if is_doubtful {
             known.checked = Instant::now();
         }
-        Some(Cached { parsed: known.statement.clone(), is_doubtful })
+        Some(Cached { parsed: known.statement.clone(), name: known.name.clone(), is_doubtful })
     }
 
     /// Whether the last run met the expectations, or there was none.
@@ -96,7 +100,12 @@ impl Statements {
     }
 
     /// Keeps a statement; dropping the one that gives way closes it on the server.
-    pub(super) fn put(&mut self, text: &str, statement: Statement, has_effects: bool) {
+    pub(super) fn put(
+        &mut self,
+        text: &str,
+        (statement, name): (Statement, Option<Arc<str>>),
+        has_effects: bool,
+    ) {
         if self.known.len() >= STATEMENTS_MAX {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.used);
             let oldest = oldest.map(|(text, _)| text.clone()).expect("the cache is full");
@@ -104,7 +113,7 @@ impl Statements {
         }
         self.clock += 1;
         let (checked, used) = (Instant::now(), self.clock);
-        let known = Known { statement, checked, used, runs: 0, missed: false, has_effects };
+        let known = Known { statement, name, checked, used, runs: 0, missed: false, has_effects };
         self.known.insert(text.into(), known);
     }
 }

@@ -31,9 +31,8 @@ pub(super) fn begin(
     statement_timeout_ms: u64,
     read_only: bool,
 ) -> String {
-    let access = if read_only { "READ ONLY" } else { "READ WRITE" };
-    let level = sql.isolation.map(level).unwrap_or_default();
-    let mut text = format!("BEGIN {level} {access}; SET LOCAL application_name = '{branch}'");
+    let begin = bare_begin(sql, read_only);
+    let mut text = format!("{begin}; SET LOCAL application_name = '{branch}'");
     text += &limits(sql, statement_timeout_ms);
     if sql.isolation == Some(Isolation::Serializable) {
         text.push_str("; SAVEPOINT hf_start");
@@ -41,19 +40,30 @@ pub(super) fn begin(
     text
 }
 
+/// The first command of [`begin`].
+pub(super) fn bare_begin(sql: &Sql, read_only: bool) -> String {
+    let access = if read_only { "READ ONLY" } else { "READ WRITE" };
+    format!("BEGIN {} {access}", sql.isolation.map(level).unwrap_or_default())
+}
+
+/// Sets what [`begin`] sets, from the branch's name and its [`limits_ms`]. It returns no row.
+pub(super) const LIMIT_BLOCK: &str = "SELECT \
+    WHERE set_config('application_name', $1, true) IS NULL \
+    OR set_config('statement_timeout', $2, true) IS NULL \
+    OR CASE WHEN $3 <> '' THEN set_config('lock_timeout', $3, true) IS NULL END";
+
 /// The commands that set a branch's time limits, each behind a semicolon.
 pub(super) fn limits(sql: &Sql, statement_timeout_ms: u64) -> String {
-    let mut text = String::new();
+    let set = |(name, ms): (&str, Option<u64>)| Some(format!("; SET LOCAL {name} = {}", ms?));
+    limits_ms(sql, statement_timeout_ms).into_iter().filter_map(set).collect()
+}
+
+/// The settings of a branch's time limits, each with its value if it is to be set.
+pub(super) fn limits_ms(sql: &Sql, statement_timeout_ms: u64) -> [(&'static str, Option<u64>); 2] {
     let statement_timeout_ms = sql.statement_timeout_ms.unwrap_or(statement_timeout_ms);
-    let timeouts =
-        [("statement_timeout", Some(statement_timeout_ms)), ("lock_timeout", sql.lock_timeout_ms)];
-    for (name, ms) in timeouts {
-        if let Some(ms) = ms {
-            // 0 would mean without end, and the server takes no more than 31 bits.
-            text.push_str(&format!("; SET LOCAL {name} = {}", ms.clamp(1, i32::MAX as u64)));
-        }
-    }
-    text
+    // 0 would mean without end, and the server takes no more than 31 bits.
+    [("statement_timeout", Some(statement_timeout_ms)), ("lock_timeout", sql.lock_timeout_ms)]
+        .map(|(name, ms)| (name, ms.map(|ms| ms.clamp(1, i32::MAX as u64))))
 }
 
 /// Refuses commands that may not run in a snapshot. A read-only block would allow some that lock.

@@ -5,38 +5,26 @@
 //! round trip. Should its statements turn out not to be as expected, it is rolled back before
 //! anybody says no. Statements new to the connection cost one more round trip.
 
-use std::{
-    pin::pin,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
-};
+mod pipelined;
+mod statement;
 
-use futures_util::{
-    TryStreamExt,
-    future::{OptionFuture, join, join_all, join3},
-};
+use futures_util::future::{OptionFuture, join, join_all, join3};
 use handfast_core::{
-    vote::{
-        Cause::{Business, Request},
-        Proof,
-    },
+    vote::{Cause::Request, Proof},
     work::{Rows, Sql, Statement as Asked},
 };
-use tokio::sync::Notify;
-use tokio_postgres::Statement;
 
+use self::statement::{Fetched, Room, check_count};
 use super::{
     errors::{Fault, READ_ONLY},
-    params::{self, Bound, check_types},
+    params::check_types,
     session::{Cleaning, Session},
     statements::{Cached, Statements},
     text,
-    values::{self, Returned},
 };
 use crate::{
-    Branch,
-    output::{Output, Returns},
-    refusal,
-    sql::{Ending, RESULT_BYTES_MAX, Way, excerpt},
+    Branch, refusal,
+    sql::{Ending, Way},
 };
 
 /// How many statements travel together. Bounds what is in flight; the driver's `join_all` keeps
@@ -106,17 +94,8 @@ pub(super) struct Probed {
     pub(super) foreign: bool,
 }
 
-/// Where rows go.
-struct Room<'a> {
-    /// How many bytes of rows may still be returned.
-    bytes: AtomicUsize,
-    /// Notified when they are exceeded.
-    exceeded: Notify,
-    output: Option<&'a Output>,
-}
-
-/// The count of a statement's rows, the rows if they are asked for, and its part of the output.
-type Fetched = (u64, Option<Rows>, Option<Returns>);
+/// The answers to a block's begin, to the statements of a chunk, and to what was sent behind them.
+type Answered = (Result<(), Fault>, Vec<Result<Fetched, Fault>>, Result<Ran, Fault>);
 
 impl Session {
     /// Does a branch's work in a new block. That stays open, unless the PREPARE could be sent
@@ -203,7 +182,7 @@ impl Session {
         together: usize,
     ) -> Result<Worked, Fault> {
         let output = way.output.inspect(|output| output.clear());
-        let room = Room { bytes: RESULT_BYTES_MAX.into(), exceeded: Notify::new(), output };
+        let room = Room::new(output);
         let mut begin = Some(begin);
         let (mut rows, mut changed, mut probed, mut marked) = (Vec::new(), false, None, None);
         let chunks = sql.statements.chunks(together);
@@ -219,7 +198,7 @@ impl Session {
             self.has_prepared &= !self.touched;
             let behind = if number == last { self.behind_last(sql, way) } else { Behind::Nothing };
             let begin = begin.take();
-            let ran = self.run_chunk(branch, begin, chunk, &known, behind, &room).await?;
+            let ran = self.run_chunk((branch, sql), begin, chunk, &known, behind, &room).await?;
             rows.extend(ran.rows);
             if let Some(prepared) = ran.prepared {
                 return Ok(Worked { rows, wrote: Wrote::Prepared(prepared) });
@@ -248,7 +227,7 @@ impl Session {
 
     /// Runs the statements of a snapshot one by one, behind `first`.
     pub(super) async fn run_reads(&mut self, first: &str, sql: &Sql) -> Result<Vec<Rows>, Fault> {
-        let room = Room { bytes: RESULT_BYTES_MAX.into(), exceeded: Notify::new(), output: None };
+        let room = Room::new(None);
         let mut rows = Vec::new();
         self.batch(Some(first)).await?;
         for chunk in sql.statements.chunks(1) {
@@ -280,7 +259,7 @@ impl Session {
     /// order of sending is the cause of those behind it.
     async fn run_chunk(
         &mut self,
-        branch: &Branch,
+        (branch, sql): (&Branch, &Sql),
         begin: Option<&str>,
         chunk: &[Asked],
         known: &[Cached],
@@ -288,16 +267,24 @@ impl Session {
         room: &Room<'_>,
     ) -> Result<Ran, Fault> {
         self.prepare_sent = behind == Behind::Prepare;
-        let all = join3(
-            self.batch(begin),
-            join_all(chunk.iter().zip(known).map(|(ask, known)| self.run(ask, known, room))),
-            self.send_behind(branch, behind),
-        );
-        let (begun, answers, mut ran) = tokio::select! {
-            biased;
-            all = all => all,
-            // The rest of the rows may take long to come.
-            () = room.exceeded.notified() => return Err(Fault::too_large()),
+        // A second attempt has to roll the first back.
+        let is_usual = self.prepare_sent && begin.is_none_or(|text| text.starts_with("BEGIN"));
+        let plan = || self.plan_pipeline((branch, sql), begin.is_some(), chunk, known);
+        let (begun, answers, mut ran) = if let Some(planned) = is_usual.then(plan).flatten() {
+            self.run_pipeline(branch, chunk, planned).await
+        } else {
+            // Boxed, because every branch's future would carry its state.
+            let all = Box::pin(join3(
+                self.batch(begin),
+                join_all(chunk.iter().zip(known).map(|(ask, known)| self.run(ask, known, room))),
+                self.send_behind(branch, behind),
+            ));
+            tokio::select! {
+                biased;
+                all = all => all,
+                // The rest of the rows may take long to come.
+                () = room.exceeded.notified() => return Err(Fault::too_large()),
+            }
         };
         self.answered |= begun.is_ok();
         let mut failed = begun.err();
@@ -374,96 +361,10 @@ impl Session {
         self.prepare_sent = !is_gone;
     }
 
-    /// The prepared form of each statement. What is new to this connection is parsed inside the
-    /// block, in the same trip as its BEGIN.
-    async fn prepare_statements(
-        &mut self,
-        begin: &mut Option<&str>,
-        chunk: &[Asked],
-    ) -> Result<Vec<Cached>, Fault> {
-        let known: Vec<_> = chunk.iter().map(|ask| self.statements.reuse(ask)).collect();
-        let unknown = chunk.iter().zip(&known).filter(|(_, known)| known.is_none());
-        let mut new: Vec<&str> = unknown.map(|(ask, _)| ask.text.as_str()).collect();
-        new.sort_unstable();
-        new.dedup();
-        if !new.is_empty() {
-            let (begun, parsed, acting) = join3(
-                self.batch(begin.take()),
-                join_all(new.iter().map(|text| self.client().prepare(text))),
-                self.acting(&new),
-            )
-            .await;
-            begun?;
-            self.answered = true;
-            let parsed = parsed.into_iter().collect::<Result<Vec<_>, _>>()?;
-            let acting = acting?;
-            for (text, parsed) in new.into_iter().zip(parsed) {
-                let acts = text::calls(text).any(|name| acting.contains(&name));
-                self.statements.put(text, parsed, acts);
-            }
-        }
-        let known = known.into_iter().zip(chunk).map(|(known, ask)| {
-            known.unwrap_or_else(|| {
-                let known = self.statements.reuse(ask).expect("the cache holds a whole chunk");
-                Cached { is_doubtful: false, ..known }
-            })
-        });
-        Ok(known.collect())
-    }
-
     pub(super) async fn batch(&self, text: Option<&str>) -> Result<(), Fault> {
         match text {
             Some(text) => Ok(self.client().batch_execute(text).await?),
             None => Ok(()),
-        }
-    }
-
-    /// As [`Session::fetch`]. If the types of its parameters are in doubt, the statement is parsed
-    /// again in the same round trip, and fails if they have changed.
-    async fn run(&self, ask: &Asked, known: &Cached, room: &Room<'_>) -> Result<Fetched, Fault> {
-        let fetch = self.fetch(ask, &known.parsed, room);
-        if !known.is_doubtful {
-            return fetch.await;
-        }
-        let (parsed, fetched) = join(self.client().prepare(&ask.text), fetch).await;
-        params::check_unchanged(ask, &known.parsed, parsed.map_err(Fault::from))?;
-        fetched
-    }
-
-    /// Runs one statement.
-    async fn fetch(
-        &self,
-        ask: &Asked,
-        known: &Statement,
-        room: &Room<'_>,
-    ) -> Result<Fetched, Fault> {
-        let columns = || known.columns().iter().map(|column| column.name().into()).collect();
-        let mut rows = ask.returns.then(|| Rows { columns: columns(), rows: Vec::new() });
-        let is_output = room.output.is_some() && !known.columns().is_empty();
-        let mut returns = is_output.then(|| Returns::new(columns()));
-        let params = ask.params.iter().map(Bound);
-        let mut stream = pin!(self.client().query_raw(known, params).await?);
-        while let Some(row) = stream.try_next().await? {
-            if let Some(returns) = &mut returns {
-                returns.push(|| values::cells(&row));
-            }
-            let Some(rows) = &mut rows else { continue };
-            let take = |left: usize| left.checked_sub(row.raw_size_bytes());
-            if room.bytes.fetch_update(Relaxed, Relaxed, take).is_err() {
-                room.exceeded.notify_one();
-                return Err(Fault::too_large());
-            }
-            let values = (0..row.len()).map(|at| Ok(row.try_get::<_, Returned>(at)?.0));
-            rows.rows.push(values.collect::<Result<_, tokio_postgres::Error>>()?);
-        }
-        let count = stream.rows_affected().unwrap_or(0);
-        match ask.rows {
-            Some(wanted) if wanted != count => Err(Fault::ours(
-                refusal::ROWS_MISMATCH,
-                Business,
-                format!("row count {count}, expected {wanted}, from: {}", excerpt(&ask.text)),
-            )),
-            _ => Ok((count, rows, returns)),
         }
     }
 
