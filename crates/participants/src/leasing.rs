@@ -97,12 +97,27 @@ pub struct Templates {
     pub sql: SessionSql,
     /// The statements that commit a first branch; none if the database does not decide.
     pub decide: Vec<String>,
+    /// The same without the guard against a `COMMIT`, where that costs time.
+    pub unguarded: Option<Unguarded>,
     /// The proof of each of its branches.
     pub proof: Proof,
     /// Tells the database from the others of its server.
     pub database: String,
     /// The server's time from which deadlines count, in ms since 1970.
     pub clock_ms: u64,
+}
+
+/// The statements of a branch whose client adds the guard against a `COMMIT` only when needed.
+#[derive(Clone, Debug)]
+pub struct Unguarded {
+    /// As in [`SessionSql`].
+    pub begin: Vec<String>,
+    /// Makes it a branch like the others.
+    pub guard: Vec<String>,
+    /// As in [`SessionSql`].
+    pub prepare: Vec<String>,
+    /// As in [`Templates`].
+    pub decide: Vec<String>,
 }
 
 /// Where the branches of a lease have left their marks, as [`Templates`] has said.

@@ -118,6 +118,26 @@ pub struct SessionTemplate {
     /// transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decide: Vec<String>,
+    /// Faster statements, for a client that sees each statement of the application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unguarded: Option<UnguardedSession>,
+}
+
+/// The statements of a leased session, without the guard that makes an application's own `COMMIT`
+/// fail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct UnguardedSession {
+    /// In place of the session's `begin`.
+    pub begin: Vec<String>,
+    /// Send these before the first savepoint, or statement that may end the transaction. From then
+    /// on, the session's usual statements apply.
+    pub guard: Vec<String>,
+    /// In place of the session's `prepare`.
+    pub prepare: Vec<String>,
+    /// In place of the template's `decide`.
+    pub decide: Vec<String>,
 }
 
 /// What an application has done under a leased gid, and the node does not know yet.

@@ -2115,7 +2115,7 @@ export type Problem = {
   cure?: string;
   /** What was wrong with this request. */
   detail: string;
-  /** The parts in which a request differs from an earlier one with the same idempotency key. */
+  /** The parts in which a request differs from an earlier one with its idempotency key or gid. */
   differs?: Array<string>;
   /** The conditions of an append that were not met: all of them. */
   failed_checks?: Array<FailedCheck>;
@@ -2922,6 +2922,8 @@ export type SessionTemplate = {
   letter: string;
   /** The id and the statements. */
   session: Session;
+  /** Faster statements, for a client that sees each statement of the application. */
+  unguarded?: UnguardedSession;
 };
 
 /** An operation at a shard: on one key, or a scan. */
@@ -3413,6 +3415,24 @@ export type TransactionPage = {
   transactions: Array<TransactionLine>;
   /** What this page may lack, because a node of the cluster is away. Absent if it lacks nothing. */
   unchecked?: Array<string>;
+};
+
+/**
+ * The statements of a leased session, without the guard that makes an application's own `COMMIT`
+ * fail.
+ */
+export type UnguardedSession = {
+  /** In place of the session's `begin`. */
+  begin: Array<string>;
+  /** In place of the template's `decide`. */
+  decide: Array<string>;
+  /**
+   * Send these before the first savepoint, or statement that may end the transaction. From then
+   * on, the session's usual statements apply.
+   */
+  guard: Array<string>;
+  /** In place of the session's `prepare`. */
+  prepare: Array<string>;
 };
 
 /** Whether everything is well. */

@@ -173,7 +173,7 @@ impl Mysql {
         }
         let begun = begun(session, &self.marker, branch).await?;
         let Some(begun) = begun.filter(|begun| begun.has_gate) else { return Ok(unmarked()) };
-        // Under a lease, a connection has a row also where it is detached from its branch.
+        // Under a lease, a connection is named also where it is detached from its branch.
         let is_detached = session.server.detaches && branch.run.is_leased();
         if let Some((connection, closing)) = begun.connection.zip(closing)
             && !is_detached
@@ -301,8 +301,10 @@ async fn begun(
     branch: &BranchId,
 ) -> Result<Option<Begun>, Stopped> {
     let (name, by) = (branch.to_string(), script::by(branch));
+    // Only a table with this column has leases.
+    let gid = if branch.run.is_leased() { "gid" } else { "NULL" };
     let look = format!(
-        "SELECT branch, UNIX_TIMESTAMP(at) FROM {} WHERE branch IN ('{name}', '{}') \
+        "SELECT branch, UNIX_TIMESTAMP(at), {gid} FROM {} WHERE branch IN ('{name}', '{}') \
          OR branch LIKE '{}%' ESCAPE '|'",
         marker.name,
         gate(branch),
@@ -315,7 +317,9 @@ async fn begun(
     let rows: HashMap<String, i64> = sets.iter().flatten().filter_map(pair).collect();
     let Some(&began_s) = rows.get(&name) else { return Ok(None) };
     let committed = marker.select(session, &format!("branch = '{name}'")).await?;
+    let of_gate = |row: &Row| Some(script::read_gate(&row.get_opt::<String, _>(2)?.ok()?)?.1);
     let connection = rows.keys().find_map(|row| row.strip_prefix(&by)?.parse().ok());
+    let connection = connection.or_else(|| sets.iter().flatten().find_map(of_gate));
     Ok(committed.is_some_and(|marks| marks.is_empty()).then(|| Begun {
         began_s,
         has_gate: rows.contains_key(&gate(branch)),

@@ -9,7 +9,7 @@ use handfast_core::{
 
 use super::{
     CLOCK_MS, KILL_DENIED, ServerFacts, insert_gate, is_prepared,
-    script::{BY, Script},
+    script::{Script, read_gate},
 };
 use crate::{
     Asked, Pending, Prepared,
@@ -26,6 +26,7 @@ use crate::{
         xa,
     },
     refusal::{self, refusal},
+    session::GATE_END,
     within,
 };
 
@@ -154,6 +155,7 @@ impl Mysql {
             id,
             sql,
             decide,
+            unguarded: None,
             proof: origin.proof(),
             database: marker.name.clone(),
             clock_ms,
@@ -207,10 +209,9 @@ impl Mysql {
         let committed: HashSet<String> = committed.into_iter().flatten().collect();
         let begun = begun.iter().flatten().filter_map(pair::<String, String>);
         let open = begun.filter(|(name, _)| !committed.contains(name));
-        let all = open.filter_map(|(name, deadline)| {
-            let (id, connection) = name.rsplit_once(BY)?;
-            let deadline_ms = deadline.strip_prefix(NO_GID)?.parse().ok()?;
-            let (id, connection) = (BranchId::parse(id)?, connection.parse().ok()?);
+        let all = open.filter_map(|(name, gid)| {
+            let id = BranchId::parse(name.strip_suffix(GATE_END)?)?;
+            let (deadline_ms, connection) = read_gate(&gid)?;
             Some(OpenBranch { id, deadline_ms, connection })
         });
         Ok(OpenBranches { clock_ms: xa::cell(&clock, 0).unwrap_or_default(), all: all.collect() })

@@ -18,8 +18,8 @@ use crate::{
 
 const ATTACHED: &str = "Handfast: close this connection; xa_detach_on_prepare is off";
 
-/// Stands between the id of a branch and the number of its connection, in the name of a row.
-pub(super) const BY: &str = "_by_";
+/// Stands before the number of a connection.
+const BY: &str = "_by_";
 
 /// What the statements of one branch, or of all branches of a lease, are made of.
 pub(super) struct Script<'a> {
@@ -37,8 +37,7 @@ pub(super) struct Script<'a> {
 impl Script<'_> {
     pub(super) fn sql(&self) -> SessionSql {
         let (id, restore) = (self.id, self.restore());
-        let connection = (!self.server.detaches).then_some("NULL");
-        let begin = self.begin(connection);
+        let begin = self.begin(self.insert());
         let (mut prepare, mut reset, mut commit) = (self.prepare(), Vec::new(), Vec::new());
         if self.server.detaches {
             prepare.push(format!("DO IF(@@xa_detach_on_prepare, RELEASE_LOCK('{id}'), 0)"));
@@ -57,7 +56,7 @@ impl Script<'_> {
         if self.server.mariadb {
             return mariadb::leased_sql(self, lock);
         }
-        let begin = self.begin(Some(&format!("'{NO_GID}{DEADLINE}'")));
+        let begin = self.begin(self.leased_insert());
         let (prepare, commit, rollback) = (self.prepare(), self.commit(), self.rollback());
         let decide = lock.map(|lock| self.decide(lock));
         let reset = [vec![refuse_attached()], self.leave()].concat();
@@ -67,8 +66,7 @@ impl Script<'_> {
         (sql, decide.unwrap_or_default())
     }
 
-    /// `connection` is the `gid` of the row that names the connection, if there is to be one.
-    fn begin(&self, connection: Option<&str>) -> Vec<String> {
+    fn begin(&self, insert: String) -> Vec<String> {
         let left_s = self.left_s();
         let (id, place, expected) = (self.id, place(self.server), self.place);
         let check = refuse(&format!(
@@ -83,7 +81,7 @@ impl Script<'_> {
         });
         // A `SET` changes nothing unless all of its values are taken.
         let set = format!("{check}, {save}, {shorten}");
-        vec![set, format!("XA START {}", xa::xid(id)), self.insert(connection)]
+        vec![set, format!("XA START {}", xa::xid(id)), insert]
     }
 
     fn prepare(&self) -> Vec<String> {
@@ -132,16 +130,34 @@ impl Script<'_> {
     }
 
     /// The table is in the connection's database, which is checked before.
-    fn insert(&self, connection: Option<&str>) -> String {
-        let gid = self.gid.filter(|_| self.marker.form() == Form::Gid);
-        let with_gid = |value: &str| gid.map(|_| format!(", {value}")).unwrap_or_default();
-        let own = gid.unwrap_or_default().replace(':', "', CHAR(58 USING ascii), '");
-        let (id, table, own) = (self.id, &self.marker.table, with_gid(&format!("CONCAT('{own}')")));
+    fn insert(&self) -> String {
+        let has_gid = self.gid.is_some() && self.marker.form() == Form::Gid;
+        let with_gid = |value: &str| if has_gid { format!(", {value}") } else { String::new() };
+        let (id, table, own) = (self.id, &self.marker.table, with_gid(&self.gid_expression()));
         let mut rows = format!("('{}'{}), ('{id}'{own})", gate(id), with_gid("NULL"));
-        if let Some(value) = connection {
-            rows += &format!(", (CONCAT('{}', CONNECTION_ID()){})", by(id), with_gid(value));
+        if !self.server.detaches {
+            rows += &format!(", (CONCAT('{}', CONNECTION_ID()){})", by(id), with_gid("NULL"));
         }
         format!("INSERT INTO `{table}` (branch{}) VALUES {rows}", with_gid("gid"))
+    }
+
+    /// Each row costs three indexes, so the gate tells the deadline and the connection.
+    fn leased_insert(&self) -> String {
+        let (id, table, gid) = (self.id, &self.marker.table, self.gid_expression());
+        format!(
+            "INSERT INTO `{table}` (branch, gid) VALUES \
+             ('{}', CONCAT('{NO_GID}{DEADLINE}{BY}', CONNECTION_ID())), ('{id}', {gid})",
+            gate(id)
+        )
+    }
+
+    fn gid_expression(&self) -> String {
+        match self.gid.unwrap_or_default() {
+            gid if gid.contains(':') => {
+                format!("CONCAT('{}')", gid.replace(':', "', CHAR(58 USING ascii), '"))
+            }
+            gid => format!("'{gid}'"),
+        }
     }
 
     /// An assignment for each setting that ends the work by the deadline, made from
@@ -171,6 +187,12 @@ pub(super) fn place(server: Server) -> String {
 /// The name of the row that tells the application's connection, up to its number.
 pub(super) fn by(branch: impl Display) -> String {
     format!("{branch}{BY}")
+}
+
+/// The deadline and the connection, from the column `gid` of a leased branch's gate.
+pub(super) fn read_gate(gid: &str) -> Option<(u64, u64)> {
+    let (deadline_ms, connection) = gid.strip_prefix(NO_GID)?.split_once(BY)?;
+    deadline_ms.parse().ok().zip(connection.parse().ok())
 }
 
 /// The application's connection may have another setting than the node's.

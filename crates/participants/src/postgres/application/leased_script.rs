@@ -5,24 +5,28 @@
 
 use super::{
     MAY_SET, NAME_END,
-    checks::{INSTANCE, NO_COMMIT, TIMEOUTS, quoted, timeouts},
+    checks::{INSTANCE, TIMEOUTS, quoted, timeouts},
     procedures::Procedures,
     script::{ServerFacts, gid_expression},
 };
 use crate::{
     SessionSql,
-    leasing::{DEADLINE, SECOND, WITH},
+    leasing::{DEADLINE, SECOND, Unguarded, WITH},
     session::{ELSEWHERE, GATE_END, LATE},
 };
 
 /// The time until the deadline, in ms.
 const LEFT_MS: &str = "clock + deadline - date_part('epoch', clock_timestamp()) * 1000";
 
+/// As [`super::checks::NO_COMMIT`], with the query that is quickest to plan.
+const GUARD: &str = "NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('Handfast: only the \
+                     node commits a session branch; send BEGIN first, and no COMMIT')";
+
 /// `table` has its schema, and no dot in its own name.
 ///
 /// The server parses each call anew, so the parameters are few, and need no conversion.
 pub(super) fn procedures(table: &str) -> Procedures {
-    let both = [("id", "text"), ("clock", "bigint"), ("deadline", "int")];
+    let both = [("id", "text"), ("clock", "bigint"), ("deadline", "int"), ("is_guarded", "bool")];
     let of_begin = [&both[..], &[("gid", "text"), ("instance", "bigint")]].concat();
     let of_end = [&both[..], &[("node_or_lock", "text"), ("second_letter", "text")]].concat();
     Procedures::of_pair(table, (of_begin, begin(table)), (of_end, end(table)))
@@ -33,69 +37,88 @@ pub(super) fn statements(
     (id, gid): (&str, &str),
     (procedures, server): (&Procedures, &ServerFacts),
     lock: Option<i64>,
-) -> (SessionSql, Vec<String>) {
+) -> (SessionSql, Vec<String>, Unguarded) {
     let ([begin, end], gid) = (procedures.names(), gid_expression(gid));
     let ServerFacts { clock_ms, instance, node, .. } = server;
-    let begin = format!("CALL {begin}('{id}', {clock_ms}, {DEADLINE}, {gid}, {instance})");
-    let end = |rest: &str| format!("CALL {end}('{id}', {clock_ms}, {DEADLINE}, {rest})");
+    let [(begin, prepare, decide), unguarded] = [true, false].map(|is_guarded| {
+        let both = format!("'{id}', {clock_ms}, {DEADLINE}, {is_guarded}");
+        let end = |rest: &str| format!("CALL {end}({both}, {rest})");
+        let decide = |lock| vec![end(&format!("'{lock}', '{SECOND}'")), "COMMIT".into()];
+        (
+            vec!["BEGIN".into(), format!("CALL {begin}({both}, {gid}, {instance})")],
+            vec![end(&format!("'{node}', NULL")), format!("PREPARE TRANSACTION '{id}'")],
+            lock.map(decide).unwrap_or_default(),
+        )
+    });
     let sql = SessionSql {
         database: "postgres",
-        begin: vec!["BEGIN".into(), begin],
-        prepare: vec![end(&format!("'{node}', NULL")), format!("PREPARE TRANSACTION '{id}'")],
+        begin,
+        prepare,
         commit: vec![format!("COMMIT PREPARED '{id}'")],
         rollback: vec!["ROLLBACK".into()],
         ..SessionSql::default()
     };
-    let decide = lock.map(|lock| [end(&format!("'{lock}', '{SECOND}'")), "COMMIT".into()]);
-    (sql, decide.into_iter().flatten().collect())
+    let ((begin, prepare, decide_unguarded), guard) =
+        (unguarded, format!("DECLARE \"{id}\" {GUARD}"));
+    (sql, decide, Unguarded { begin, guard: vec![guard], prepare, decide: decide_unguarded })
 }
 
+/// In each transaction the server sets up every expression that it reaches, so these are few.
 /// An application without timeouts of its own has `00` as their values, or `000`.
 fn begin(table: &str) -> String {
-    let current = TIMEOUTS.map(|name| format!("coalesce(current_setting('{name}', true), '')"));
-    let current = current.join(" || ");
+    let current = TIMEOUTS.map(|name| format!("current_setting('{name}', true)")).join(", ");
+    let name = set_name();
     let set = |count: usize| {
         let each = |value, name| format!("set_config('{name}', {value}, true)");
         TIMEOUTS[..count].iter().fold("CAST(left_ms AS text)".to_owned(), each)
     };
     format!(
-        "DECLARE left_ms int = greatest({LEFT_MS}, 0); done text = {current}; \
-         rest interval; BEGIN \
-         IF {INSTANCE} <> instance THEN RAISE '{ELSEWHERE}, or the server was restarted'; \
-         ELSIF left_ms < 1 THEN RAISE '{LATE}'; \
-         ELSIF done = '00' THEN done = {}; \
-         ELSIF done = '000' THEN done = {}; \
-         ELSE rest = left_ms * interval '1ms'; done = concat({}); END IF; \
-         done = set_config('application_name', id || '{NAME_END} ' || deadline, true); \
+        "DECLARE left_ms int = greatest({LEFT_MS}, 0); rest interval; \
+         done text = CASE WHEN {INSTANCE} = instance AND left_ms > 0 THEN concat({current}) END; \
+         BEGIN IF done = '00' THEN done = {} || {name}; \
+         ELSIF done = '000' THEN done = {} || {name}; \
+         ELSIF done IS NOT NULL THEN rest = left_ms * interval '1ms'; done = concat({}, {name}); \
+         ELSIF {INSTANCE} = instance THEN RAISE '{LATE}'; \
+         ELSE RAISE '{ELSEWHERE}, or the server was restarted'; END IF; \
          INSERT INTO {table} (branch, gid) VALUES (id || '{GATE_END}', ''), (id, gid); \
-         EXECUTE 'DECLARE ' || quote_ident(id) || {}; END",
+         IF is_guarded THEN EXECUTE format({}, id); END IF; END",
         set(2),
         set(3),
         timeouts(),
-        quoted(&format!(" NO SCROLL {NO_COMMIT}"))
+        quoted(&format!("DECLARE %I {GUARD}"))
     )
+}
+
+fn set_name() -> String {
+    format!("set_config('application_name', concat(id, '{NAME_END} ', deadline), true)")
 }
 
 /// This fails in a failed block, where `PREPARE TRANSACTION` and `COMMIT` would roll back without
 /// an error. The application may have taken a role for its work that may not write marks.
 ///
 /// A branch that prepares passes the oid of the node's user, and no letter. One that decides passes
-/// the lock that cuts take.
+/// the lock that cuts take, and reads the clock once it has that. If it is alone and has changed no
+/// setting, one expression does it all.
 fn end(table: &str) -> String {
+    let (name, has_name) = (set_name(), "starts_with(current_setting('application_name'), id)");
+    let lock = "pg_advisory_xact_lock_shared(CAST(node_or_lock AS bigint))";
     let with =
         format!("INSERT INTO {table} (branch, gid) VALUES (id || '{WITH}' || second_letter, '')");
     format!(
-        "DECLARE guard refcursor = id; done text; taken text; BEGIN \
-         IF NOT starts_with(current_setting('application_name'), id) THEN \
-         IF NOT EXISTS (SELECT FROM pg_cursors WHERE name = id) THEN \
+        "DECLARE guard refcursor; done text; taken text; BEGIN <<checks>> BEGIN \
+         IF second_letter = '' THEN EXIT checks WHEN CASE \
+         WHEN NOT {has_name} OR current_setting('synchronous_commit') = 'off' THEN false \
+         WHEN {lock} IS NOT NULL THEN {LEFT_MS} > 0 END; END IF; \
+         IF NOT {has_name} THEN \
+         IF pg_current_xact_id_if_assigned() IS NULL \
+         OR is_guarded AND NOT EXISTS (SELECT FROM pg_cursors WHERE name = id) THEN \
          RAISE 'Handfast: the transaction of this branch has ended, or never began'; END IF; \
-         done = set_config('application_name', id || '{NAME_END} ' || deadline, true); \
-         END IF; \
+         done = {name}; END IF; \
          IF second_letter IS NULL THEN \
          IF NOT pg_has_role(CAST(node_or_lock AS oid), current_user, {MAY_SET}) THEN \
          RAISE 'Handfast: the node could not finish this branch; GRANT % TO %', \
          quote_ident(current_user), CAST(CAST(node_or_lock AS oid) AS regrole); END IF; \
-         ELSE done = pg_advisory_xact_lock_shared(CAST(node_or_lock AS bigint)); \
+         ELSE done = {lock}; \
          IF current_setting('synchronous_commit') = 'off' THEN \
          done = set_config('synchronous_commit', 'on', true); END IF; \
          IF second_letter = '' THEN NULL; \
@@ -104,7 +127,8 @@ fn end(table: &str) -> String {
          ELSIF current_user = session_user OR has_table_privilege({}, 'insert') THEN {with}; \
          ELSE taken = current_setting('role'); done = set_config('role', 'none', true); {with}; \
          done = set_config('role', taken, true); END IF; END IF; \
-         IF {LEFT_MS} <= 0 THEN RAISE '{LATE}'; END IF; CLOSE guard; END",
+         IF {LEFT_MS} <= 0 THEN RAISE '{LATE}'; END IF; END; \
+         IF is_guarded THEN guard = id; CLOSE guard; END IF; END",
         quoted(table)
     )
 }

@@ -134,10 +134,19 @@ impl Session {
         // Nobody could prove that a server which hides its identity has not decided.
         let lock = terms.lock.filter(|_| self.server.is_kin(&self.server.to_string()));
         let (id, gid) = terms.id_and_gid(&self.shared.marks.cluster);
-        let (sql, decide) = leased_script::statements((&id, &gid), (&procedures, &server), lock);
+        let (sql, decide, unguarded) =
+            leased_script::statements((&id, &gid), (&procedures, &server), lock);
         let clock_ms = u64::try_from(server.clock_ms).unwrap_or(u64::MAX);
         let proof = self.session_proof(&((clock_ms + 500) / 1_000).to_string());
-        Ok(Ok(Templates { id, sql, decide, proof, database: server.database, clock_ms }))
+        Ok(Ok(Templates {
+            id,
+            sql,
+            decide,
+            unguarded: Some(unguarded),
+            proof,
+            database: server.database,
+            clock_ms,
+        }))
     }
 
     fn marker_table(&self) -> Result<&str, Fault> {
