@@ -20,6 +20,9 @@ import (
 type Database[T any] struct {
 	pool    conn.Pool[T]
 	dialect atomic.Pointer[conn.Dialect]
+	// Whether a session has needed the server's guard against a commit. To add it later costs a
+	// round trip, so the next sessions begin with it.
+	needsGuard atomic.Bool
 }
 
 // SQL returns the Database for a pool of database/sql.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"regexp"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +17,10 @@ import (
 const leasedSessionsMax = 10
 
 // The node judges any other name at the join, before there is work that it could not take.
-var plainBranchName = regexp.MustCompile(`^[\w.-]{1,64}$`)
+func isPlainBranchName(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
+	return name != "" && len(name) <= 64 && strings.TrimLeft(name, allowed) == ""
+}
 
 // leasedBlock is a transaction under a leased gid. The node learns of it when it is opened or ends.
 type leasedBlock struct {
@@ -73,7 +76,7 @@ func (b *leasedBlock) values(index int, first, second string) *leasedValues {
 }
 
 func (b *leasedBlock) template(index int) *sessionTemplate {
-	return b.lease.templates[b.sessions[index].resource]
+	return b.sessions[index].template
 }
 
 // decider returns the session whose commit is the decision, or nil. The block must be over.
@@ -89,12 +92,14 @@ func (b *leasedBlock) decider() *session {
 func (o *opener) mayBeginLeased(s *session) bool {
 	b := o.leased
 	return b != nil && !b.isOpened.Load() && b.lease.templates[s.resource] != nil &&
-		plainBranchName.MatchString(s.name) && o.checkSessionName(s.name, s.resource) == nil
+		isPlainBranchName(s.name) && o.checkSessionName(s.name, s.resource) == nil
 }
 
 // beginLeased begins the session on its connection, or else gives that up. The connection is taken
 // before the turn, so that nobody waits for another database's pool.
-func (o *opener) beginLeased(ctx context.Context, s *session) (hasBegun bool, _ error) {
+func (o *opener) beginLeased(
+	ctx context.Context, s *session, needsGuard *atomic.Bool,
+) (hasBegun bool, _ error) {
 	b := o.leased
 	if err := b.awaitTurn(ctx); err != nil {
 		s.release()
@@ -108,9 +113,9 @@ func (o *opener) beginLeased(ctx context.Context, s *session) (hasBegun bool, _ 
 	template := b.lease.templates[s.resource]
 	first := template
 	if len(b.sessions) > 0 {
-		first = b.template(0)
+		first = b.lease.templates[b.sessions[0].resource]
 	}
-	s.statements = template.fill(b.values(len(b.sessions), first.letter, ""))
+	s.useTemplate(template, b.values(len(b.sessions), first.letter, ""), needsGuard)
 	if s.send(ctx, s.statements.Begin) == nil {
 		b.sessions = append(b.sessions, s)
 		return true, nil
@@ -120,6 +125,23 @@ func (o *opener) beginLeased(ctx context.Context, s *session) (hasBegun bool, _ 
 	}
 	// In this turn, so that no other session gets the same index.
 	return false, o.openInTurn(ctx)
+}
+
+// useTemplate leaves out the server's guard against a commit for as long as no statement needs it.
+func (s *session) useTemplate(guarded *sessionTemplate, values *leasedValues, needs *atomic.Bool) {
+	s.template = guarded
+	if raw, ok := s.raw.(conn.Inspecting); ok && guarded.unguarded != nil && !needs.Load() {
+		s.template = guarded.unguarded
+		raw.BeforeOthers(func(ctx context.Context) error {
+			needs.Store(true)
+			err := conn.Send(ctx, s.raw, s.dialect(), s.template.guard.fill(values)...)
+			if err == nil {
+				s.template, s.statements = guarded, guarded.fill(values)
+			}
+			return err
+		})
+	}
+	s.statements = s.template.fill(values)
 }
 
 // openLeased gives the node a record of the transaction, unless it has one.

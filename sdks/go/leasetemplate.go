@@ -30,6 +30,10 @@ type sessionTemplate struct {
 	closes           bool
 
 	begin, prepare, commit, rollback, reset, decide splitStatements
+
+	// Unless it is nil, a session may begin with it, and go on with this one after its guard.
+	unguarded *sessionTemplate
+	guard     splitStatements
 }
 
 // splitTemplate returns nil for a resource that the node has left out.
@@ -38,11 +42,18 @@ func splitTemplate(given wire.SessionTemplate) *sessionTemplate {
 	if len(session.Begin) == 0 || len(session.Commit) == 0 {
 		return nil
 	}
-	return &sessionTemplate{
+	template := &sessionTemplate{
 		letter: given.Letter, database: session.Database, closes: session.Close,
 		begin: split(session.Begin), prepare: split(session.Prepare), commit: split(session.Commit),
 		rollback: split(session.Rollback), reset: split(session.Reset), decide: split(given.Decide),
 	}
+	if faster := given.Unguarded; faster != nil {
+		unguarded := *template
+		unguarded.begin, unguarded.guard = split(faster.Begin), split(faster.Guard)
+		unguarded.prepare, unguarded.decide = split(faster.Prepare), split(faster.Decide)
+		template.unguarded = &unguarded
+	}
+	return template
 }
 
 func split(statements []string) (all splitStatements) {
@@ -67,6 +78,10 @@ func (t *sessionTemplate) fill(values *leasedValues) wire.Session {
 func (all splitStatements) fill(values *leasedValues) []string {
 	filled := make([]string, len(all))
 	for at, one := range all {
+		if len(one.values) == 0 {
+			filled[at] = one.texts[0]
+			continue
+		}
 		var text strings.Builder
 		text.Grow(one.bytes)
 		for place, value := range one.values {

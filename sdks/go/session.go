@@ -23,6 +23,8 @@ type session struct {
 	raw        conn.Raw
 	isPrepared bool
 	statements wire.Session
+	// It is nil unless the statements are from a lease.
+	template *sessionTemplate
 }
 
 // Join makes the database a branch of the transaction, under the name of the node's resource, and
@@ -77,7 +79,8 @@ func (d *Database[T]) begin(ctx context.Context, tx *Tx, s *session) (conn.Conn[
 			return nil, err
 		}
 		s.raw = taken
-		if hasBegun, err := tx.opener.beginLeased(ctx, s); hasBegun || err != nil {
+		hasBegun, err := tx.opener.beginLeased(ctx, s, &d.needsGuard)
+		if hasBegun || err != nil {
 			return taken, err
 		}
 	}

@@ -29,8 +29,9 @@ type pinned struct {
 	real  *pgxpool.Conn
 	guard *conn.Guard
 	// These are used only inside the guard, or once that is sealed.
-	closeResult func()
-	savepoints  int
+	closeResult  func()
+	savepoints   int
+	beforeOthers func(context.Context) error
 }
 
 func (p *pinned) Exec(ctx context.Context, sql string, args ...any) (int64, error) {

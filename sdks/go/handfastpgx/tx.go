@@ -15,16 +15,21 @@ type tx struct {
 	isClosed  bool
 }
 
-func (t *tx) run(ctx context.Context, sql string, send func() error) error {
+func (t *tx) run(ctx context.Context, sql string, args []any, send func() error) error {
 	if t.isClosed {
 		return pgx.ErrTxClosed
 	}
-	return t.pinned.guard.Run(ctx, sql, send)
+	return t.pinned.guard.Run(ctx, sql, func() error {
+		if err := t.pinned.inspect(ctx, sql, args); err != nil {
+			return err
+		}
+		return send()
+	})
 }
 
 func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
 	nested := &tx{pinned: t.pinned}
-	err := t.run(ctx, "", func() error {
+	err := t.run(ctx, "", nil, func() error {
 		t.pinned.savepoints++
 		nested.savepoint = fmt.Sprintf("handfast_nested_%d", t.pinned.savepoints)
 		return nil
@@ -58,7 +63,7 @@ func (t *tx) Rollback(ctx context.Context) error {
 }
 
 func (t *tx) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, _ error) {
-	err := t.run(ctx, sql, func() (err error) {
+	err := t.run(ctx, sql, args, func() (err error) {
 		tag, err = t.pinned.real.Exec(ctx, sql, args...)
 		return err
 	})
@@ -67,7 +72,7 @@ func (t *tx) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.Comm
 
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	result := &rows{guard: t.pinned.guard}
-	result.err = t.run(ctx, sql, func() (err error) {
+	result.err = t.run(ctx, sql, args, func() (err error) {
 		t.pinned.track(func() func() {
 			result.real, err = t.pinned.real.Conn().Query(ctx, sql, args...)
 			return result.real.Close
@@ -85,7 +90,7 @@ func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 func (t *tx) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource,
 ) (count int64, _ error) {
-	err := t.run(ctx, "COPY", func() (err error) {
+	err := t.run(ctx, "COPY", nil, func() (err error) {
 		count, err = t.pinned.real.CopyFrom(ctx, table, columns, source)
 		return err
 	})
@@ -102,6 +107,11 @@ func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 		statements[at] = query.SQL
 	}
 	result.err = t.pinned.guard.RunAll(ctx, statements, func() error {
+		for _, query := range batch.QueuedQueries {
+			if err := t.pinned.inspect(ctx, query.SQL, query.Arguments); err != nil {
+				return err
+			}
+		}
 		t.pinned.track(func() func() {
 			result.real = t.pinned.real.SendBatch(ctx, batch)
 			return func() { _ = result.real.Close() }

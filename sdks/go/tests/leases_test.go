@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"gorm.io/gorm"
 
@@ -111,6 +112,7 @@ func TestLeasedBlocks(t *testing.T) {
 				testConnectionAfterLease(t, newLeasing(t, at), s)
 			})
 			testLeasedJoinsAtOnce(t, newLeasing(t, at))
+			testLateGuard(t, newLeasing(t, at))
 		})
 	}
 	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })
@@ -178,6 +180,56 @@ func testLeasedJoinsAtOnce(t *testing.T, l *leasing) {
 	check(t, err == nil, err)
 	l.expect(t, postgres, result.GID, "committed", 0, 1, 2, 3, 4, 5)
 	l.expect(t, mysql, result.GID, "committed", 0, 1, 2, 3, 4, 5)
+}
+
+// rewritesToCommit hides a COMMIT from whoever reads a statement's text.
+type rewritesToCommit struct{}
+
+func (rewritesToCommit) RewriteQuery(
+	context.Context, *pgx.Conn, string, []any,
+) (string, []any, error) {
+	return "COMMIT", nil, nil
+}
+
+// With pgx, the server's guard against a commit comes before the first statement that needs it.
+func testLateGuard(t *testing.T, l *leasing) {
+	ctx, hidden := t.Context(), &pgx.Batch{}
+	hidden.Queue("SELECT 1", rewritesToCommit{})
+	rewrite := func(db pgx.Tx) { _, _ = db.Exec(ctx, "SELECT 1", rewritesToCommit{}) }
+	nest := func(db pgx.Tx) { must(0, must(db.Begin(ctx)).Rollback(ctx)) }
+	set := func(db pgx.Tx, name string) {
+		must(db.Exec(ctx, "SELECT set_config($1, 'off', true)", name))
+	}
+	for at, one := range []struct {
+		commits bool
+		work    func(db pgx.Tx)
+	}{
+		{true, func(db pgx.Tx) { set(db, "application_name") }},
+		{true, nest},
+		{false, rewrite},
+		{false, func(db pgx.Tx) { nest(db); rewrite(db) }},
+		{false, func(db pgx.Tx) { _ = db.SendBatch(ctx, hidden).Close() }},
+		{false, func(db pgx.Tx) {
+			set(db, "standard_conforming_strings")
+			_, _ = db.Exec(ctx, `SELECT '\''; COMMIT --'`)
+		}},
+	} {
+		ledger, _, _ := newPgx(t)
+		result, err := l.run(t, ctx, []string{"ledger"},
+			func(ctx context.Context, tx *handfast.Tx) error {
+				db, guards := must(ledger.Join(ctx, tx, "ledger")), 0
+				must(db.Exec(ctx, "-- name: Open :exec\n"+insert(tx.GID(), 1)+";\n"))
+				const count = "SELECT count(*) FROM pg_cursors WHERE is_holdable"
+				check(t, db.QueryRow(ctx, count).Scan(&guards) == nil && guards == 0, guards)
+				one.work(db)
+				return nil
+			})
+		if check(t, (err == nil) == one.commits, at, err); one.commits {
+			l.expect(t, postgres, result.GID, "committed", 1)
+		} else {
+			l.expect(t, postgres, result.GID, "aborted")
+		}
+	}
 }
 
 func testRefusedDecision(t *testing.T, at *handfasttest.Node) {

@@ -45,6 +45,12 @@ type ContextBound[T any] interface {
 	HandleFor(ctx context.Context) T
 }
 
+// Inspecting is a Conn that can tell which statements certainly do not end its transaction.
+type Inspecting interface {
+	// BeforeOthers has a hook run before each other statement, until it has succeeded once.
+	BeforeOthers(hook func(context.Context) error)
+}
+
 // Pool takes a connection out of a driver's pool.
 type Pool[T any] func(ctx context.Context) (Conn[T], error)
 

@@ -19,6 +19,15 @@ type SessionTemplate struct {
 	Letter  string   `json:"letter"`
 	Session Session  `json:"session"`
 	Decide  []string `json:"decide"`
+
+	Unguarded *UnguardedSession `json:"unguarded"`
+}
+
+type UnguardedSession struct {
+	Begin   []string `json:"begin"`
+	Guard   []string `json:"guard"`
+	Prepare []string `json:"prepare"`
+	Decide  []string `json:"decide"`
 }
 
 type LeasedWork struct {
