@@ -11,16 +11,21 @@ use crate::{
     session::{ELSEWHERE, LATE, TAKEN},
 };
 
-/// The settings that end the work by the deadline, in seconds; 0 turns each off. The first takes
-/// the place of `wait_timeout`, as the branch has written its mark. The second also ends a wait for
-/// a row or a table.
-const TIMEOUTS: [&str; 2] = ["idle_write_transaction_timeout", "max_statement_time"];
+/// The settings that end the work by the deadline, in seconds, and whether 0 turns each off. The
+/// first one takes the place of `wait_timeout`, as the branch has written its mark. The last two
+/// still hold where a driver's query timeout overrides the second.
+const TIMEOUTS: [(&str, bool); 4] = [
+    ("idle_write_transaction_timeout", true),
+    ("max_statement_time", true),
+    ("innodb_lock_wait_timeout", false),
+    ("lock_wait_timeout", false),
+];
 
 /// The statements of a branch, and those that decide if there is a row to `lock`.
 pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql, Vec<String>) {
     let (id, xid, left_s) = (script.id, xa::xid(script.id), script.left_s());
     let (end, release) = (format!("XA END {xid}"), format!("RELEASE_LOCK('{id}')"));
-    let restore = set_timeouts(|name| format!("@handfast_{name}"));
+    let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
     let leave = format!("DO {release}; {restore}");
     let late = |or: &str| refuse_if(&format!("{left_s} <= 0{or}"), &format!("'{LATE}'"));
     let sql = SessionSql {
@@ -48,17 +53,20 @@ fn begin(script: &Script<'_>) -> String {
          WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL",
         script.left_s()
     );
-    let shorten = set_timeouts(|name| {
+    let shorten = set_timeouts(|name, can_be_off| {
         let saved = format!("(@handfast_{name} := @@{name})");
-        format!("IF({saved} BETWEEN 1e-6 AND @handfast_s, @@{name}, @handfast_s)")
+        match can_be_off {
+            true => format!("IF({saved} BETWEEN 1e-6 AND @handfast_s, @@{name}, @handfast_s)"),
+            false => format!("LEAST({saved}, @handfast_s)"),
+        }
     });
     let (check, xid) = (refuse_if(&is_refused, "@handfast_why"), xa::xid(id));
     let rows = script.leased_insert();
     format!("{check}; {shorten}; XA START {xid}; {rows}")
 }
 
-fn set_timeouts(value: impl Fn(&str) -> String) -> String {
-    let each = TIMEOUTS.map(|name| format!("{name} = {}", value(name)));
+fn set_timeouts(value: impl Fn(&str, bool) -> String) -> String {
+    let each = TIMEOUTS.map(|(name, can_be_off)| format!("{name} = {}", value(name, can_be_off)));
     format!("SET {}", each.join(", "))
 }
 
