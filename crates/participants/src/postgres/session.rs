@@ -1,5 +1,7 @@
 //! One connection of ours: how it begins, ends a block, and becomes clean again.
 
+mod commands;
+
 use std::{
     fmt,
     pin::pin,
@@ -7,12 +9,11 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use futures_util::{
     FutureExt,
-    future::{BoxFuture, ready},
+    future::{BoxFuture, join, ready},
 };
 use handfast_core::vote::{
     Cause::{Passing, Request},
@@ -22,17 +23,17 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, SimpleQueryMessage, Statement};
 
+use self::commands::{prepare_ours, settle, takes_pipelines};
 use super::{
     application::{Procedures, ServerFacts},
     connect::Connection,
     errors::Fault,
     marker::{self, Table},
-    pipeline::{Pipeline, Pipelines, texts},
+    pipeline::Pipelines,
     pool::Shared,
     role::Role,
     stateless::Watches,
     statements::Statements,
-    text::LIMIT_BLOCK,
     work::PROBE,
 };
 use crate::{
@@ -60,53 +61,6 @@ const IDENTIFY: &str = "SELECT pg_current_xact_id()::text, current_setting('appl
 /// Removes what a caller's statements can leave on a connection, but for what [`settle`] does.
 const CLEAN: &str = "CLOSE ALL; UNLISTEN *; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; \
                      DISCARD TEMP; DISCARD SEQUENCES";
-
-/// Releases the locks of the session, and sets what holds on every connection of ours outside of
-/// blocks.
-///
-/// `default_transaction_read_only` is a fence: statements of a branch are sent together with its
-/// BEGIN, and if that one fails, those behind it would otherwise commit one by one.
-///
-/// Outside of blocks no statement is bounded by the server: a COMMIT PREPARED that ran out of time
-/// while it waited for a synchronous standby would count as done. And a commit of ours always waits
-/// for the disk, and for the standbys where there are any.
-fn settle(lock_timeout: Duration) -> String {
-    // 0 would mean without end, and the server takes no more than 31 bits.
-    let lock_timeout_ms = lock_timeout.as_millis().clamp(1, i32::MAX as u128);
-    format!(
-        "SELECT pg_advisory_unlock_all(), \
-         set_config('default_transaction_read_only', 'on', false), \
-         set_config('statement_timeout', '0', false), \
-         set_config('lock_timeout', '{lock_timeout_ms}', false), \
-         CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') \
-         THEN set_config('synchronous_commit', 'on', false) END"
-    )
-}
-
-/// Prepares the statements that go with every branch: to plan them costs as much as to run them.
-/// Answers whether they are prepared. They are not if somebody has locked the marker table, or if a
-/// pooler has kept those of the session's last user.
-async fn prepare_ours(client: &Client, shared: &Shared, table: &Table) -> Result<bool, Fault> {
-    let Ok(table) = table else { return Ok(false) };
-    let (settle, mark) =
-        (settle(shared.lock_timeout), marker::insert_row(table, "VALUES ($1, $2)"));
-    let prepare = format!(
-        "SET LOCAL lock_timeout = 1; PREPARE handfast_settle AS {settle}; \
-         PREPARE handfast_mark AS {mark}; PREPARE handfast_limit AS {LIMIT_BLOCK}"
-    );
-    match client.batch_execute(&prepare).await.map_err(Fault::from) {
-        Err(why @ Fault::Broken(_)) => Err(why),
-        prepared => Ok(prepared.is_ok()),
-    }
-}
-
-/// A proxy may not let a pipeline use what `PREPARE` has made.
-async fn takes_pipelines(Connection { client, pipelines, .. }: &Connection) -> bool {
-    let mut trial = Pipeline::new();
-    pipelines.has_stream()
-        && trial.execute("handfast_limit", texts(&["handfast", "0", ""])).is_some()
-        && pipelines.run(client, trial).await.error.is_none()
-}
 
 /// A connection that is ours.
 pub(super) struct Session {
@@ -152,6 +106,19 @@ pub(super) struct Session {
 
 /// The cleaning of a session, already sent.
 pub(super) type Cleaning = BoxFuture<'static, Result<(), Error>>;
+
+/// Does work that may send a request behind a cleaning. The driver holds back all later answers
+/// while one that came in several pieces is unread.
+pub(super) async fn while_cleaning<T>(
+    cleaning: Cleaning,
+    mut work: impl Future<Output = Result<T, Fault>> + Unpin,
+) -> Result<(T, Cleaning), Fault> {
+    if let Some(done) = (&mut work).now_or_never() {
+        return Ok((done?, cleaning));
+    }
+    let (done, cleaned) = join(work, cleaning).await;
+    Ok((done?, ready(cleaned).boxed()))
+}
 
 /// Which server it is, and since which failover of it.
 pub(super) struct Server {
@@ -320,7 +287,7 @@ impl Session {
             _ => self.end_watched(&message).await,
         };
         let (answers, cleaning) = ended.map_err(|error| self.unmarked(error))?;
-        Ok((self.prove_prepared(branch, &answers).await?, cleaning))
+        while_cleaning(cleaning, pin!(self.prove_prepared(branch, &answers))).await
     }
 
     /// The proof of a block that was just prepared. The first row of `answers` is of its mark.
@@ -394,8 +361,8 @@ impl Session {
     pub(super) async fn commit_after(&self, last: &str) -> Result<Cleaning, Fault> {
         let cleaning = self.end(&format!("{last}{}; COMMIT", self.synchronously())).await?.1;
         // It is committed, so no error from here on is a refusal.
-        self.confirm_warned().await.map_err(|fault| Fault::Broken(fault.message()))?;
-        Ok(cleaning)
+        let confirmed = while_cleaning(cleaning, pin!(self.confirm_warned())).await;
+        Ok(confirmed.map_err(|fault| Fault::Broken(fault.message()))?.1)
     }
 
     /// Takes back what a branch may have changed of how durable its end is.

@@ -81,6 +81,11 @@ impl Watches {
         !self.chosen.is_empty()
     }
 
+    /// After they were answered: whether no table of the current work has changed.
+    pub(super) fn have_held(&self) -> bool {
+        self.are_chosen() && !self.has_changed.load(Relaxed)
+    }
+
     /// The names of the prepared queries of the chosen watches.
     pub(super) fn names(&self) -> impl Iterator<Item = String> {
         self.chosen.iter().map(|(number, _)| watch_name(*number))

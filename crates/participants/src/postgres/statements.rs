@@ -89,6 +89,13 @@ impl Statements {
         }
     }
 
+    /// Its table is as when it was parsed, which is as good as a check of its parameters' types.
+    pub(super) fn note_unchanged(&mut self, text: &str, at: Instant) {
+        if let Some(known) = self.known.get_mut(text) {
+            known.checked = at;
+        }
+    }
+
     /// How often it has run since it was parsed.
     pub(super) fn runs(&self, text: &str) -> u32 {
         self.known.get(text).map_or(0, |known| known.runs)

@@ -8,6 +8,8 @@
 mod pipelined;
 mod statement;
 
+use std::time::Instant;
+
 use futures_util::future::{OptionFuture, join, join_all, join3};
 use handfast_core::{
     vote::{Cause::Request, Proof},
@@ -198,9 +200,13 @@ impl Session {
             self.has_prepared &= !self.touched;
             let behind = if number == last { self.behind_last(sql, way) } else { Behind::Nothing };
             let begin = begin.take();
+            let sent_at = Instant::now();
             let ran = self.run_chunk((branch, sql), begin, chunk, &known, behind, &room).await?;
             rows.extend(ran.rows);
             if let Some(prepared) = ran.prepared {
+                if prepared.is_ok() && self.has_prepared && self.watches.have_held() {
+                    texts(sql).for_each(|text| self.statements.note_unchanged(text, sent_at));
+                }
                 return Ok(Worked { rows, wrote: Wrote::Prepared(prepared) });
             }
             changed |= ran.changed;
@@ -352,8 +358,9 @@ impl Session {
     /// Makes sure that a branch is not prepared whose PREPARE was sent along with work that failed.
     /// If that cannot be known, `prepare_sent` stays.
     async fn take_back(&mut self, branch: &Branch, prepared: Result<(Proof, Cleaning), Fault>) {
-        let is_gone = match prepared {
-            Ok(_) => matches!(self.end_prepared("ROLLBACK", &branch.id).await, Ok(true)),
+        // The unread answer to its cleaning would hold up the next one.
+        let is_gone = match prepared.map(drop) {
+            Ok(()) => matches!(self.end_prepared("ROLLBACK", &branch.id).await, Ok(true)),
             // Skipped with the failed block, or refused; unless another session prepared it.
             Err(fault @ Fault::Refused { .. }) => fault.state() != "42710",
             Err(Fault::Broken(_)) => false,

@@ -55,3 +55,30 @@ async fn each_run_has_its_own_name_level_and_limits() {
         assert_eq!(bed.client.query_one_scalar::<String, _>(&take, &[]).await.unwrap(), expected);
     }
 }
+
+#[tokio::test]
+async fn a_query_without_columns_has_rows() {
+    let Some(bed) = bed("pipeline_rows").await else { return };
+    let (db, table) = (bed.participant(2), format!("{}_rows", bed.table()));
+    bed.client.batch_execute(&format!("CREATE TABLE {table} (n int)")).await.unwrap();
+    let lock = Statement { rows: Some(1), ..plain(&format!("SELECT FROM {table} FOR UPDATE")) };
+    let insert = plain(&format!("INSERT INTO {table} VALUES (1)"));
+    commit_work(&*db, &bed, work([insert, lock])).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cleaning_whose_answer_comes_in_pieces_holds_up_no_request() {
+    let Some(bed) = bed("pipeline_pieces").await else { return };
+    let (db, table) = (bed.participant(2), format!("{}_loud", bed.table()));
+    // Notices cut each later answer, and the lowered durability needs a request that confirms.
+    let make = format!(
+        "CREATE TABLE {table} (seen text DEFAULT set_config('debug_print_parse', 'on', false) \
+         || set_config('client_min_messages', 'log', false) \
+         || set_config('synchronous_commit', 'off', true))"
+    );
+    bed.client.batch_execute(&make).await.unwrap();
+    let insert = plain(&format!("INSERT INTO {table} DEFAULT VALUES"));
+    commit_work(&*db, &bed, work([insert.clone()])).await.unwrap();
+    let refused = commit_work(&*db, &bed, work([Statement { rows: Some(2), ..insert }])).await;
+    assert_eq!(refused.unwrap_err().code, "rows_mismatch");
+}

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use handfast_core::id::{BranchId, Cluster, RunId};
 
 use super::*;

@@ -13,7 +13,7 @@ use crate::{
         marker,
         params::Bound,
         pipeline::{Command, Pipeline, texts},
-        session::Session,
+        session::{Session, while_cleaning},
         statements::Cached,
         text,
     },
@@ -39,7 +39,9 @@ impl Session {
         let fits = |(ask, known): (&Asked, &Cached)| {
             let Cached { parsed, is_doubtful, .. } = known;
             let is_complete = ask.params.len() == parsed.params().len();
-            is_complete && !is_doubtful && !ask.returns && parsed.columns().is_empty()
+            // A SELECT may return rows without columns.
+            let has_rows = !text::changes_rows(&ask.text) || !parsed.columns().is_empty();
+            is_complete && !is_doubtful && !ask.returns && !has_rows
         };
         if !self.has_prepared || !self.takes_pipelines || !chunk.iter().zip(known).all(fits) {
             return None;
@@ -87,7 +89,7 @@ impl Session {
         let prepared = match (answers.error.take(), answers.count(prepare)) {
             (None, Some(_)) => {
                 let cleaning = cleaning.unwrap_or_else(|| self.clean_if_needed(&answers.rows));
-                self.prove_prepared(branch, &answers.rows).await.map(|proof| (proof, cleaning))
+                while_cleaning(cleaning, pin!(self.prove_prepared(branch, &answers.rows))).await
             }
             (None, None) => Err(Fault::Broken("the server has not answered the PREPARE".into())),
             // It is prepared, so no error is a refusal.
