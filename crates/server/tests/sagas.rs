@@ -51,6 +51,17 @@ async fn a_copy_of_an_earlier_version_does_not_get_the_hidden_values_of_the_last
     assert_eq!(service.heard()[0].api_key, "second");
     let shown = world.get("/v1/sagas/order?version=1").await.body["definition"].clone();
     assert_eq!(world.post("/v1/sagas/order:compare", shown).await.status, 200);
+    for (version, branch, name, key, status) in [
+        (1, "pay", "X-Api-Key", "first", 200),
+        (2, "charge", "x-api-key", "second", 200),
+        (3, "charge", "x-api-key", "(hidden)", 422),
+    ] {
+        let call = json!({ "call": "POST /pay", "headers": { name: key } });
+        let saga = json!({ "name": "renamed", "version": version, "branches": [
+            { "name": branch, "resource": "svc", "kind": "step", "do": call, "undo": "POST /u" }
+        ] });
+        assert_eq!(apply(&world, &saga).await.status, status, "{saga}");
+    }
 }
 
 #[tokio::test]

@@ -90,8 +90,8 @@ pub(super) fn restore_in_flow(
 }
 
 /// Refuses a hidden header that another version has with another value than the restored one:
-/// nothing tells from which version the definition was read. That version's call may have been
-/// edited, so its destination does not count.
+/// nothing tells from which version the definition was read. Its call may have been edited since,
+/// or its branch renamed.
 pub(super) fn refuse_ambiguous_values(
     sent: &mut wire::SagaDefinition,
     restored: &mut wire::SagaDefinition,
@@ -99,14 +99,18 @@ pub(super) fn refuse_ambiguous_values(
 ) -> Result<(), Problem> {
     let Some(wire::Saga { mut definition, .. }) = if_found(other)? else { return Ok(()) };
     let (version, others) = (definition.version, headers_of_saga(&mut definition));
+    let branches = Vec::from_iter(sent.branches.iter().map(|branch| branch.name.clone()));
     for (sent, (place, restored)) in sent.headers().into_iter().zip(headers_of_saga(restored)) {
-        let Destination { branch, field, .. } = place;
-        let others = others.iter().filter(|(it, _)| it.branch == branch && it.field == field);
-        for (name, value) in others.flat_map(|(_, headers)| headers.iter()) {
-            if sent.get(name).is_some_and(|sent| sent == HIDDEN)
-                && is_credential(name, value)
-                && restored.get(name) != Some(value)
-            {
+        let Destination { branch, field, resource, .. } = place;
+        let has_branch = others.iter().any(|(it, _)| it.branch == branch);
+        let others = others.iter().filter(|(it, _)| match has_branch {
+            true => it.branch == branch && it.field == field,
+            false => it.resource == resource && !branches.contains(&it.branch),
+        });
+        let others = others.flat_map(|(_, headers)| headers.iter());
+        for (name, _) in sent.iter().filter(|(_, value)| *value == HIDDEN) {
+            let mut same = others.clone().filter(|(other, _)| other.eq_ignore_ascii_case(name));
+            if same.any(|(_, it)| is_credential(name, it) && restored.get(name) != Some(it)) {
                 let detail = format!(
                     "the header `{name}` of `{branch}.{field}` is `{HIDDEN}`, and version \
                      {version} has another value for it than the last version"
