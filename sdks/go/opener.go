@@ -74,10 +74,11 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		response.MayHaveArrived = true
 	}
 	var seen outcome
-	// The gid of a saga's run or a plain transaction stays an error: that never ran this block.
-	o.isTaken = response.Code() == "other_content" &&
-		!slices.Contains(response.Problem.Differs, "open")
-	if o.isTaken {
+	if o.isTaken = response.Code() == "other_content"; o.isTaken {
+		if len(response.Problem.Differs) > 0 {
+			// Another kind of work has the gid, so its outcome says nothing about this block.
+			return false, Result{}, failureOf(response)
+		}
 		seen = o.client.await(ctx, o.gid, 0)
 	} else if seen, err = outcomeOf(o.gid, response); err != nil {
 		return false, Result{}, err

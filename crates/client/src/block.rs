@@ -47,9 +47,13 @@ pub(crate) async fn open(
     begin.owner = Some(Uuid::new_v4().simple().to_string());
     let (gid, call) = handfast.send_begin(&begin, is_made).await?;
     let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
-    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
-    if problem.is_some_and(|it| it.code == REUSED && !it.differs.iter().any(|part| part == "open"))
-    {
+    if let Some(problem) = problem.filter(|problem| problem.code == REUSED) {
+        if let Ok(answer) = &call.last
+            && !problem.differs.is_empty()
+        {
+            // Another kind of work has the gid, so its outcome says nothing about this block.
+            return Err(handfast.link.error(answer, answer.status));
+        }
         let outcome = handfast.wait(&gid, handfast.link.timeout).await;
         let outcome = or_unknown(handfast, &gid, outcome);
         return Ok((gid, Opening::Taken(outcome)));

@@ -107,6 +107,16 @@ def test_a_plain_transaction_does_not_pass_for_an_earlier_run(run, left, name, n
     assert left() == ("committed", [], {})
 
 
+def test_an_outbox_does_not_pass_for_a_block_after_a_lost_answer(start, network, block, name, node):
+    ask = {"resource": "service", "call": "GET /ask"}
+    outbox = {"gid": name, "open": True, "owner": "another", "ask": ask}
+    node.http.post("/v1/transactions", json=outbox).raise_for_status()
+    node.http.post(f"/v1/transactions/{name}:commit", json={}).raise_for_status()
+    network.lose_first_answers()
+    ended = start(network.url).run("session", **block())
+    assert ended.get("error") == "other_content", ended
+
+
 def test_a_delivery_is_rolled_back_with_its_savepoint(run, left, name):
     ended = run(
         savepoint("a", write(name, 1), deliver("kept")),

@@ -88,8 +88,9 @@ export class Open extends Member {
     );
     this.gid = gid;
     const problem = call.answer?.problem;
-    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
-    this.isTaken = problem?.code === "other_content" && !problem.differs?.includes("open");
+    this.isTaken = problem?.code === "other_content";
+    // Another kind of work has the gid, so its outcome says nothing about this block.
+    if (this.isTaken && problem?.differs?.length) this.transport.result(call, "POST");
     const seen = this.isTaken ? await this.poll() : outcomeOf(this.transport, this.gid, call);
     this.#ticket = seen.transaction?.join ?? undefined;
     // The application may print the outcome.

@@ -54,14 +54,14 @@ impl Scoped<'_> {
             }
         }
         let owner = wanted.owner.clone().filter(|_| wanted.joinable);
-        let is_try = wanted.owner.is_some();
+        let (is_try, asks) = (wanted.owner.is_some(), wanted.ask.is_some());
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
         let gid = begin.gid.clone();
         let mut opened = match is_try {
             true => match self.open_try(begin, trace).await {
                 Err(refusal) if refusal.wire().code == codes::OTHER_CONTENT.name => {
-                    Box::pin(self.api.refuse_gid_of_no_block(&gid)).await?;
+                    Box::pin(self.api.refuse_gid_of_other_work(&gid, asks)).await?;
                     return Err(refusal);
                 }
                 opened => opened?,

@@ -133,24 +133,29 @@ impl Scoped<'_> {
 
 impl Api {
     /// Clients take the outcome of a used gid for that of their block. This refusal tells them when
-    /// that would claim work which has never run. An abort claims none.
-    pub(super) async fn refuse_gid_of_no_block(&self, gid: &str) -> Result<(), Problem> {
+    /// that would claim work which has never run. An abort claims none. An outbox `asks`.
+    pub(super) async fn refuse_gid_of_other_work(
+        &self,
+        gid: &str,
+        asks: bool,
+    ) -> Result<(), Problem> {
         let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(()) };
         let known = saved.known.as_ref();
         let recorded = known.and_then(|known| known.plan.as_ref());
         let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
-        if view::run(&saved, &live).is_none_or(|run| run.is_leased())
-            || plan.is_some_and(|plan| plan.terms.open || plan.terms.ask.is_some())
-            || known.is_some_and(|known| matches!(known.decision, Some(Decision::Abort(_))))
-        {
-            return Ok(());
-        }
-        let other = match plan.is_some_and(|plan| plan.terms.saga.is_some()) {
-            true => "a saga's run",
-            false => "a transaction that was sent in one request",
+        let is_aborted = known.is_some_and(|it| matches!(it.decision, Some(Decision::Abort(_))));
+        let Some(run) = view::run(&saved, &live).filter(|_| !is_aborted) else { return Ok(()) };
+        let is_block = run.is_leased() || plan.is_some_and(|plan| plan.terms.open);
+        let (other, field) = match plan.is_some_and(|plan| plan.terms.ask.is_some()) {
+            true if asks => return Ok(()),
+            true => ("an outbox", "ask"),
+            false if is_block && asks => ("a block", "ask"),
+            false if is_block => return Ok(()),
+            false if plan.is_some_and(|plan| plan.terms.saga.is_some()) => ("a saga's run", "open"),
+            false => ("a transaction that was sent in one request", "open"),
         };
         let detail = format!("{gid:?} is the gid of {other}, so this work has not run");
-        Err(Problem::new(&codes::OTHER_CONTENT, detail).differs(vec!["open".into()]))
+        Err(Problem::new(&codes::OTHER_CONTENT, detail).differs(vec![field.into()]))
     }
 
     async fn stored_tries(&self, gid: &str) -> Result<StoredTries, Rejected> {

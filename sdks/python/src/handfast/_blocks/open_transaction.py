@@ -93,8 +93,8 @@ class Open(Work):
             raise
         problem = call.last.problem() if isinstance(call.last, ReceivedResponse) else None
         if problem and problem["code"] == "other_content":
-            if "open" in problem.get("differs", ()):
-                # A saga's run or a plain transaction has the gid, and never ran this block.
+            if problem.get("differs"):
+                # Another kind of work has the gid, so its outcome says nothing about this block.
                 raise self.link.error(call)
             self.has_other_owner = True
             self._note((await self._outcome()).transaction)

@@ -89,10 +89,11 @@ final class Opener implements Member {
       // It may hold locks. Only the response shows whether it is this run's to abort.
       response = calls.postToTidyUp(NodeCalls.TRANSACTIONS, body, Map.of()).afterLostAttempt();
     }
-    // The gid of a saga's run or a plain transaction stays an error: that never ran this block.
-    isTaken =
-        response.code().equals("other_content")
-            && !response.problem().texts("differs").contains("open");
+    isTaken = response.code().equals("other_content");
+    if (isTaken && !response.problem().texts("differs").isEmpty()) {
+      // Another kind of work has the gid, so its outcome says nothing about this block.
+      throw Outcome.failureOf(response);
+    }
     Outcome seen =
         isTaken ? calls.await(gid, Duration.ZERO) : Outcome.of(gid, response).unlessRefused();
     if (isTaken || !seen.isRunning()) {
