@@ -11,7 +11,8 @@ import (
 	"handfast/internal/wire"
 )
 
-// All SDKs share these limits. docs/internals/session-protocol.md has the procedure.
+// All SDKs share these limits, except othersWait.
+// docs/internals/session-protocol.md has the procedure.
 const (
 	leasedDeadlineMin, leasedDeadlineMax = 4 * time.Second, time.Hour
 	leasedResourcesMax                   = 26
@@ -20,6 +21,8 @@ const (
 	pauseAfterFault     = 5 * time.Second
 	reportAfter         = 250 * time.Millisecond
 	reportWithin        = 2 * time.Second
+	// Blocks that opened at the node during each renewal would slow it, and each other.
+	othersWait = 50 * time.Millisecond
 	// A resource that the node no longer has would spoil every request for a lease.
 	resourceIsForgotten = time.Minute
 	deadlinesMax        = 16
@@ -50,8 +53,9 @@ func newSessionLeases(via *transport.Transport) *sessionLeases {
 // leaseDemand is about the blocks that have one deadline.
 type leaseDemand struct {
 	lastSession time.Time
-	isAsking    bool
 	lease       *sessionLease
+	// While a lease is asked for, it tells other blocks how long to wait for that.
+	asking context.Context
 }
 
 // sessionLease has the gids and statements with which blocks begin without a request.
@@ -113,10 +117,18 @@ func (s *sessionLeases) begin(ctx context.Context, request *Request) *leasedBloc
 	return newLeasedBlock(lease, lease.next-1, now)
 }
 
-// renew needs the mutex, and gives it up during its request.
+// renew needs the mutex, and gives it up during its own request or that of another block.
 func (s *sessionLeases) renew(ctx context.Context, demand *leaseDemand, request *Request) bool {
-	if demand.isAsking || time.Now().Before(s.pausedUntil) ||
-		time.Since(demand.lastSession) > sessionsAreFrequent {
+	if asking := demand.asking; asking != nil {
+		s.mu.Unlock()
+		select {
+		case <-asking.Done():
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+		return demand.lease != nil
+	}
+	if time.Now().Before(s.pausedUntil) || time.Since(demand.lastSession) > sessionsAreFrequent {
 		return false
 	}
 	s.forgetOld()
@@ -126,11 +138,13 @@ func (s *sessionLeases) renew(ctx context.Context, demand *leaseDemand, request 
 		return false
 	}
 	var lease *sessionLease
-	demand.isAsking = true
+	asking, endWait := context.WithTimeout(context.Background(), othersWait)
+	defer endWait()
+	demand.asking = asking
 	func() {
 		s.mu.Unlock()
 		// The application's RoundTripper may panic.
-		defer func() { s.mu.Lock(); demand.isAsking = false }()
+		defer func() { s.mu.Lock(); demand.asking = nil }()
 		lease = s.ask(ctx, resources, request.deadline())
 	}()
 	if demand.lease = lease; lease == nil && ctx.Err() == nil {
