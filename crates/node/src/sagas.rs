@@ -147,6 +147,7 @@ impl Definitions {
     /// # Errors
     /// There is none, or the node must not act.
     pub async fn show(&self, name: &str, version: Option<u32>) -> Result<wire::Saga, Problem> {
+        self.refresh().await?;
         self.ownership().check_confirmed().await?;
         Ok(self.find(name, version)?.saga.clone())
     }

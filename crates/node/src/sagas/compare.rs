@@ -31,7 +31,6 @@ impl Definitions {
         definition: &wire::SagaDefinition,
         shown: fn(wire::SagaDefinition) -> wire::SagaDefinition,
     ) -> Result<wire::Saga, Problem> {
-        self.refresh().await?;
         let stored = self.show(name, Some(definition.version)).await?;
         let (sent, kept) = (shown(definition.clone()), shown(stored.definition.clone()));
         if sent == kept { Ok(stored) } else { Err(version_taken(&sent, &kept)) }

@@ -256,8 +256,8 @@ async fn compare(
     let mut definition: wire::SagaDefinition = body::json(request).await?;
     if role >= Role::Operate && definition.has_hidden_values() {
         // A value that stays hidden is a difference, which the comparison reports.
-        let stored = sagas.show(name, Some(definition.version)).await;
-        let _ = restore_in_saga(&mut definition, stored);
+        let stored = sagas.show(name, Some(definition.version)).await?;
+        let _ = restore_in_saga(&mut definition, Ok(stored));
     }
     let stored = match role < Role::Operate {
         // Neither the status nor the place of a difference may confirm a guess of a credential.
