@@ -175,9 +175,7 @@ impl Api {
     pub(crate) async fn saga_of(&self, gid: &str) -> Result<Option<(String, String)>, Rejected> {
         self.check_begun(gid).await?;
         let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(None) };
-        let recorded = saved.known.as_ref().and_then(|known| known.plan.as_ref());
-        let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
-        let saga = plan.and_then(|plan| plan.terms.saga.clone());
+        let saga = view::plan(&saved, &live).and_then(|plan| plan.terms.saga.clone());
         Ok(saga.zip(view::fingerprint(&saved, &live).map(str::to_owned)))
     }
 

@@ -141,8 +141,7 @@ impl Api {
     ) -> Result<(), Problem> {
         let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(()) };
         let known = saved.known.as_ref();
-        let recorded = known.and_then(|known| known.plan.as_ref());
-        let plan = recorded.or_else(|| live.voting.as_ref()?.plan.as_ref());
+        let plan = view::plan(&saved, &live);
         let is_aborted = known.is_some_and(|it| matches!(it.decision, Some(Decision::Abort(_))));
         let Some(run) = view::run(&saved, &live).filter(|_| !is_aborted) else { return Ok(()) };
         let is_block = run.is_leased() || plan.is_some_and(|plan| plan.terms.open);

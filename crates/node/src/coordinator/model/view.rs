@@ -12,6 +12,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use handfast_core::{
     id::{BranchId, Cluster, RunId},
     limits::REASON_BYTES_MAX,
+    plan::Plan,
     protocol::{Algorithm, Protocol},
     transaction::{
         AckWhen, Answer, BranchState, Decision, Index, Known, Live, Reason, Saved, Voting,
@@ -192,6 +193,12 @@ pub(crate) fn shortened(mut text: String, bytes_max: usize) -> String {
 pub(crate) fn fingerprint<'a>(saved: &'a Saved, live: &'a Live) -> Option<&'a str> {
     let known = saved.known.as_ref().map(|known| &known.fingerprint);
     known.or(live.voting.as_ref().map(|voting| &voting.fingerprint)).map(String::as_str)
+}
+
+/// The plan of the transaction, if it began with one.
+pub(crate) fn plan<'a>(saved: &'a Saved, live: &'a Live) -> Option<&'a Plan> {
+    let recorded = saved.known.as_ref().and_then(|known| known.plan.as_deref());
+    recorded.or_else(|| live.voting.as_ref()?.plan.as_deref())
 }
 
 /// The run of the transaction, if it began.
