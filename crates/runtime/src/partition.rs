@@ -31,6 +31,7 @@ use self::{cache::ReplayCache, slot::Slot};
 
 mod blocks;
 mod cache;
+mod early;
 mod length;
 mod opening;
 mod reading;
@@ -67,6 +68,8 @@ pub struct Partition<M: Machine, L> {
     broken: bool,
     /// See [`Partition::allow_deferred_requests`].
     may_defer: bool,
+    /// See [`Partition::take_early`].
+    needs_no_sync: Option<early::NeedsNoSync<M>>,
     on_stall: Option<stall::OnStall<M>>,
     on_change: Vec<OnChange<M>>,
     on_evict: Option<OnEvict<M>>,

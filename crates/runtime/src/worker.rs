@@ -126,6 +126,10 @@ where
         jobs.append(&mut new.jobs);
         let read_next = || deferred.iter().chain(jobs.iter().filter_map(|job| job.stream.as_ref()));
         self.partition.read_ahead(read_next());
+        let early = self.partition.split_off_early(&mut inputs);
+        if !early.is_empty() {
+            self.turn(early, false)?;
+        }
         if !inputs.is_empty() {
             self.turn(inputs, !jobs.is_empty())?;
             // The turn may have dropped some of their machines from memory.

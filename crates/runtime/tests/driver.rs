@@ -5,7 +5,7 @@ use std::{path::Path, sync::mpsc};
 use handfast_log::{Sqlite, SqliteOptions};
 use handfast_runtime::{Addressed, Driver, Effects, NotTaken, Partition, driver::REQUESTS_MAX};
 
-use crate::counter::{self, Counter, Effect, Input, to};
+use crate::counter::{self, Counter, Effect, Faulty, Input, to};
 
 type Told = (String, Effect);
 
@@ -34,6 +34,35 @@ async fn a_full_queue_refuses_requests_but_takes_answers() {
     assert_eq!(told[0], REQUESTS_MAX.to_string());
     assert!(told[1..].iter().eq(&(0..REQUESTS_MAX).map(|it| it.to_string()).collect::<Vec<_>>()));
     driver.stop().await;
+}
+
+#[tokio::test]
+async fn an_early_turn_overtakes_only_other_streams_and_syncs_after_a_wrong_guess() {
+    let (sent, turns) = mpsc::channel();
+    let on_effects = move |partition: &mut Partition<_, Faulty>, turn: Effects<Counter>| {
+        let told = turn.into_iter().map(|(stream, effect)| (stream.to_string(), effect));
+        sent.send((partition.log_ref().appends, Vec::from_iter(told))).unwrap();
+    };
+    let mut opened = Partition::<Counter, _>::open(Faulty::default()).unwrap();
+    opened.0.take_early(|input, _| *input != Input::Add(2));
+    let driver = Driver::start(opened, on_effects, |_| {}, |error| panic!("{error}"));
+    for inputs in [
+        vec![to("a", Input::Add(2)), to("a", Input::Ask), to("b", Input::Ask)],
+        vec![to("c", Input::Add(2)), to("b", Input::Add(6))],
+    ] {
+        // From the partition's thread, so that all wait for the same turn.
+        let inner = driver.clone();
+        let send = move |_: &mut _| inputs.into_iter().for_each(|it| inner.send_internal(it));
+        driver.ask(send).await.unwrap();
+    }
+    driver.stop().await;
+    let expected = [
+        (0, vec![tell("b", 0)]),
+        (1, vec![tell("a", 2), tell("a", 2)]),
+        (2, vec![tell("b", 6)]),
+        (3, vec![tell("c", 2)]),
+    ];
+    assert_eq!(Vec::from_iter(turns), expected);
 }
 
 #[tokio::test]

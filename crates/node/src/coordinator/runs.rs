@@ -56,6 +56,17 @@ pub(crate) struct Runs {
     damaged_gids: Mutex<HashSet<Arc<str>>>,
 }
 
+/// The start and the end of a plain two-phase commit, of which only the decision is forced.
+pub(crate) fn needs_no_sync(input: &Input, saved: Option<&Saved>) -> bool {
+    match input {
+        Input::Begin(begin) => begin.terms.is_none() && begin.protocol.is_none(),
+        Input::Acked { .. } => saved
+            .and_then(|saved| saved.known.as_ref())
+            .is_some_and(|known| known.decision.is_some() && known.plan.is_none()),
+        _ => false,
+    }
+}
+
 /// The limits of the runs, and what the node's role means for them.
 pub(crate) struct RunsSettings {
     pub(crate) open_max: usize,

@@ -56,6 +56,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             touched: Vec::new(),
             broken: false,
             may_defer: false,
+            needs_no_sync: None,
             on_stall: None,
             on_change: Vec::new(),
             on_evict: None,

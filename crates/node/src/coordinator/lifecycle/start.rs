@@ -27,7 +27,7 @@ use crate::coordinator::{
     recovery::{Recovery, orphans},
     resources::{NewResource, ResourceOptions, Resources},
     role::Role,
-    runs::{LoadedTransactionLog, Runs, sleep},
+    runs::{LoadedTransactionLog, Runs, needs_no_sync, sleep},
     telemetry::{Spans, Telemetry},
 };
 use crate::{
@@ -225,6 +225,9 @@ impl Lifecycle {
         }
         roles::release_ended(self, partition, loaded_gids.iter().chain(&sleeping_gids));
         partition.allow_deferred_requests();
+        if !self.role.ownership().has_epochs() {
+            partition.take_early(needs_no_sync);
+        }
         roles::connect(self, partition);
         gates::watch(&self.isolation, partition);
         let (execution, runs) = (Arc::clone(&self.execution), Arc::clone(&self.runs));
