@@ -3,6 +3,11 @@
 //! Each list is one compound statement, because drivers send no lists by default. The server pays
 //! for each check and assignment in it as for a statement, so these are few, and `:=` saves a value
 //! where it is read. No driver takes that for a parameter.
+//!
+//! The first branch of a connection checks its server, and prepares the two statements for the
+//! timeouts. These end with the connection, so later branches fail wherever else they are sent.
+
+use sha2::{Digest, Sha256};
 
 use super::{Script, place};
 use crate::{
@@ -25,7 +30,7 @@ const TIMEOUTS: [(&str, bool); 4] = [
 pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql, Vec<String>) {
     let (id, xid, left_s) = (script.id, xa::xid(script.id), script.left_s());
     let (end, release) = (format!("XA END {xid}"), format!("RELEASE_LOCK('{id}')"));
-    let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
+    let restore = "EXECUTE handfast_restore";
     let leave = format!("DO {release}; {restore}");
     let late = |or: &str| refuse_if(&format!("{left_s} <= 0{or}"), &format!("'{LATE}'"));
     let sql = SessionSql {
@@ -47,11 +52,11 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
 
 fn begin(script: &Script<'_>) -> String {
     let (id, place, expected) = (script.id, place(script.server), script.place);
+    let left_s = format!("(@handfast_s := CAST(CEIL({}) AS SIGNED))", script.left_s());
     let is_refused = format!(
         "(@handfast_why := CASE WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' \
-         WHEN (@handfast_s := CAST(CEIL({}) AS SIGNED)) <= 0 THEN '{LATE}' \
-         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL",
-        script.left_s()
+         WHEN {left_s} <= 0 THEN '{LATE}' \
+         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL"
     );
     let shorten = set_timeouts(|name, can_be_off| {
         let saved = format!("(@handfast_{name} := @@{name})");
@@ -61,8 +66,23 @@ fn begin(script: &Script<'_>) -> String {
         }
     });
     let (check, xid) = (refuse_if(&is_refused, "@handfast_why"), xa::xid(id));
-    let rows = script.leased_insert();
-    format!("{check}; {shorten}; XA START {xid}; {rows}")
+    let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
+    let prepare = format!(
+        "PREPARE handfast_shorten FROM '{shorten}'; PREPARE handfast_restore FROM '{restore}'"
+    );
+    // Other resources, and nodes of other versions, may use the same connection.
+    let hash = Sha256::digest(format!("{expected}{prepare}"));
+    let hash: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let ready = format!("CONCAT('{hash}', DATABASE())");
+    let set_up = format!("{check}; {prepare}; SET @handfast_ready = CAST({ready} AS BINARY)");
+    // As a string, it is parsed only when it runs.
+    let set_up = compound(&set_up).concat().replace('\'', "''");
+    format!(
+        "IF IF(@handfast_ready = {ready} AND {left_s} > 0, GET_LOCK('{id}', 0), 0) IS NOT TRUE \
+         THEN EXECUTE IMMEDIATE '{set_up}'; END IF; \
+         EXECUTE handfast_shorten; XA START {xid}; {}",
+        script.leased_insert()
+    )
 }
 
 fn set_timeouts(value: impl Fn(&str, bool) -> String) -> String {
