@@ -35,10 +35,10 @@ pub(super) struct Pipeline {
 
 /// The place of a command in its pipeline.
 #[derive(Clone, Copy)]
-pub(super) struct Command(usize);
+pub(super) struct PipelinePlace(usize);
 
 /// What the server has answered to a pipeline, up to the first error.
-pub(super) struct Answers {
+pub(super) struct PipelineAnswers {
     counts: Vec<u64>,
     pub(super) rows: Vec<SimpleQueryMessage>,
     pub(super) error: Option<Error>,
@@ -60,10 +60,15 @@ impl Pipeline {
     }
 
     /// Adds one command without parameters or rows.
-    pub(super) fn text(&mut self, text: &str) -> Option<Command> {
-        frontend::parse("", text, [], &mut self.messages).ok()?;
-        self.completions += 1;
+    pub(super) fn text(&mut self, text: &str) -> Option<PipelinePlace> {
+        self.parse("", text)?;
         self.execute("", texts(&[]))
+    }
+
+    /// Prepares a command under a name. Unlike `PREPARE`, this also takes a `BEGIN`.
+    pub(super) fn parse(&mut self, name: &str, text: &str) -> Option<()> {
+        self.completions += 1;
+        frontend::parse(name, text, [], &mut self.messages).ok()
     }
 
     /// Adds a prepared statement that returns no row.
@@ -71,13 +76,13 @@ impl Pipeline {
         &mut self,
         name: &str,
         values: impl Iterator<Item = (V, &'a Type)> + Clone,
-    ) -> Option<Command> {
+    ) -> Option<PipelinePlace> {
         self.bind(name, values)?;
         self.run_bound()
     }
 
     /// Adds a prepared statement that has columns, and only parameters of the type `text`.
-    pub(super) fn query(&mut self, name: &str, values: &[&str]) -> Option<Command> {
+    pub(super) fn query(&mut self, name: &str, values: &[&str]) -> Option<PipelinePlace> {
         self.bind(name, texts(values))?;
         frontend::describe(b'P', "", &mut self.messages).ok()?;
         self.run_bound()
@@ -100,10 +105,10 @@ impl Pipeline {
         frontend::bind("", name, formats, values, write, [], &mut self.messages).ok()
     }
 
-    fn run_bound(&mut self) -> Option<Command> {
+    fn run_bound(&mut self) -> Option<PipelinePlace> {
         frontend::execute("", 0, &mut self.messages).ok()?;
         self.completions += 1;
-        Some(Command(self.completions - 1))
+        Some(PipelinePlace(self.completions - 1))
     }
 }
 
@@ -112,9 +117,9 @@ pub(super) fn texts<'a>(values: &[&'a str]) -> impl Iterator<Item = (&'a str, &'
     values.iter().map(|value| (*value, &Type::TEXT))
 }
 
-impl Answers {
+impl PipelineAnswers {
     /// How many rows a command has changed; `None` if it is not known to have succeeded.
-    pub(super) fn count(&self, command: Command) -> Option<u64> {
+    pub(super) fn count(&self, command: PipelinePlace) -> Option<u64> {
         self.counts.get(command.0).copied()
     }
 }
@@ -125,7 +130,7 @@ impl Pipelines {
     }
 
     /// The first poll sends.
-    pub(super) async fn run(&self, client: &Client, pipeline: Pipeline) -> Answers {
+    pub(super) async fn run(&self, client: &Client, pipeline: Pipeline) -> PipelineAnswers {
         let Pipeline { mut messages, completions } = pipeline;
         frontend::sync(&mut messages);
         self.unsent.lock().push_back(messages);
@@ -141,7 +146,7 @@ impl Pipelines {
             Ok(())
         };
         let error = read.await.err();
-        Answers { counts, rows, error }
+        PipelineAnswers { counts, rows, error }
     }
 
     /// Also returns the names of the statements that `work` has prepared, by their texts.

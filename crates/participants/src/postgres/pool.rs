@@ -22,6 +22,7 @@ use super::{
     connect::{Connector, refuse_shared_sessions, session_role},
     errors::{FULL, Fault},
     marker::Marks,
+    role::TookWrites,
     session::{Cleaning, Session},
 };
 use crate::{Settings, background::TaskGroup, reader::readers_max, sharing::Permits};
@@ -66,8 +67,8 @@ pub(super) struct Shared {
     pub(super) procedures_tried: LastTry,
     /// Whether the server had standbys and could prepare when it was last asked.
     pub(super) needs_two_phases: AtomicBool,
-    /// When the server was last asked, if it took writes then.
-    pub(super) took_writes_at: Mutex<Option<Instant>>,
+    /// None unless the server took writes when it was last asked.
+    pub(super) took_writes: Mutex<Option<TookWrites>>,
     /// When the server of the newest session was started. Sessions on other servers are not used
     /// again, and the claim follows it.
     pub(super) newest_server: Mutex<Option<String>>,
@@ -123,7 +124,7 @@ impl Pool {
                 preparers: Mutex::default(),
                 procedures_tried: LastTry::default(),
                 needs_two_phases: AtomicBool::new(false),
-                took_writes_at: Mutex::default(),
+                took_writes: Mutex::default(),
                 newest_server: Mutex::default(),
             }),
             connector: Connector::new(settings)?,

@@ -17,6 +17,8 @@ use super::{errors::Fault, session::Session};
 /// For how long what was read about a server is believed. A server that has ended closes the
 /// connection, so this only delays the news of a switch-over or of a set clock.
 pub(super) const FACTS_LAST: Duration = Duration::from_millis(100);
+/// One branch asks so much earlier. Else all would ask that begin before its answer is there.
+const ASK_AHEAD: Duration = Duration::from_millis(15);
 
 /// The setting that makes a database read-only.
 pub(super) const READ_ONLY: &str = "default_transaction_read_only";
@@ -32,6 +34,12 @@ const CATALOG: &str = "coalesce((SELECT split_part(setting, '=', 2)::bool \
     AND setrole IN (0, (SELECT quote_ident(session_user)::regrole::oid)) \
     AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
     ORDER BY setrole = 0, setdatabase = 0 LIMIT 1), false)";
+
+/// The last answer of a server that takes writes.
+pub(super) struct TookWrites {
+    asked_at: Instant,
+    is_asked_again: bool,
+}
 
 /// The role of a server at one moment.
 #[derive(Clone, Copy)]
@@ -76,10 +84,13 @@ impl Session {
         async move { Role::ask(&client, &query).await }
     }
 
-    /// Whether this session or another has lately seen that the server takes writes.
-    pub(super) fn lately_took_writes(&self) -> bool {
-        let seen_at = *self.shared.took_writes_at.lock();
-        !self.is_read_only && seen_at.is_some_and(|at| at.elapsed() < FACTS_LAST)
+    /// Whether the next branch asks. Not if the server was lately seen to take writes.
+    pub(super) fn is_to_ask_role(&self) -> bool {
+        let mut seen = self.shared.took_writes.lock();
+        let Some(seen) = seen.as_mut().filter(|_| !self.is_read_only) else { return true };
+        let age = seen.asked_at.elapsed();
+        age >= FACTS_LAST
+            || age + ASK_AHEAD >= FACTS_LAST && !std::mem::replace(&mut seen.is_asked_again, true)
     }
 
     /// Notes the role, and returns whether the server takes writes. If not, the session is not
@@ -93,7 +104,8 @@ impl Session {
             self.retire();
         }
         if !self.has_moved() {
-            *self.shared.took_writes_at.lock() = takes_writes.then_some(role.asked_at);
+            let seen = TookWrites { asked_at: role.asked_at, is_asked_again: false };
+            *self.shared.took_writes.lock() = takes_writes.then_some(seen);
         }
         takes_writes
     }

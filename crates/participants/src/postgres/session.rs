@@ -46,7 +46,8 @@ use crate::{
 const SYSTEM: &str = "SELECT system_identifier::text FROM pg_control_system()";
 const SERVER: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN NULL ELSE {timeline} END, \
                       {started}, extract(epoch FROM pg_postmaster_start_time())::bigint, \
-                      current_setting('synchronous_commit')";
+                      current_setting('synchronous_commit'), \
+                      current_setting('transaction_timeout', true) IS NOT NULL";
 /// When the server was started, to the microsecond.
 pub(super) const STARTED: &str = "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', \
                                   'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')";
@@ -129,6 +130,7 @@ pub(super) struct Server {
     started: String,
     /// The same, in seconds since 1970.
     started_s: i64,
+    pub(super) has_transaction_timeout: bool,
 }
 
 impl Server {
@@ -201,7 +203,13 @@ impl Session {
             facts: Mutex::default(),
             procedures: OnceLock::new(),
             is_read_only: role.is_read_only,
-            server: Server { system, timeline, started, started_s },
+            server: Server {
+                system,
+                timeline,
+                started,
+                started_s,
+                has_transaction_timeout: row.try_get(4)?,
+            },
             synchronous: row.try_get(3)?,
             has_prepared,
             takes_pipelines: has_prepared && takes_pipelines(&connection).await,
@@ -273,18 +281,18 @@ impl Session {
     pub(super) async fn prepare(&self, branch: &Branch) -> Result<(Proof, Cleaning), Fault> {
         let identify = match &self.table {
             Ok(_) if self.has_prepared => {
-                &format!("EXECUTE handfast_mark({})", marker::values(branch))
+                &format!("EXECUTE {}({})", self.watches.mark_name(), marker::values(branch))
             }
             Ok(table) => &marker::insert(table, branch, false),
             Err(_) => IDENTIFY,
         };
-        let watches = self.watches.names().filter(|_| self.has_prepared);
+        let watches = self.watches.further_names().filter(|_| self.has_prepared);
         let watches = watches.fold(String::new(), |all, name| all + "EXECUTE " + &name + "; ");
         let message =
             format!("{}{identify}; {watches}PREPARE TRANSACTION '{}'", self.reset(), branch.id);
-        let ended = match watches.as_str() {
-            "" => self.end(&message).await,
-            _ => self.end_watched(&message).await,
+        let ended = match self.has_prepared && self.watches.are_chosen() {
+            false => self.end(&message).await,
+            true => self.end_watched(&message).await,
         };
         let (answers, cleaning) = ended.map_err(|error| self.unmarked(error))?;
         while_cleaning(cleaning, pin!(self.prove_prepared(branch, &answers))).await

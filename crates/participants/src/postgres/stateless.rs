@@ -6,6 +6,7 @@
 //! names the same table, and answers when it was last analysed. The server analyses it again after
 //! every change of the table, as it does the statement itself. If the watch answers the same
 //! behind the statement as before the catalog was read, the statement ran as the catalog said.
+//! The watch of a branch's first statement also writes the mark, which saves a command.
 
 use std::{
     collections::HashMap,
@@ -16,8 +17,14 @@ use std::{
 use handfast_core::work::Sql;
 use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow, types::Type};
 
-use super::{catalog::quoted, errors::Fault, marker::rows, session::Session, work::texts};
-use crate::keyed;
+use super::{
+    catalog::quoted,
+    errors::Fault,
+    marker::{insert_row, rows},
+    session::Session,
+    work::texts,
+};
+use crate::keyed::{self, TableName};
 
 /// How often a statement runs before the catalog is read for it. That takes milliseconds.
 const RUNS_BEFORE: u32 = 32;
@@ -64,7 +71,7 @@ pub(super) struct Watches {
 type Stamp = String;
 
 struct Watch {
-    /// In the name of its prepared query.
+    /// In the name of its prepared statements.
     number: usize,
     is_prepared: bool,
     verdict: Verdict,
@@ -86,14 +93,21 @@ impl Watches {
         self.are_chosen() && !self.has_changed.load(Relaxed)
     }
 
-    /// The names of the prepared queries of the chosen watches.
-    pub(super) fn names(&self) -> impl Iterator<Item = String> {
-        self.chosen.iter().map(|(number, _)| watch_name(*number))
+    /// The prepared statement that writes the mark, with the first of the chosen watches.
+    pub(super) fn mark_name(&self) -> String {
+        self.chosen
+            .first()
+            .map_or_else(|| "handfast_mark".into(), |(number, _)| marking_name(*number))
+    }
+
+    /// The prepared queries of the other chosen watches.
+    pub(super) fn further_names(&self) -> impl Iterator<Item = String> {
+        self.chosen.iter().skip(1).map(|(number, _)| watch_name(*number))
     }
 
     /// Whether the answers to a mark and to the chosen watches prove that nothing was left.
     pub(super) fn are_unchanged(&self, answers: &[SimpleQueryMessage]) -> bool {
-        let stamps = rows(answers).skip(1).map(stamp);
+        let stamps = rows(answers).map(stamp);
         let are_unchanged = stamps.eq(self.chosen.iter().map(|(_, stamp)| Some(stamp.as_str())));
         self.has_changed.store(!are_unchanged, Relaxed);
         are_unchanged
@@ -169,16 +183,21 @@ impl Session {
         let (Some((table, columns)), Ok(marks)) = (keyed::postgres_names(text), &self.table) else {
             return Ok(None);
         };
-        let (table, name) = (quoted(&table), watch_name(watch.number));
-        if !watch.is_prepared {
-            self.batch(Some(&format!("PREPARE {name} AS {}", watch_query(&table, marks)))).await?;
-            watch.is_prepared = true;
+        let (name, marking) = (watch_name(watch.number), marking_name(watch.number));
+        if std::mem::take(&mut watch.is_prepared) {
+            self.batch(Some(&format!("DEALLOCATE {marking}; DEALLOCATE {name}"))).await?;
         }
-        // Before the catalog is read, so that no change falls in between.
-        let answers = self.client().simple_query(&format!("EXECUTE {name}")).await?;
+        let (mark, value) = (insert_row(marks, "VALUES ($1, $2)"), stamp_expression(&table, marks));
+        // In one transaction, so that both have the same stamp. And before the catalog is read, so
+        // that no change falls in between.
+        let prepare = format!(
+            "PREPARE {marking} AS {mark}, {value}; PREPARE {name} AS SELECT {value}; EXECUTE {name}"
+        );
+        let answers = self.client().simple_query(&prepare).await?;
+        watch.is_prepared = true;
         let lower = text.to_ascii_lowercase();
         let uses_defaults = lower.contains("insert") || lower.contains("default");
-        let is_stateless = self.is_stateless_at(&table, &columns, uses_defaults).await?
+        let is_stateless = self.is_stateless_at(&quoted(&table), &columns, uses_defaults).await?
             && self.is_stateless_at(marks, &[], true).await?;
         Ok(rows(&answers).next().and_then(stamp).filter(|_| is_stateless).map(str::to_owned))
     }
@@ -203,17 +222,27 @@ impl Session {
 }
 
 /// The literal `'now'` is read when the query is analysed, and a `regclass` literal makes the query
-/// depend on its table. A new table earlier in the search path changes neither, so the name is also
-/// looked up at each run.
-fn watch_query(table: &str, marks: &str) -> String {
-    let [table, marks] =
-        [table, marks].map(|name| format!("E'{}'", name.replace('\\', r"\\").replace('\'', "''")));
-    format!(
-        "SELECT pg_catalog.concat('now'::pg_catalog.timestamptz, ' ', \
-         pg_catalog.to_regclass({table})::pg_catalog.oid) \
-         WHERE {table}::pg_catalog.regclass IS NOT NULL \
-         AND {marks}::pg_catalog.regclass IS NOT NULL"
-    )
+/// depend on its table. A new table earlier in the search path changes neither, so a name without a
+/// schema is also looked up at each run. The planner makes a constant of the rest.
+fn stamp_expression(name: &TableName, marks: &str) -> String {
+    let [table, marks] = [quoted(name).as_str(), marks]
+        .map(|name| format!("E'{}'", name.replace('\\', r"\\").replace('\'', "''")));
+    let analysed = format!(
+        "CASE WHEN {table}::pg_catalog.regclass IS NOT NULL \
+         AND {marks}::pg_catalog.regclass IS NOT NULL \
+         THEN pg_catalog.encode(pg_catalog.timestamptz_send('now'::pg_catalog.timestamptz), 'hex') \
+         END"
+    );
+    match name.schema {
+        Some(_) => analysed,
+        None => format!(
+            "pg_catalog.concat({analysed}, pg_catalog.to_regclass({table})::pg_catalog.oid)"
+        ),
+    }
+}
+
+fn marking_name(number: usize) -> String {
+    watch_name(number) + "_mark"
 }
 
 fn watch_name(number: usize) -> String {
@@ -221,5 +250,5 @@ fn watch_name(number: usize) -> String {
 }
 
 fn stamp(row: &SimpleQueryRow) -> Option<&str> {
-    row.get(0)
+    row.get(row.len().checked_sub(1)?)
 }

@@ -14,9 +14,13 @@ const OFTEN: usize = 40;
 const LEAVE: &str = "set_config('app.left', 'yes', false)";
 
 /// Commits a branch, and returns whether its PREPARE was the last that its connection was sent.
-async fn skips_cleaning(db: &dyn Participant, bed: &Postgres, text: &str) -> bool {
+async fn skips_cleaning<const N: usize>(
+    db: &dyn Participant,
+    bed: &Postgres,
+    statements: [Statement; N],
+) -> bool {
     let id = branch(bed);
-    let proof = yes(db.prepare(ask(&id), work([plain(text)]), AMPLE).await);
+    let proof = yes(db.prepare(ask(&id), work(statements), AMPLE).await);
     let look = "SELECT EXISTS (SELECT FROM pg_stat_activity \
                 WHERE query LIKE '%handfast_watch%' || $1 || '%')";
     let skips = bed.client.query_one_scalar(look, &[&id.to_string()]).await.unwrap();
@@ -30,7 +34,7 @@ async fn stateless_insert(db: &dyn Participant, bed: &Postgres) -> String {
     bed.client.batch_execute(make).await.unwrap();
     let insert = "INSERT INTO t (v) VALUES (1)";
     for _ in 0..3 * OFTEN {
-        if skips_cleaning(db, bed, insert).await {
+        if skips_cleaning(db, bed, [plain(insert)]).await {
             return insert.into();
         }
     }
@@ -74,6 +78,38 @@ async fn a_migration_lets_no_statement_leave_state() {
 }
 
 #[tokio::test]
+async fn a_table_that_takes_the_name_of_another_is_noticed_at_each_statement() {
+    let Some(server) = Server::new("replaced", &["autovacuum = off"]).await else { return };
+    let bed = Postgres::new(server.url()).await;
+    let look = "SELECT coalesce(current_setting('app.left', true), '')";
+    for replace in [
+        "ALTER TABLE live.t RENAME TO u; ALTER TABLE next.t SET SCHEMA live",
+        "ALTER SCHEMA live RENAME TO past; ALTER SCHEMA next RENAME TO live",
+    ] {
+        for tables in [["live.t", "same.t"], ["same.t", "live.t"]] {
+            let make = format!(
+                "DROP SCHEMA IF EXISTS past, live, next, same CASCADE; \
+                 CREATE SCHEMA live CREATE TABLE t (v int); \
+                 CREATE SCHEMA same CREATE TABLE t (v int); \
+                 CREATE SCHEMA next CREATE TABLE t (v int, w text DEFAULT {LEAVE})"
+            );
+            bed.client.batch_execute(&make).await.unwrap();
+            let inserts = tables.map(|it| plain(&format!("INSERT INTO {it} (v) VALUES (1)")));
+            let (db, mut skips) = (bed.participant(2), false);
+            for _ in 0..OFTEN {
+                skips = skips_cleaning(&*db, &bed, inserts.clone()).await;
+            }
+            assert!(skips);
+            bed.client.batch_execute(replace).await.unwrap();
+            commit_work(&*db, &bed, work(inserts)).await.unwrap();
+            let look = work([Statement { returns: true, ..plain(look) }]);
+            let seen = db.prepare(ask(&branch(&bed)), look, AMPLE).await;
+            assert_eq!(seen.rows[0].rows[0], [Param::Text(String::new())], "{replace} {tables:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_sequence_is_forgotten_after_an_insert_and_costs_an_update_no_cleaning() {
     let Some(server) = Server::new("sequences", &["autovacuum = off"]).await else { return };
     let bed = Postgres::new(server.url()).await;
@@ -84,7 +120,7 @@ async fn a_sequence_is_forgotten_after_an_insert_and_costs_an_update_no_cleaning
         let db = bed.participant(2);
         let mut skips = false;
         for _ in 0..OFTEN {
-            skips = skips_cleaning(&*db, &bed, "UPDATE t SET v = 2 WHERE id = 1").await;
+            skips = skips_cleaning(&*db, &bed, [plain("UPDATE t SET v = 2 WHERE id = 1")]).await;
         }
         assert!(skips, "{id}");
         for _ in 0..OFTEN {

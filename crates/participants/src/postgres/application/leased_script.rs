@@ -17,6 +17,7 @@ use crate::{
 
 /// The time until the deadline, in ms.
 const LEFT_MS: &str = "clock + deadline - date_part('epoch', clock_timestamp()) * 1000";
+const IS_IN_TIME: &str = "clock_timestamp() < to_timestamp((clock + deadline) / float8 '1000')";
 
 /// As [`super::checks::NO_COMMIT`], with the query that is quickest to plan.
 const GUARD: &str = "NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('Handfast: only the \
@@ -25,11 +26,12 @@ const GUARD: &str = "NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('Hand
 /// `table` has its schema, and no dot in its own name.
 ///
 /// The server parses each call anew, so the parameters are few, and need no conversion.
-pub(super) fn procedures(table: &str) -> Procedures {
+pub(super) fn procedures(table: &str, has_transaction_timeout: bool) -> Procedures {
     let both = [("id", "text"), ("clock", "bigint"), ("deadline", "int"), ("is_guarded", "bool")];
     let of_begin = [&both[..], &[("gid", "text"), ("instance", "bigint")]].concat();
     let of_end = [&both[..], &[("node_or_lock", "text"), ("second_letter", "text")]].concat();
-    Procedures::of_pair(table, (of_begin, begin(table)), (of_end, end(table)))
+    let settings = &TIMEOUTS[..2 + usize::from(has_transaction_timeout)];
+    Procedures::of_pair(table, (of_begin, begin(table, settings)), (of_end, end(table)))
 }
 
 /// The statements of a branch, and those that decide if there is a `lock`.
@@ -63,27 +65,22 @@ pub(super) fn statements(
     (sql, decide, Unguarded { begin, guard: vec![guard], prepare, decide: decide_unguarded })
 }
 
-/// In each transaction the server sets up every expression that it reaches, so these are few.
-/// An application without timeouts of its own has `00` as their values, or `000`.
-fn begin(table: &str) -> String {
-    let current = TIMEOUTS.map(|name| format!("current_setting('{name}', true)")).join(", ");
-    let name = set_name();
-    let set = |count: usize| {
-        let each = |value, name| format!("set_config('{name}', {value}, true)");
-        TIMEOUTS[..count].iter().fold("CAST(left_ms AS text)".to_owned(), each)
-    };
+/// In each transaction the server sets up every expression that it reaches, and takes a snapshot
+/// for it. So one does it all, unless the application has `settings` of its own, or is refused.
+fn begin(table: &str, settings: &[&str]) -> String {
+    let current = Vec::from_iter(settings.iter().map(|name| format!("current_setting('{name}')")));
+    let (current, all_off, name) = (current.join(" || "), "0".repeat(settings.len()), set_name());
+    let left_ms = format!("CAST(greatest({LEFT_MS}, 0) AS int)");
+    let each = |value, name| format!("set_config('{name}', {value}, true)");
+    let set = settings.iter().fold(format!("CAST({left_ms} AS text)"), each);
     format!(
-        "DECLARE left_ms int = greatest({LEFT_MS}, 0); rest interval; \
-         done text = CASE WHEN {INSTANCE} = instance AND left_ms > 0 THEN concat({current}) END; \
-         BEGIN IF done = '00' THEN done = {} || {name}; \
-         ELSIF done = '000' THEN done = {} || {name}; \
-         ELSIF done IS NOT NULL THEN rest = left_ms * interval '1ms'; done = concat({}, {name}); \
-         ELSIF {INSTANCE} = instance THEN RAISE '{LATE}'; \
-         ELSE RAISE '{ELSEWHERE}, or the server was restarted'; END IF; \
+        "BEGIN IF (CASE WHEN {INSTANCE} <> instance THEN true \
+         WHEN {current} <> '{all_off}' THEN true ELSE {set} = '0' OR {name} IS NULL END) THEN \
+         DECLARE rest interval = {left_ms} * interval '1ms'; done text; BEGIN \
+         IF {INSTANCE} <> instance THEN RAISE '{ELSEWHERE}, or the server was restarted'; \
+         ELSIF rest = '0' THEN RAISE '{LATE}'; END IF; done = concat({}, {name}); END; END IF; \
          INSERT INTO {table} (branch, gid) VALUES (id || '{GATE_END}', ''), (id, gid); \
          IF is_guarded THEN EXECUTE format({}, id); END IF; END",
-        set(2),
-        set(3),
         timeouts(),
         quoted(&format!("DECLARE %I {GUARD}"))
     )
@@ -97,25 +94,28 @@ fn set_name() -> String {
 /// an error. The application may have taken a role for its work that may not write marks.
 ///
 /// A branch that prepares passes the oid of the node's user, and no letter. One that decides passes
-/// the lock that cuts take, and reads the clock once it has that. If it is alone and has changed no
-/// setting, one expression does it all.
+/// the lock that cuts take, and reads the clock once it has that. If it has changed no setting, and
+/// decides for no other, one expression does it all.
 fn end(table: &str) -> String {
     let (name, has_name) = (set_name(), "starts_with(current_setting('application_name'), id)");
     let lock = "pg_advisory_xact_lock_shared(CAST(node_or_lock AS bigint))";
+    let may_finish = format!("pg_has_role(CAST(node_or_lock AS oid), current_user, {MAY_SET})");
     let with =
         format!("INSERT INTO {table} (branch, gid) VALUES (id || '{WITH}' || second_letter, '')");
     format!(
-        "DECLARE guard refcursor; done text; taken text; BEGIN <<checks>> BEGIN \
+        "BEGIN <<checks>> BEGIN \
          IF second_letter = '' THEN EXIT checks WHEN CASE \
          WHEN NOT {has_name} OR current_setting('synchronous_commit') = 'off' THEN false \
-         WHEN {lock} IS NOT NULL THEN {LEFT_MS} > 0 END; END IF; \
-         IF NOT {has_name} THEN \
+         WHEN {lock} IS NOT NULL THEN {IS_IN_TIME} END; \
+         ELSIF second_letter IS NULL THEN \
+         EXIT checks WHEN {has_name} AND {may_finish} AND {IS_IN_TIME}; END IF; \
+         DECLARE done text; taken text; BEGIN IF NOT {has_name} THEN \
          IF pg_current_xact_id_if_assigned() IS NULL \
          OR is_guarded AND NOT EXISTS (SELECT FROM pg_cursors WHERE name = id) THEN \
          RAISE 'Handfast: the transaction of this branch has ended, or never began'; END IF; \
          done = {name}; END IF; \
          IF second_letter IS NULL THEN \
-         IF NOT pg_has_role(CAST(node_or_lock AS oid), current_user, {MAY_SET}) THEN \
+         IF NOT {may_finish} THEN \
          RAISE 'Handfast: the node could not finish this branch; GRANT % TO %', \
          quote_ident(current_user), CAST(CAST(node_or_lock AS oid) AS regrole); END IF; \
          ELSE done = {lock}; \
@@ -127,8 +127,8 @@ fn end(table: &str) -> String {
          ELSIF current_user = session_user OR has_table_privilege({}, 'insert') THEN {with}; \
          ELSE taken = current_setting('role'); done = set_config('role', 'none', true); {with}; \
          done = set_config('role', taken, true); END IF; END IF; \
-         IF {LEFT_MS} <= 0 THEN RAISE '{LATE}'; END IF; END; \
-         IF is_guarded THEN guard = id; CLOSE guard; END IF; END",
+         IF NOT {IS_IN_TIME} THEN RAISE '{LATE}'; END IF; END; END; \
+         IF is_guarded THEN DECLARE guard refcursor = id; BEGIN CLOSE guard; END; END IF; END",
         quoted(table)
     )
 }

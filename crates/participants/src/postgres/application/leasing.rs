@@ -126,7 +126,7 @@ impl Session {
         }
         let table = self.marker_table()?;
         self.note_start().await?;
-        let procedures = leased_script::procedures(table);
+        let procedures = leased_script::procedures(table, self.server.has_transaction_timeout);
         let server = ServerFacts::read(self, &procedures).await?;
         if !server.has_procedures {
             return Ok(Err(not_leased("the node may not create procedures there")));

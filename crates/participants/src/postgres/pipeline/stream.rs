@@ -40,7 +40,7 @@ pub(in crate::postgres) struct MakeStream {
 
 pub(in crate::postgres) struct Connect(Option<Handshake>, Arc<Pipelines>);
 
-pub(in crate::postgres) struct Stream {
+pub(in crate::postgres) struct PipelineStream {
     inner: Either<Encrypted, Socket>,
     translator: Translator,
 }
@@ -60,7 +60,7 @@ struct Translator {
 }
 
 impl MakeTlsConnect<Socket> for MakeStream {
-    type Stream = Stream;
+    type Stream = PipelineStream;
     type TlsConnect = Connect;
     type Error = Infallible;
 
@@ -71,9 +71,9 @@ impl MakeTlsConnect<Socket> for MakeStream {
 }
 
 impl TlsConnect<Socket> for Connect {
-    type Stream = Stream;
+    type Stream = PipelineStream;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Stream>>;
+    type Future = BoxFuture<'static, io::Result<PipelineStream>>;
 
     fn connect(self, socket: Socket) -> Self::Future {
         let Self(handshake, pipelines) = self;
@@ -83,12 +83,15 @@ impl TlsConnect<Socket> for Connect {
                 None => Either::Right(socket),
             };
             pipelines.has_stream.store(true, Relaxed);
-            Ok(Stream { inner, translator: Translator { pipelines, ..Translator::default() } })
+            Ok(PipelineStream {
+                inner,
+                translator: Translator { pipelines, ..Translator::default() },
+            })
         })
     }
 }
 
-impl TlsStream for Stream {
+impl TlsStream for PipelineStream {
     fn channel_binding(&self) -> ChannelBinding {
         match &self.inner {
             Either::Left(encrypted) => encrypted.channel_binding(),
@@ -97,7 +100,7 @@ impl TlsStream for Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for PipelineStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -110,7 +113,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for PipelineStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,

@@ -62,10 +62,11 @@ pub(super) async fn prepare_ours(
     }
 }
 
-/// A proxy may not let a pipeline use what `PREPARE` has made.
+/// Prepares the `BEGIN` of pipelines. A proxy may not let a pipeline use what `PREPARE` has made.
 pub(super) async fn takes_pipelines(Connection { client, pipelines, .. }: &Connection) -> bool {
     let mut trial = Pipeline::new();
     pipelines.has_stream()
+        && trial.parse("handfast_begin", "BEGIN READ WRITE").is_some()
         && trial.execute("handfast_limit", texts(&["handfast", "0", ""])).is_some()
         && pipelines.run(client, trial).await.error.is_none()
 }

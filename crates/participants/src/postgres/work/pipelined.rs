@@ -12,7 +12,7 @@ use crate::{
         errors::Fault,
         marker,
         params::Bound,
-        pipeline::{Command, Pipeline, texts},
+        pipeline::{Pipeline, PipelinePlace, texts},
         session::{Session, while_cleaning},
         statements::Cached,
         text,
@@ -22,9 +22,9 @@ use crate::{
 /// A pipeline, and the places of its commands.
 pub(super) struct Planned {
     pipeline: Pipeline,
-    begin: Option<Command>,
-    statements: Vec<Command>,
-    prepare: Command,
+    begin: Option<PipelinePlace>,
+    statements: Vec<PipelinePlace>,
+    prepare: PipelinePlace,
 }
 
 impl Session {
@@ -48,7 +48,10 @@ impl Session {
         }
         let (mut pipeline, id, mut begin) = (Pipeline::new(), branch.id.to_string(), None);
         if begins {
-            pipeline.text(&text::bare_begin(sql, false))?;
+            match sql.isolation {
+                None => pipeline.execute("handfast_begin", texts(&[]))?,
+                Some(_) => pipeline.text(&text::bare_begin(sql, false))?,
+            };
             let [statement_ms, lock_ms] = text::limits_ms(sql, self.shared.statement_timeout_ms)
                 .map(|(_, ms)| ms.map(|ms| ms.to_string()).unwrap_or_default());
             begin =
@@ -59,8 +62,8 @@ impl Session {
             pipeline.execute(known.name.as_deref()?, values)
         });
         let statements = statements.collect::<Option<_>>()?;
-        pipeline.query("handfast_mark", &[&id, &marker::gid(branch)])?;
-        self.watches.names().try_for_each(|name| pipeline.query(&name, &[]).map(drop))?;
+        pipeline.query(&self.watches.mark_name(), &[&id, &marker::gid(branch)])?;
+        self.watches.further_names().try_for_each(|name| pipeline.query(&name, &[]).map(drop))?;
         // The server's views show only the last command.
         let note = if self.watches.are_chosen() { "/* after handfast_watch */ " } else { "" };
         let prepare = pipeline.text(&format!("{note}PREPARE TRANSACTION '{id}'"))?;
