@@ -68,6 +68,8 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
     for clients in [1, 8, 64] {
         let ways = [Way::Parallel, Way::Sequential, Way::Applied, Way::Decided];
         let mut rounds = ways.map(|way| (way, Vec::new()));
+        // The node opens its connections now. The yardsticks open theirs before each round's time.
+        bench.round(Way::Decided, clients, args.seconds).await?;
         for _ in 0..args.rounds {
             for (way, done) in &mut rounds {
                 done.push(bench.round(*way, clients, args.seconds).await?);
