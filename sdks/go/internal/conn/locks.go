@@ -60,6 +60,9 @@ type prelude struct {
 
 // preludeOf returns the start of a text that takes no snapshot, and whether that is all of it.
 func preludeOf(sql string) (found prelude, isAll bool) {
+	if isPlain(sql, Postgres) {
+		return prelude{}, false
+	}
 	for tokens := (lexer{sql, Postgres}); tokens.rest != ""; {
 		text := tokens.rest
 		head := nextHead(&tokens)

@@ -49,8 +49,21 @@ var (
 	setsAutocommit    = regexp.MustCompile(`^autocommit (?:: )?= (?:(0|off|false|'off') )?`)
 )
 
+// The first words of most statements, which take a snapshot and leave the transaction open.
+var plainVerbs = []string{"select", "insert", "update", "delete"}
+
+// isPlain spares most texts the reading of all their tokens.
+func isPlain(sql string, dialect Dialect) bool {
+	first := (&lexer{sql, dialect}).next()
+	isFirst := func(verb string) bool { return strings.EqualFold(verb, first) }
+	return slices.ContainsFunc(plainVerbs, isFirst) && !strings.Contains(sql, ";")
+}
+
 // classify reads a text, which may have several statements.
 func classify(sql string, dialect Dialect) statement {
+	if isPlain(sql, dialect) {
+		return statement{}
+	}
 	found, count := statement{}, 0
 	for tokens := (lexer{sql, dialect}); tokens.rest != ""; {
 		head := nextHead(&tokens)
