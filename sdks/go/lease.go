@@ -126,7 +126,7 @@ func (s *sessionLeases) renew(ctx context.Context, demand *leaseDemand, request 
 		case <-ctx.Done():
 		}
 		s.mu.Lock()
-		return demand.lease != nil
+		return demand.lease != nil && ctx.Err() == nil
 	}
 	if time.Now().Before(s.pausedUntil) || time.Since(demand.lastSession) > sessionsAreFrequent {
 		return false

@@ -103,6 +103,30 @@ func insertInto(ctx context.Context, tx *handfast.Tx, s *server, name string, ba
 	return err
 }
 
+func TestBlockOutlastsAnothersRequestForALease(t *testing.T) {
+	join := func(ctx context.Context, tx *handfast.Tx) error {
+		_, err := postgres.Join(ctx, tx, "ledger")
+		return err
+	}
+	var client *handfast.Client
+	var requests int
+	network := roundTripper(func(r *http.Request) (*http.Response, error) {
+		if r.URL.Path == "/v1/session-leases" {
+			requests++
+			// The lease cannot come before this block has ended.
+			_, err := client.Transaction(t.Context(), handfast.Request{}, join)
+			check(t, err == nil, err)
+		}
+		return http.DefaultTransport.RoundTrip(r)
+	})
+	client = must(handfast.New(handfast.Config{URL: node.URL, Transport: network}))
+	t.Cleanup(client.Close)
+	for tries := 0; requests == 0 && tries < 10; tries++ {
+		must(client.Transaction(t.Context(), handfast.Request{}, join))
+	}
+	check(t, requests == 1, requests)
+}
+
 func TestLeasedBlocks(t *testing.T) {
 	deciding := decidingNode(t)
 	for name, at := range map[string]*handfasttest.Node{"node": node, "database": deciding} {
