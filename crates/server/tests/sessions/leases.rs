@@ -183,6 +183,33 @@ async fn an_open_transaction_on_mariadb_keeps_its_connection_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_database() {
+    let Some(site) = Site::new(&[MYSQL], &[]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    let session = |count| Block { joined: vec![0], ..Block::new(&lease, count) }.session(0);
+    let mut application = Application::begin(&site.databases[0], session(0)).await.unwrap();
+    application.send(&session(0).rollback).await.unwrap();
+    let each = |text: &str, between: &str| {
+        let names = "idle_write_transaction_timeout max_statement_time innodb_lock_wait_timeout \
+                     lock_wait_timeout";
+        Vec::from_iter(names.split(' ').map(|name| format!("@@{name} {text}"))).join(between)
+    };
+    let check = |text: &str| {
+        [format!("IF NOT ({}) THEN SIGNAL SQLSTATE '45000'; END IF", each(text, " AND "))]
+    };
+    for (count, own, within) in [(1, "= 9000", "BETWEEN 101 AND 600"), (2, "= 100", "= 100")] {
+        application.send(&[format!("SET {}", each(own, ", "))]).await.unwrap();
+        let Session { begin, rollback, .. } = session(count);
+        for texts in [&begin[..], &check(within), &rollback, &check(own)] {
+            application.send(texts).await.unwrap_or_else(|why| panic!("{why}: {texts:?}"));
+        }
+    }
+    application.send(&["USE information_schema".into()]).await.unwrap();
+    let refusal = application.send(&session(3).begin).await.unwrap_err();
+    assert!(refusal.contains("another server or database"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_opened_block_takes_other_branches_and_its_database_decides_nothing() {
     let service = crate::service::Service::start(crate::steps::well).await;
     let flags = [DECIDING[0], DECIDING[1], ("resources.svc.url", &*service.url)];
