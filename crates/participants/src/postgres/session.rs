@@ -192,6 +192,7 @@ impl Session {
             return Err(Fault::Broken("the server is a standby".into()));
         };
         let (started, started_s): (String, _) = (row.try_get(1)?, row.try_get(2)?);
+        let has_transaction_timeout = row.try_get(4)?;
         let (role_query, role) = Role::prepare(client).await?;
         let table = shared.marks.resolve(client, !role.is_read_only).await?;
         *shared.newest_server.lock() = Some(started.clone());
@@ -203,13 +204,7 @@ impl Session {
             facts: Mutex::default(),
             procedures: OnceLock::new(),
             is_read_only: role.is_read_only,
-            server: Server {
-                system,
-                timeline,
-                started,
-                started_s,
-                has_transaction_timeout: row.try_get(4)?,
-            },
+            server: Server { system, timeline, started, started_s, has_transaction_timeout },
             synchronous: row.try_get(3)?,
             has_prepared,
             takes_pipelines: has_prepared && takes_pipelines(&connection).await,
