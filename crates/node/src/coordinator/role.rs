@@ -162,6 +162,19 @@ impl Role {
         Either::Right(Box::pin(ask_holder(shares, holder, call)))
     }
 
+    /// Asks the holder of a gid that is not that of the request, and so may be another share.
+    pub(crate) async fn run_at_holder<C: Call<Response = HolderResponse>, T: DeserializeOwned>(
+        &self,
+        gid: &str,
+        call: C,
+        here: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        match self.ownership.members().filter(|_| !self.holds(gid)) {
+            Some(members) => ask_holder(members, To::holder_of(gid), call).await,
+            None => here.await,
+        }
+    }
+
     /// Runs a request that only the owner can answer. A share sends it there.
     pub(crate) async fn run_at_owner<C: Call>(
         &self,

@@ -81,6 +81,23 @@ async fn no_try_follows_one_that_is_stuck_or_may_commit() {
     }
 }
 
+/// Several keys, so that on a spread cluster some have their tries at different shares.
+#[tokio::test]
+async fn a_repaired_try_is_not_stuck_for_the_next_one() {
+    let (world, service) = over(well).await;
+    for key in (0..8).map(|number| format!("k{number}")) {
+        service.answer(undo_gets(400));
+        abort_after_step(&world, &key).await;
+        let (path, next) = (format!("/v1/transactions/{key}"), format!("{key}:try2"));
+        while open(&world, &next, &[]).await.code() == "undo_pending" {}
+        service.answer(well);
+        assert!(world.post(&format!("{path}:retry"), "{}").await.status.is_success());
+        ends(&world, &key, "aborted").await;
+        let opened = open(&world, &next, &[]).await;
+        assert!(opened.status == 202 || opened.code() == "undo_pending", "{}", opened.body);
+    }
+}
+
 /// A log that has only the third try is one that has forgotten the other two.
 #[tokio::test]
 async fn forgotten_tries_abort_again_and_call_nothing() {

@@ -1,4 +1,4 @@
-//! What the owner of a spread cluster asks about one transaction. Its holder answers.
+//! What a node of a spread cluster asks about one transaction. Its holder answers.
 
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ use handfast_core::{
 use handfast_log::{Line, ListQuery, LogError, LogReader};
 use handfast_wire as wire;
 
-use super::{Api, scoped::Scoped};
+use super::{Api, at_holder::ShowTransaction, scoped::Scoped};
 use crate::{
     coordinator::model::{Begin, Rejected, checks::Trace, known_from, view},
     platform::{
@@ -126,7 +126,10 @@ impl Scoped<'_> {
 
     /// Whether a try is no longer stuck. The log learns that a moment later than its holder.
     async fn is_repaired(self, gid: &str) -> bool {
-        let shown = Scoped::new(self.api, self.rules, &Scope::ALL).show(gid, false).await;
+        let (all, role) = (Scope::ALL, &self.api.role);
+        let call = ShowTransaction { gid: gid.into(), scope: all.clone(), with_values: false };
+        let here = Scoped::new(self.api, self.rules, &all).show(gid, false);
+        let shown = role.run_at_holder(gid, call, here).await;
         shown.is_ok_and(|it| it.state == wire::State::Aborted && !it.stuck)
     }
 }

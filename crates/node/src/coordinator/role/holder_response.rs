@@ -1,4 +1,4 @@
-//! The response of the share that holds a transaction, as it travels to the owner.
+//! The response of the share that holds a transaction, as it travels to another node.
 
 use handfast_wire as wire;
 use serde::{Serialize, de::DeserializeOwned};
