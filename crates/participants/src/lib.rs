@@ -10,6 +10,7 @@ mod capabilities;
 mod epochs;
 mod fence;
 mod finding;
+mod hex;
 pub mod http;
 mod keyed;
 pub mod leasing;

@@ -3,10 +3,7 @@
 //! `handfast_client::signature` checks them, and `docs/services.md` says what is signed. Both
 //! sides are held to the same vector by their tests.
 
-use std::{
-    fmt::Write,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use hmac::{Hmac, KeyInit, Mac};
 use hyper::{
@@ -16,6 +13,7 @@ use hyper::{
 use sha2::{Digest, Sha256};
 
 use super::request::{ATTEMPT, BRANCH, CALL, TRANSACTION};
+use crate::hex::hex;
 
 const SIGNATURE: HeaderName = HeaderName::from_static("handfast-signature");
 /// Shortest secret: 128 bits, if they are random.
@@ -53,13 +51,6 @@ impl Signer {
 /// The digest of a body, as it is signed.
 pub(super) fn digest(body: &[u8]) -> String {
     hex(&Sha256::digest(body))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes all that is written");
-        text
-    })
 }
 
 #[cfg(test)]

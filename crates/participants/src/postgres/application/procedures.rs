@@ -18,6 +18,7 @@ use super::{
     checks::{Checks, NO_COMMIT, quoted},
 };
 use crate::{
+    hex::hex,
     postgres::{errors::Fault, marker::note, session::Session},
     session::GATE_END,
 };
@@ -91,8 +92,7 @@ impl Procedures {
     fn of(table: &str, begin: Definition, end: Definition, more: &str) -> Self {
         let schema = table.rsplit_once('.').map_or("public", |(schema, _)| schema);
         let procedure = |verb: &str, (parameters, body): Definition| {
-            let hash = Sha256::digest(format!("{table}{body}{more}"));
-            let hash: String = hash[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+            let hash = hex(&Sha256::digest(format!("{table}{body}{more}"))[..6]);
             Procedure { name: format!("{schema}.handfast_{verb}_{hash}"), parameters, body }
         };
         Self { schema: schema.into(), begin: procedure("begin", begin), end: procedure("end", end) }

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 use super::{Script, place};
 use crate::{
     SessionSql,
+    hex::hex,
     mysql::xa,
     session::{ELSEWHERE, LATE, TAKEN},
 };
@@ -71,8 +72,7 @@ fn begin(script: &Script<'_>) -> String {
         "PREPARE handfast_shorten FROM '{shorten}'; PREPARE handfast_restore FROM '{restore}'"
     );
     // Other resources, and nodes of other versions, may use the same connection.
-    let hash = Sha256::digest(format!("{expected}{prepare}"));
-    let hash: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex(&Sha256::digest(format!("{expected}{prepare}"))[..8]);
     let ready = format!("CONCAT('{hash}', DATABASE())");
     let set_up = format!("{check}; {prepare}; SET @handfast_ready = CAST({ready} AS BINARY)");
     // As a string, it is parsed only when it runs.
