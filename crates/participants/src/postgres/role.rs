@@ -84,8 +84,8 @@ impl Session {
         async move { Role::ask(&client, &query).await }
     }
 
-    /// Whether the next branch asks. Not if the server was lately seen to take writes.
-    pub(super) fn is_to_ask_role(&self) -> bool {
+    /// Whether the caller must now ask. Not if the server was lately seen to take writes.
+    pub(super) fn claim_role_question(&self) -> bool {
         let mut seen = self.shared.took_writes.lock();
         let Some(seen) = seen.as_mut().filter(|_| !self.is_read_only) else { return true };
         let age = seen.asked_at.elapsed();

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, SimpleQueryMessage, Statement};
 
-use self::commands::{prepare_ours, settle, takes_pipelines};
+use self::commands::{prepare_ours, set_up_pipelines, settle};
 use super::{
     application::{Procedures, ServerFacts},
     connect::Connection,
@@ -207,7 +207,7 @@ impl Session {
             server: Server { system, timeline, started, started_s, has_transaction_timeout },
             synchronous: row.try_get(3)?,
             has_prepared,
-            takes_pipelines: has_prepared && takes_pipelines(&connection).await,
+            takes_pipelines: has_prepared && set_up_pipelines(&connection).await,
             table,
             probe: client.prepare(PROBE).await?,
             statements: Statements::default(),

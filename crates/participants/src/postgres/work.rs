@@ -123,7 +123,7 @@ impl Session {
             self.refresh_witness().await?;
         }
         self.choose_watches(sql, way.prepares()).await?;
-        let role = OptionFuture::from(self.is_to_ask_role().then(|| self.ask_role()));
+        let role = OptionFuture::from(self.claim_role_question().then(|| self.ask_role()));
         let (role, worked) = join(role, self.attempts(branch, sql, way)).await;
         let refusal = match role.map_or(Ok(true), |role| Ok(self.note_role(role?))) {
             Ok(true) => return worked,

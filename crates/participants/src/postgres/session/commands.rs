@@ -62,8 +62,9 @@ pub(super) async fn prepare_ours(
     }
 }
 
-/// Prepares the `BEGIN` of pipelines. A proxy may not let a pipeline use what `PREPARE` has made.
-pub(super) async fn takes_pipelines(Connection { client, pipelines, .. }: &Connection) -> bool {
+/// Prepares the `BEGIN` of pipelines, and returns whether they work. A proxy may not let a
+/// pipeline use what `PREPARE` has made.
+pub(super) async fn set_up_pipelines(Connection { client, pipelines, .. }: &Connection) -> bool {
     let mut trial = Pipeline::new();
     pipelines.has_stream()
         && trial.parse("handfast_begin", "BEGIN READ WRITE").is_some()
