@@ -9,7 +9,7 @@ use super::application::{MYSQL, POSTGRES, Site};
 use crate::{
     requests::{Answer, World},
     service::{Heard, Service},
-    services::{ends, shows},
+    services::{AMPLE, ends, shows},
     steps::{over, step, well},
 };
 
@@ -23,6 +23,19 @@ fn keys() -> [(String, String); 2] {
 async fn open(world: &World, gid: &str, branches: &[Json]) -> Answer {
     let body = json!({ "gid": gid, "open": true, "owner": "caller", "branches": branches });
     world.post("/v1/transactions", body).await
+}
+
+/// Repeats the request while an undo is pending, as the clients do.
+async fn open_after_undos(world: &World, gid: &str) -> Answer {
+    let repeated = async {
+        loop {
+            let answer = open(world, gid, &[]).await;
+            if answer.code() != "undo_pending" {
+                return answer;
+            }
+        }
+    };
+    tokio::time::timeout(AMPLE, repeated).await.expect("the undos end, or are stuck")
 }
 
 async fn tell(world: &World, gid: &str, verb: &str) {
@@ -55,7 +68,7 @@ async fn a_try_waits_for_the_undos_of_earlier_ones() {
             assert_eq!(world.get(&format!("/v1/transactions/{next}")).await.status, 404);
             service.answer(well);
             ends(&world, earlier, "aborted").await;
-            while open(&world, next, &[]).await.code() == "undo_pending" {}
+            assert_eq!(open_after_undos(&world, next).await.status, 202);
         }
     }
 }
@@ -65,7 +78,7 @@ async fn no_try_follows_one_that_is_stuck_or_may_commit() {
     let (world, service) = over(undo_gets(400)).await;
     abort_after_step(&world, "stuck").await;
     shows(&world, "stuck", |shown| shown["stuck"] == true).await;
-    let refused = open(&world, "stuck:try2", &[]).await;
+    let refused = open_after_undos(&world, "stuck:try2").await;
     assert_eq!((refused.status.as_u16(), refused.code()), (409, "undo_stuck"));
     assert!(refused.body["detail"].as_str().unwrap().contains("handfast tx show stuck"));
     service.answer(well);
@@ -89,12 +102,13 @@ async fn a_repaired_try_is_not_stuck_for_the_next_one() {
         service.answer(undo_gets(400));
         abort_after_step(&world, &key).await;
         let (path, next) = (format!("/v1/transactions/{key}"), format!("{key}:try2"));
-        while open(&world, &next, &[]).await.code() == "undo_pending" {}
+        assert_eq!(open_after_undos(&world, &next).await.code(), "undo_stuck");
         service.answer(well);
         assert!(world.post(&format!("{path}:retry"), "{}").await.status.is_success());
-        ends(&world, &key, "aborted").await;
-        let opened = open(&world, &next, &[]).await;
-        assert!(opened.status == 202 || opened.code() == "undo_pending", "{}", opened.body);
+        // The undo may still be under way, or its end not yet stored.
+        let opened = open_after_undos(&world, &next).await;
+        assert_eq!(opened.status, 202, "{}", opened.body);
+        assert_eq!(world.get(&path).await.body["state"], "aborted");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Keeps the tries of one business key apart, by the rule of [`handfast_core::tries`].
 //!
-//! The other tries are read from the log, and never from memory: other shares may hold them, and
-//! only a stored end of an undo survives a crash.
+//! Only the log lets a try run, and never memory: other shares may hold the other tries, and only
+//! a stored end of an undo survives a crash.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,6 +11,7 @@ use handfast_core::{
 };
 use handfast_log::{Line, ListQuery, LogError, LogReader};
 use handfast_wire as wire;
+use tokio::time::timeout;
 
 use super::{Api, at_holder::ShowTransaction, scoped::Scoped};
 use crate::{
@@ -26,6 +27,8 @@ use crate::{
 /// The longest pause between two looks at an earlier try. The caller waits for a slower undo by
 /// repeating its request, because its last attempt may have only a second.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
+/// How long the holder of an earlier try may take to say whether it is still stuck.
+const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 /// Among how many of the newest transactions a shortened key is looked for at first.
 const NEWEST_LINES: usize = 100;
 /// Most lines of one list. All tries of a key fit.
@@ -101,7 +104,7 @@ impl Scoped<'_> {
             }
             let mut verdict = judge(number, &states);
             if let TryVerdict::Blocked(earlier, state @ TryState::Stuck) = &mut verdict
-                && Box::pin(self.is_repaired(&key.gid(*earlier))).await
+                && Box::pin(self.is_repaired(&key.gid(*earlier))).await?
             {
                 *state = TryState::Undoing;
             }
@@ -125,12 +128,18 @@ impl Scoped<'_> {
     }
 
     /// Whether a try is no longer stuck. The log learns that a moment later than its holder.
-    async fn is_repaired(self, gid: &str) -> bool {
+    /// Without the holder's response, the caller gets the refusal that it repeats.
+    async fn is_repaired(self, gid: &str) -> Result<bool, Problem> {
+        use wire::State::{Aborted, Aborting};
         let (all, role) = (Scope::ALL, &self.api.role);
         let call = ShowTransaction { gid: gid.into(), scope: all.clone(), with_values: false };
         let here = Scoped::new(self.api, self.rules, &all).show(gid, false);
-        let shown = role.run_at_holder(gid, call, here).await;
-        shown.is_ok_and(|it| it.state == wire::State::Aborted && !it.stuck)
+        let may_pass = |it: &wire::Problem| it.status == 503 || it.code == codes::UNKNOWN.name;
+        match timeout(SHOWN_WITHIN, role.run_at_holder(gid, call, here)).await {
+            Ok(Ok(shown)) => Ok(matches!(shown.state, Aborting | Aborted) && !shown.stuck),
+            Ok(Err(problem)) if !may_pass(problem.wire()) => Ok(false),
+            Ok(Err(_)) | Err(_) => Err(refusal(gid, TryState::Undoing)),
+        }
     }
 }
 
