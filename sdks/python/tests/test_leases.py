@@ -22,6 +22,7 @@ from handfast.testing import Node
 pytestmark = pytest.mark.anyio
 
 WITH_PSYCOPG2 = [*ALL, ("postgres", "psycopg2_session")]
+OWN_CONNECTIONS = [("mysql", one) for one in ("connection", "async_connection", "django")]
 STATE = {
     "postgres": "SELECT concat(pg_backend_pid(), current_setting('statement_timeout'))",
     "mysql": "SELECT concat(connection_id(), ' ', @@wait_timeout, ' ', @@lock_wait_timeout)",
@@ -258,6 +259,88 @@ async def test_a_session_whose_begin_fails_joins_at_the_node(pair, is_listed):
         sa.event.listen(engine, "before_cursor_execute", fail, once=True)
         (await done(tx.join("plain", app.db))).add(Item(name=tx.gid))
     assert (pair.ended(), pair.books()) == ("committed", ["deciding", "plain"])
+
+
+async def row_of(app, sql):
+    if app.library == "django":
+        with app.db.cursor() as cursor:
+            cursor.execute(sql)
+            return cursor.fetchone()
+    return tuple((await app.run(sql)).one())
+
+
+@contextlib.contextmanager
+def no_prepared_statements(database):
+    [(limit,)] = database.run("SELECT @@max_prepared_stmt_count")
+    database.run("SET GLOBAL max_prepared_stmt_count = 0")
+    try:
+        yield
+    finally:
+        database.run("SET GLOBAL max_prepared_stmt_count = %s", [limit])
+
+
+@over(OWN_CONNECTIONS)
+@pytest.mark.parametrize("fault", ["before_xa", "in_xa"])
+async def test_a_connection_keeps_its_state_if_its_leased_begin_fails(pair, kind, fault):
+    app, marker = pair.plain, "ALTER TABLE handfast_marker"
+    if "MariaDB" not in app.database.run("SELECT version()")[0][0] and fault == "before_xa":
+        pytest.skip("only the leases of MariaDB prepare statements")
+    await app.run("SET time_zone = '+09:00', @tenant = 7")
+    query = f"{STATE[kind]}, @@time_zone, @tenant, @@innodb_lock_wait_timeout"
+    before = await row_of(app, query)
+    await done(app.db.rollback())
+    with contextlib.ExitStack() as stack:
+        if fault == "before_xa":
+            stack.enter_context(no_prepared_statements(app.database))
+        else:
+            # Only the gate of a leased branch has its connection in this column.
+            app.database.run("DELETE FROM handfast_marker WHERE locate('_by_', gid)")
+            app.database.run(f"{marker} ADD CONSTRAINT no_lease CHECK (locate('_by_', gid) = 0)")
+            stack.callback(app.database.run, f"{marker} DROP CONSTRAINT no_lease")
+        async with pair.block("plain"):
+            assert await row_of(app, "SELECT @@time_zone, @tenant") == ("+09:00", 7)
+    assert (pair.ended(), pair.books()) == ("committed", ["plain"])
+    assert await row_of(app, query) == before
+    assert await row_of(app, "SELECT release_all_locks()") == (0,)
+    await done(app.db.rollback())
+    async with pair.block("plain", is_leased=False):
+        pass
+
+
+@over(OWN_CONNECTIONS)
+@pytest.mark.parametrize(
+    ("statement", "code"),
+    [
+        ("USE information_schema", "Handfast"),
+        ("SET SESSION TRANSACTION READ ONLY", "1792"),
+        ("XA START 'own'", "1399"),
+    ],
+)
+async def test_a_connection_that_cannot_join_is_not_replaced(pair, statement, code):
+    app = pair.plain
+    if app.library == "django":
+        await app.run(statement)
+    else:
+        # Past SQLAlchemy, which would begin a transaction of its own.
+        def send(connection):
+            connection.connection.cursor().execute(statement)
+
+        await app.db.run_sync(send) if "async" in app.library else send(app.db)
+    with pytest.raises(Exception, match=code):
+        async with pair.block("plain"):
+            pass
+    assert (pair.ended(), pair.books()) == ("aborted", [])
+
+
+@over([*POSTGRES, ("postgres", "psycopg2_session")])
+async def test_a_caught_error_is_a_refusal_and_keeps_the_lease(pair):
+    with pytest.raises(Aborted, match="`deciding` could not commit"):
+        async with pair.block("deciding", "plain"):
+            with pytest.raises(Exception, match="division by zero"):
+                await pair.deciding.run("SELECT 1 / 0")
+    assert (pair.ended(), pair.books()) == ("aborted", [])
+    async with pair.block("deciding", "plain"):
+        pass
 
 
 @over([("postgres", library) for library in PSYCOPG])

@@ -10,7 +10,13 @@ from concurrent.futures import Future
 from typing import Any, cast
 
 from .. import wire
-from .._db.driver_errors import is_conflict, is_of_a_database, is_refusal
+from .._db.driver_errors import (
+    is_conflict,
+    is_mysql_disconnect,
+    is_of_a_database,
+    is_refusal,
+    may_leave_mysql_timeouts,
+)
 from .._fields.durations import parsed_ms
 from .._io import AsyncIo, ReceivedResponse, block
 from .._link.node_calls import Call, Link, present
@@ -43,6 +49,8 @@ class Leasable(Open):
         # Only while the node may have no record of the transaction.
         self._leased: LeasedGid | None = None
         self._leased_sessions: list[wire.SessionBranch] = []
+        # The sessions whose leased `begin` has failed, and that may send the node's instead.
+        self._names_to_begin_again: set[str] = set()
         self._opening: Future[None] | None = None
         self._was_leased = self._must_open = self._is_decide_sent = False
 
@@ -86,18 +94,27 @@ class Leasable(Open):
     async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
         try:
             await super()._begin_branch(name, resource, local)
-        except Exception as error:
-            is_leased = any(one["name"] == name for one in self._leased_sessions)
-            if not (is_leased and is_of_a_database(error) and self._is_open):
+        except Exception:
+            if not (name in self._names_to_begin_again and self._is_open):
                 raise
             local = await self._begin_again(name, resource, local.db)
         if self._deadline_ms:
             self._leases.here().note_session(self._deadline_ms, resource)
         return local
 
+    async def _begin_session(self, name: str, local: Local, session: wire.Session) -> None:
+        try:
+            await local.begin(session)
+        except Exception as error:
+            is_leased = any(one["name"] == name for one in self._leased_sessions)
+            if is_leased and is_of_a_database(error) and name not in self._names_to_begin_again:
+                self._leases.here().pause()
+                if not session["close"] or await _recover_connection(local, error):
+                    self._names_to_begin_again.add(name)
+            raise
+
     async def _begin_again(self, name: str, resource: str, db: Any) -> Local:
         """The lease's statements fail after a restart of the database, and the node's do not."""
-        self._leases.here().pause()
         with self._lock:
             if not self._must_open and self._leased_sessions[-1]["name"] == name:
                 self._leased_sessions.pop()
@@ -262,6 +279,22 @@ class Leasable(Open):
             for one in self._leased_sessions
         ]
         return {"gid": self.gid, "outcome": "committed", "state": "committed", "branches": branches}
+
+
+async def _recover_connection(local: Local, error: Exception) -> bool:
+    """Whether the connection is as it was before its failed `begin`, or else is dead.
+
+    Any other is closed, and the library's next one would lack the settings of the application.
+    """
+    if is_mysql_disconnect(error):
+        return True
+    if may_leave_mysql_timeouts(error):
+        return False
+    try:
+        await local.undo_begin()
+    except Exception as failure:
+        return is_mysql_disconnect(failure)
+    return True
 
 
 def _is_plain(name: object) -> bool:

@@ -277,13 +277,16 @@ class Work:
         self._require_open()
         unseal(local.db)
         try:
-            await local.begin(session)
+            await self._begin_session(name, local, session)
             self._require_open()
         except BaseException:
             await self.link.io.shielded(roll_back(local))
             raise
         self._sessions[name] = session
         return local
+
+    async def _begin_session(self, name: str, local: Local, session: wire.Session) -> None:
+        await local.begin(session)
 
     async def _block(self, local: Local) -> None:
         """Code that catches the error of a join must not commit by itself instead."""

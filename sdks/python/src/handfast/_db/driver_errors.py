@@ -10,6 +10,12 @@ _ROLLBACKS = ("40001", "40P01", 1020, 1213, 1613, 1614)
 _LOCK_TIMEOUTS = ("55P03", 1205)
 # PostgreSQL's classes for bad data, a constraint, and an error that a trigger has raised.
 _REFUSAL_CLASSES = ("22", "23", "P0")
+# PostgreSQL's transaction is read-only, has failed earlier, or was idle for too long.
+_REFUSALS = ("25006", "25P02", "25P03")
+# MariaDB or MySQL has ended the connection, or the driver has lost it.
+_DISCONNECTS = (1053, 1927, 2006, 2013, 2055, 4031)
+# A statement was interrupted, or `XA START` met another transaction.
+_INTERRUPTS_AND_XA_ERRORS = (1317, 1399, 1400, 1440, 1969)
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -27,10 +33,23 @@ def is_conflict(error: BaseException) -> bool:
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Whether the database said that it rolled back: for the data, or for a conflict."""
+    """Whether the database said that it rolled back: for the data, a conflict or its state."""
     states = map(_sqlstate, _causes(error))
-    conflicts = _ROLLBACKS + _LOCK_TIMEOUTS
-    return any(state.startswith(_REFUSAL_CLASSES) or state in conflicts for state in states)
+    codes = _REFUSALS + _ROLLBACKS + _LOCK_TIMEOUTS
+    return any(state.startswith(_REFUSAL_CLASSES) or state in codes for state in states)
+
+
+def is_mysql_disconnect(error: BaseException) -> bool:
+    """Whether the connection is gone. The drivers raise `InterfaceError` once they know that."""
+    return any(
+        _has_code(one, _DISCONNECTS) or type(one).__name__ == "InterfaceError"
+        for one in _causes(error)
+    )
+
+
+def may_leave_mysql_timeouts(error: BaseException) -> bool:
+    """Whether a `begin` may have stopped between shortening the timeouts and `XA START`."""
+    return any(_has_code(one, _INTERRUPTS_AND_XA_ERRORS) for one in _causes(error))
 
 
 def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:

@@ -44,6 +44,7 @@ class SessionTemplate:
         self._database, self._close = session["database"], session["close"]
         (self._id,), self._begin = _formats([session["id"]]), _formats(session["begin"])
         self._prepare, self._commit = _formats(session["prepare"]), _formats(session["commit"])
+        self._rollback = _formats(session["rollback"])
         self._decide = _formats(answer.get("decide", []))
 
     @property
@@ -51,14 +52,13 @@ class SessionTemplate:
         return bool(self._decide)
 
     def session(self, values: dict[str, object]) -> wire.Session:
-        """Without `rollback`: the adapters roll back through their library, or close."""
         return {
             "id": self._id.format_map(values),
             "database": self._database,
             "begin": [text.format_map(values) for text in self._begin],
             "prepare": [text.format_map(values) for text in self._prepare],
             "commit": [text.format_map(values) for text in self._commit],
-            "rollback": [],
+            "rollback": [text.format_map(values) for text in self._rollback],
             "close": self._close,
         }
 

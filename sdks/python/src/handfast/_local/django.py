@@ -19,6 +19,7 @@ from .interface import (
     begin_statements,
     has_reset,
     in_use,
+    send_undo,
     table_locks_of,
 )
 from .running import RunningStep, address
@@ -77,6 +78,11 @@ class _Django:
         is_first = not await adapt(self.db).has_sent()
         self._send_together(begin_statements(session))
         self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
+
+    async def undo_begin(self) -> None:
+        if self._session and self._must_close:
+            send_undo(self._session, self._send)
+            self._must_close = False
 
     def _execute(self, execute: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
         if self.db.connection is not self._driver:

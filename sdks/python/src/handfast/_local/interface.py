@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from .. import wire
 from .._db.connection import adapt
+from .._db.driver_errors import is_mysql_disconnect
 from .table_locks import TableLocks
 from .watch import Watch
 
@@ -37,6 +38,9 @@ class Local(Protocol):
 
     async def begin(self, session: wire.Session | None) -> None:
         """Begins a transaction that the application cannot commit, as a branch if given."""
+
+    async def undo_begin(self) -> None:
+        """After a failed `begin`, lets `roll_back` keep a connection that it would close."""
 
     async def begin_reading(self, statements: list[str]) -> None:
         """Begins a transaction in a snapshot. It ends with `end_reading` and `roll_back`."""
@@ -126,6 +130,17 @@ def table_locks_of(session: wire.Session | None, db: Any, *, is_first: bool) -> 
 def as_one_query(statements: list[str]) -> list[str]:
     """Saves round trips where PostgreSQL gets a string without parameters as a simple query."""
     return [";".join(statements)] if statements else []
+
+
+def send_undo(session: wire.Session, send: Callable[[list[str]], None]) -> None:
+    """Takes back what a failed `begin` has done on MariaDB or MySQL."""
+    try:
+        send(session["rollback"])
+    except Exception as error:
+        if is_mysql_disconnect(error):
+            raise
+        # Before `XA START`, it may have taken the branch's lock. After it, `ROLLBACK` fails.
+        send(["ROLLBACK", f"DO RELEASE_LOCK('{session['id']}')"])
 
 
 def has_reset(session: wire.Session, send: Callable[[list[str]], None]) -> bool:

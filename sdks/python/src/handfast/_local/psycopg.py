@@ -233,6 +233,9 @@ class _Psycopg:
         await self._send_together(statements)
         self.watch.table_locks = table_locks_of(session, self.db, is_first=True)
 
+    async def undo_begin(self) -> None:
+        pass
+
     def _add_hooks(self) -> None:
         """psycopg has no events, and `transaction()` sends its statements without a cursor."""
         db, nested = self.db, _nested_async if self._is_async else _nested

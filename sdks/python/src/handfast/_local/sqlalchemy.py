@@ -30,6 +30,7 @@ from .interface import (
     begin_statements,
     has_reset,
     in_use,
+    send_undo,
     table_locks_of,
 )
 from .session_hooks import ignore, run_logged
@@ -165,6 +166,12 @@ class _SqlAlchemy:
         is_first = not _in_transaction(connection.connection.driver_connection)
         self._send_together(begin_statements(self._session))
         self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
+
+    async def undo_begin(self) -> None:
+        connection = self._connection
+        if self._session and self._must_close and connection and not connection.invalidated:
+            await self._run(partial(send_undo, self._session, self._send))
+            self._must_close = False
 
     def _drop_guards(self) -> None:
         if self._guards:
