@@ -4,11 +4,30 @@ package dev.handfast.internal.jdbc;
 final class Lexer {
   private final String sql;
   private final boolean isPostgres;
+  private final boolean isEscaping;
   private int at;
 
   Lexer(String sql, Dialect dialect) {
+    this(sql, dialect, false);
+  }
+
+  private Lexer(String sql, Dialect dialect, boolean isEscaping) {
     this.sql = sql;
     this.isPostgres = dialect == Dialect.POSTGRES;
+    this.isEscaping = isEscaping;
+  }
+
+  /**
+   * Reads as PostgreSQL does with {@code standard_conforming_strings} off. Returns null if a quote
+   * or comment then has no end, or a backslash is outside them.
+   */
+  static Lexer escaping(String sql) {
+    Lexer tokens = new Lexer(sql + "\n;", Dialect.POSTGRES, true);
+    String last = "";
+    while (tokens.hasMore() && !last.equals("\\")) {
+      last = tokens.next();
+    }
+    return last.equals(";") ? new Lexer(sql, Dialect.POSTGRES, true) : null;
   }
 
   int position() {
@@ -74,7 +93,7 @@ final class Lexer {
   private int endOfToken() {
     char first = charAt(at);
     if (first == '\'' || first == '"') {
-      return endOfQuoted(at, !isPostgres);
+      return endOfQuoted(at, !isPostgres || (isEscaping && first == '\''));
     } else if (first == '`' && !isPostgres) {
       return endOfQuoted(at, false);
     } else if (isPostgres && (isNext("e'") || isNext("E'"))) {
