@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 )
 
 const blanks = " \t\r\n"
@@ -13,11 +14,32 @@ const blanks = " \t\r\n"
 // The first words of statements in which no function or trigger can end the transaction.
 var queryVerbs = []string{"select", "insert", "update", "delete", "merge", "with"}
 
-func (p *pinned) BeforeOthers(hook func(context.Context) error) { p.beforeOthers = hook }
+// inspected is a connection that the application can reach only through its handle.
+type inspected struct{ *pinned }
+
+func (i inspected) BeforeOthers(hook func(context.Context) error) { i.beforeOthers = hook }
+
+// showsConnections reports whether the pool gives the application a connection that it can keep for
+// a block's time, or lets it set a tracer for one.
+func showsConnections(config *pgxpool.Config) bool {
+	//lint:ignore SA1019 The pool still calls it.
+	hasOldHook := config.BeforeAcquire != nil
+	return config.ConnConfig.Tracer != nil || config.BeforeConnect != nil ||
+		config.AfterConnect != nil || config.PrepareConn != nil || hasOldHook ||
+		config.ShouldPing != nil || config.AfterRelease != nil
+}
 
 // inspect must be called before each statement of the application is sent.
 func (p *pinned) inspect(ctx context.Context, sql string, args []any) error {
 	if p.beforeOthers == nil || isOneQuery(sql) && !slices.ContainsFunc(args, isRewriter) {
+		return nil
+	}
+	return p.stopInspecting(ctx)
+}
+
+// stopInspecting must be called before the application can send a statement unseen.
+func (p *pinned) stopInspecting(ctx context.Context) error {
+	if p.beforeOthers == nil {
 		return nil
 	}
 	err := p.beforeOthers(ctx)

@@ -3,6 +3,7 @@ package handfastpgx
 
 import (
 	"context"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -14,14 +15,19 @@ import (
 // New returns the Database for a pool of pgx.
 //
 // On its transactions, Begin makes a savepoint. Conn and LargeObjects panic, because they would
-// give out the connection itself, which outlasts the block.
+// give out the connection itself, which outlasts the block. The Conn of their rows is nil, also in
+// a RowScanner.
 func New(pool *pgxpool.Pool) *handfast.Database[pgx.Tx] {
+	isShown := sync.OnceValue(func() bool { return showsConnections(pool.Config()) })
 	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[pgx.Tx], error) {
 		real, err := pool.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return &pinned{real: real}, nil
+		if isShown() {
+			return &pinned{real: real}, nil
+		}
+		return inspected{&pinned{real: real}}, nil
 	})
 }
 

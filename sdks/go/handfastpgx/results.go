@@ -1,6 +1,8 @@
 package handfastpgx
 
 import (
+	"cmp"
+
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -36,7 +38,25 @@ func (r *rows) Next() (hasRow bool) {
 	return hasRow
 }
 
+// scanWith does what pgx would, but keeps pgx's own rows and their connection from the scanner.
+func (r *rows) scanWith(scanner pgx.RowScanner) error {
+	if r.read(func() {}); r.err != nil {
+		return r.err
+	}
+	err := scanner.ScanRow(r)
+	if err != nil {
+		r.Close()
+		r.err = cmp.Or(r.err, err)
+	}
+	return err
+}
+
 func (r *rows) Scan(into ...any) (err error) {
+	if len(into) == 1 {
+		if scanner, is := into[0].(pgx.RowScanner); is {
+			return r.scanWith(scanner)
+		}
+	}
 	if r.read(func() { err = r.real.Scan(into...) }); err != nil {
 		return err
 	}

@@ -107,10 +107,9 @@ func (t *tx) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
 		statements[at] = query.SQL
 	}
 	result.err = t.pinned.guard.RunAll(ctx, statements, func() error {
-		for _, query := range batch.QueuedQueries {
-			if err := t.pinned.inspect(ctx, query.SQL, query.Arguments); err != nil {
-				return err
-			}
+		// A query's callback gets pgx's own rows, and can be set even after this call.
+		if err := t.pinned.stopInspecting(ctx); err != nil {
+			return err
 		}
 		t.pinned.track(func() func() {
 			result.real = t.pinned.real.SendBatch(ctx, batch)

@@ -16,10 +16,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"gorm.io/gorm"
 
 	"handfast"
 	"handfast/handfastgorm"
+	"handfast/handfastpgx"
 	"handfast/handfasttest"
 )
 
@@ -137,6 +139,7 @@ func TestLeasedBlocks(t *testing.T) {
 			})
 			testLeasedJoinsAtOnce(t, newLeasing(t, at))
 			testLateGuard(t, newLeasing(t, at))
+			testRawConnection(t, newLeasing(t, at))
 		})
 	}
 	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })
@@ -237,8 +240,14 @@ func testLateGuard(t *testing.T, l *leasing) {
 			set(db, "standard_conforming_strings")
 			_, _ = db.Exec(ctx, `SELECT '\''; COMMIT --'`)
 		}},
+		{false, func(db pgx.Tx) {
+			set(db, "standard_conforming_strings")
+			_, _ = db.Exec(ctx, `SELECT 'a\''; ROLLBACK`)
+			_, err := db.Exec(ctx, "SELECT 1")
+			check(t, err != nil, "a statement has run outside the transaction")
+		}},
 	} {
-		ledger, _, _ := newPgx(t)
+		ledger := configuredPgx(t, func(*pgxpool.Config) {})
 		result, err := l.run(t, ctx, []string{"ledger"},
 			func(ctx context.Context, tx *handfast.Tx) error {
 				db, guards := must(ledger.Join(ctx, tx, "ledger")), 0
@@ -254,6 +263,84 @@ func testLateGuard(t *testing.T, l *leasing) {
 			l.expect(t, postgres, result.GID, "aborted")
 		}
 	}
+}
+
+func configuredPgx(t *testing.T, configure func(*pgxpool.Config)) *handfast.Database[pgx.Tx] {
+	config := must(pgxpool.ParseConfig(postgres.url))
+	configure(config)
+	pool := must(pgxpool.NewWithConfig(t.Context(), config))
+	t.Cleanup(pool.Close)
+	return handfastpgx.New(pool)
+}
+
+// connKeeper is a tracer and a RowScanner that keeps the connection which pgx shows to it.
+type connKeeper struct {
+	conn  *pgx.Conn
+	value int
+}
+
+func (k *connKeeper) TraceQueryStart(
+	ctx context.Context, conn *pgx.Conn, _ pgx.TraceQueryStartData,
+) context.Context {
+	k.conn = conn
+	return ctx
+}
+
+func (*connKeeper) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func (k *connKeeper) ScanRow(rows pgx.Rows) error {
+	k.conn = rows.Conn()
+	return rows.Scan(&k.value)
+}
+
+// Code that can reach pgx's own connection cannot commit a part of the block there.
+func testRawConnection(t *testing.T, l *leasing) {
+	ctx := t.Context()
+	for _, way := range []string{"batch", "tracer", "hook"} {
+		for _, end := range []string{"COMMIT", "ROLLBACK; BEGIN"} {
+			var keeper connKeeper
+			ledger := configuredPgx(t, func(config *pgxpool.Config) {
+				if way == "tracer" {
+					config.ConnConfig.Tracer = &keeper
+				} else if way == "hook" {
+					config.PrepareConn = func(_ context.Context, conn *pgx.Conn) (bool, error) {
+						keeper.conn = conn
+						return true, nil
+					}
+				}
+			})
+			result, err := l.run(t, ctx, []string{"ledger"},
+				func(ctx context.Context, tx *handfast.Tx) error {
+					db := must(ledger.Join(ctx, tx, "ledger"))
+					must(db.Exec(ctx, insert(tx.GID(), 1)))
+					if way == "batch" {
+						batch := &pgx.Batch{}
+						batch.Queue("SELECT 1").QueryRow(func(row pgx.Row) error {
+							return row.Scan(&keeper)
+						})
+						must(0, db.SendBatch(ctx, batch).Close())
+					}
+					_, _ = keeper.conn.Exec(ctx, end)
+					return nil
+				})
+			if err == nil || len(postgres.balances(result.GID)) > 0 {
+				t.Errorf("%s, %s: %v, %v", way, end, err, postgres.balances(result.GID))
+				continue
+			}
+			l.expect(t, postgres, result.GID, "aborted")
+		}
+	}
+	ledger := configuredPgx(t, func(*pgxpool.Config) {})
+	must(l.run(t, ctx, []string{"ledger"}, func(ctx context.Context, tx *handfast.Tx) error {
+		db, keeper := must(ledger.Join(ctx, tx, "ledger")), connKeeper{}
+		must(0, db.QueryRow(ctx, "SELECT 7").Scan(&keeper))
+		check(t, keeper == connKeeper{value: 7}, "the scanner has the connection, or no value")
+		// As in pgx, the error of a scanner ends the rows.
+		rows := must(db.Query(ctx, "VALUES ('a'), ('b')"))
+		check(t, rows.Next() && rows.Scan(&keeper) != nil && !rows.Next() && rows.Err() != nil)
+		_, err := db.Exec(ctx, "SELECT 1")
+		return err
+	}))
 }
 
 func testRefusedDecision(t *testing.T, at *handfasttest.Node) {
