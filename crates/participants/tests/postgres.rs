@@ -6,6 +6,7 @@ mod disasters;
 mod isolation;
 mod marks;
 mod migrations;
+mod parsing;
 mod pipelines;
 mod reach;
 pub mod server;

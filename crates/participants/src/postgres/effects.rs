@@ -1,6 +1,6 @@
 //! What a branch does besides changing rows: locks, foreign tables, functions with side effects.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use futures_util::future::join;
 use handfast_core::{vote::Cause::Request, work::Sql};
@@ -13,6 +13,16 @@ use super::{
     work::{Probed, texts},
 };
 use crate::refusal;
+
+/// What a function may do besides reading, from the least to the most.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effects {
+    #[default]
+    None,
+    /// It is built in and volatile, as `nextval` is, and changes no setting or table's definition.
+    BuiltIn,
+    Any,
+}
 
 impl Session {
     /// Whether a branch that wrote nothing holds locks that others notice, so that it must be
@@ -51,18 +61,22 @@ impl Session {
     }
 
     /// The functions named in these texts that may do more than read.
-    pub(super) async fn acting(&self, texts: &[&str]) -> Result<HashSet<String>, Fault> {
+    pub(super) async fn acting(&self, texts: &[&str]) -> Result<HashMap<String, Effects>, Fault> {
         let names: HashSet<String> = texts.iter().flat_map(|text| text::calls(text)).collect();
         if names.is_empty() {
-            return Ok(names);
+            return Ok(HashMap::new());
         }
         let quoted = names.iter().map(|name| format!("'{}'", name.replace(['\'', '\\'], "")));
         let look = format!(
-            "SELECT DISTINCT proname FROM pg_proc WHERE proname IN ({}) \
-             AND (provolatile = 'v' OR pronamespace <> 'pg_catalog'::regnamespace)",
+            "SELECT proname, bool_and(pronamespace = 'pg_catalog'::regnamespace) \
+             AND proname <> 'set_config' FROM pg_proc WHERE proname IN ({}) \
+             AND (provolatile = 'v' OR pronamespace <> 'pg_catalog'::regnamespace) GROUP BY 1",
             quoted.collect::<Vec<_>>().join(", ")
         );
         let answers = self.client().simple_query(&look).await?;
-        Ok(marker::rows(&answers).filter_map(|row| Some(row.get(0)?.to_owned())).collect())
+        let effects = |is_built_in| if is_built_in { Effects::BuiltIn } else { Effects::Any };
+        let found = marker::rows(&answers)
+            .filter_map(|row| Some((row.get(0)?.to_owned(), effects(row.get(1) == Some("t")))));
+        Ok(found.collect())
     }
 }

@@ -16,6 +16,8 @@ use crate::{
 const CHANGING: [&str; 4] = ["insert", "update", "delete", "merge"];
 /// Commands that only read, or wrap one that changes rows.
 const READING: [&str; 4] = ["select", "values", "with", "table"];
+/// The server's words for times that depend on its clock.
+const CLOCK_WORDS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
 
 /// Commits a serializable block that only read: with the check whether the state that it saw ever
 /// existed, but without the notifications that it asked for, since the decision is not made. The
@@ -126,6 +128,16 @@ pub(super) fn locks_table(text: &str) -> bool {
     is_one_of(text, &["lock"])
 }
 
+/// Whether a text may have a literal such as `'now'` or `'today 09:00'`. A name may pass for one.
+pub(super) fn reads_clock(text: &str) -> bool {
+    let is_time = |word: &str| CLOCK_WORDS.iter().any(|known| known.eq_ignore_ascii_case(word));
+    text.contains(['\'', '$'])
+        && text.split(|c: char| !c.is_ascii_alphabetic() && !matches!(c, '_' | '(')).any(|part| {
+            // `now(` is the function, and `(now` the start of a range.
+            part.rsplit('(').next().is_some_and(is_time)
+        })
+}
+
 /// Each word that stands before an opening parenthesis, as the server would read it: functions
 /// among others.
 pub(super) fn calls(text: &str) -> impl Iterator<Item = String> + '_ {
@@ -203,6 +215,16 @@ mod tests {
         assert_eq!(found, ["now", "My F", "in", "count", "é"]);
         assert!(only_reads("with a as (select 1) table a") && !only_reads("lock a"));
         assert!(!only_reads("with a as (Update b set c = 1 returning c) select * from a"));
+    }
+
+    #[test]
+    fn literals_of_the_clock_are_found() {
+        for text in ["VALUES ('now')", "SELECT date 'Today 09:00'", "SELECT $$(yesterday,)$$"] {
+            assert!(reads_clock(text), "{text}");
+        }
+        for text in ["VALUES ($1, now())", "SELECT 'unknown', due_today", "SELECT today"] {
+            assert!(!reads_clock(text), "{text}");
+        }
     }
 
     #[test]

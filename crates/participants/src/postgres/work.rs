@@ -3,7 +3,7 @@
 //! `BEGIN`, the statements and what belongs behind them travel together: a probe where it must be
 //! found out whether the branch wrote, else the PREPARE itself. So a plain branch votes after one
 //! round trip. Should its statements turn out not to be as expected, it is rolled back before
-//! anybody says no. Statements new to the connection cost one more round trip.
+//! anybody says no. Statements that must be parsed cost one more round trip.
 
 mod pipelined;
 mod statement;
@@ -16,7 +16,7 @@ use handfast_core::{
     work::{Rows, Sql, Statement as Asked},
 };
 
-use self::statement::{Fetched, Room, check_count};
+use self::statement::{Fetched, ParsingProgress, Room, check_count};
 use super::{
     errors::{Fault, READ_ONLY},
     params::check_types,
@@ -114,7 +114,7 @@ impl Session {
             return Err(Fault::ours(refusal::WRONG_WORK, Request, "there are no statements"));
         }
         texts(sql).try_for_each(text::check)?;
-        (self.answered, self.prepare_sent) = (false, false);
+        (self.answered, self.prepare_sent, self.touched) = (false, false, false);
         if !branch.is_trial() {
             self.note_start().await?;
         }
@@ -187,18 +187,19 @@ impl Session {
         let room = Room::new(output);
         let mut begin = Some(begin);
         let (mut rows, mut changed, mut probed, mut marked) = (Vec::new(), false, None, None);
-        let chunks = sql.statements.chunks(together);
-        let last = chunks.len().saturating_sub(1);
-        for (number, chunk) in chunks.enumerate() {
-            let known = self.prepare_statements(&mut begin, chunk).await?;
+        let (all, mut progress) = (&sql.statements[..], ParsingProgress::default());
+        while progress.done < all.len() {
+            let known = self.prepare_next(&mut begin, all, &mut progress, together).await?;
+            let chunk = &all[progress.done - known.len()..progress.done];
             chunk
                 .iter()
                 .zip(&known)
                 .try_for_each(|(ask, known)| check_types(ask, &known.parsed))?;
-            self.touched =
-                texts(sql).any(|one| !text::is_plain(one) || self.statements.has_effects(one));
+            let touches = |one: &str| !text::is_plain(one) || self.statements.has_effects(one);
+            self.touched |= chunk.iter().any(|ask| touches(&ask.text));
             self.has_prepared &= !self.touched;
-            let behind = if number == last { self.behind_last(sql, way) } else { Behind::Nothing };
+            let is_last = progress.done == all.len();
+            let behind = if is_last { self.behind_last(sql, way) } else { Behind::Nothing };
             let begin = begin.take();
             let sent_at = Instant::now();
             let ran = self.run_chunk((branch, sql), begin, chunk, &known, behind, &room).await?;
@@ -234,10 +235,10 @@ impl Session {
     /// Runs the statements of a snapshot one by one, behind `first`.
     pub(super) async fn run_reads(&mut self, first: &str, sql: &Sql) -> Result<Vec<Rows>, Fault> {
         let room = Room::new(None);
-        let mut rows = Vec::new();
+        let (mut rows, mut progress) = (Vec::new(), ParsingProgress::default());
         self.batch(Some(first)).await?;
-        for chunk in sql.statements.chunks(1) {
-            let (ask, known) = (&chunk[0], self.prepare_statements(&mut None, chunk).await?);
+        for ask in &sql.statements {
+            let known = self.prepare_next(&mut None, &sql.statements, &mut progress, 1).await?;
             check_types(ask, &known[0].parsed)?;
             self.has_prepared &= !self.statements.has_effects(&ask.text);
             rows.extend(self.run(ask, &known[0], &room).await?.1);

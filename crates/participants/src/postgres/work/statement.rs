@@ -39,6 +39,13 @@ pub(super) struct Room<'a> {
     pub(super) output: Option<&'a Output>,
 }
 
+/// How far the statements of a branch are prepared.
+#[derive(Default)]
+pub(super) struct ParsingProgress {
+    pub(super) done: usize,
+    has_changed_meanings: bool,
+}
+
 /// The count of a statement's rows, the rows if they are asked for, and its part of the output.
 pub(super) type Fetched = (u64, Option<Rows>, Option<Returns>);
 
@@ -49,9 +56,46 @@ impl<'a> Room<'a> {
 }
 
 impl Session {
+    /// The prepared forms of the next statements of `all`, behind those that are `done`: of at
+    /// least one, and at most `together`.
+    ///
+    /// The server reads names, literals and the types of parameters when it parses. So behind a
+    /// statement that may change their meaning, as `SET` does, each is parsed in its turn, and is
+    /// not shared with other branches.
+    pub(super) async fn prepare_next(
+        &mut self,
+        begin: &mut Option<&str>,
+        all: &[Asked],
+        ParsingProgress { done, has_changed_meanings }: &mut ParsingProgress,
+        together: usize,
+    ) -> Result<Vec<Cached>, Fault> {
+        let rest = &all[*done..];
+        if *has_changed_meanings {
+            let parsed = self.client().prepare(&rest[0].text).await?;
+            *done += 1;
+            return Ok(vec![Cached { parsed, name: None, is_doubtful: false }]);
+        }
+        let mut chunk = &rest[..rest.len().min(together)];
+        if let Some(at) = self.first_change_of_meanings(chunk) {
+            chunk = &chunk[..=at];
+        }
+        let mut known = self.prepare_statements(begin, chunk).await?;
+        // Only now are the functions of new statements known.
+        if let Some(at) = self.first_change_of_meanings(chunk) {
+            known.truncate(at + 1);
+            *has_changed_meanings = true;
+        }
+        *done += known.len();
+        Ok(known)
+    }
+
+    fn first_change_of_meanings(&self, chunk: &[Asked]) -> Option<usize> {
+        chunk.iter().position(|ask| self.statements.may_change_meanings(&ask.text))
+    }
+
     /// The prepared form of each statement. What is new to this connection is parsed inside the
     /// block, in the same trip as its BEGIN.
-    pub(super) async fn prepare_statements(
+    async fn prepare_statements(
         &mut self,
         begin: &mut Option<&str>,
         chunk: &[Asked],
@@ -73,16 +117,15 @@ impl Session {
             let parsed = parsed.into_iter().collect::<Result<Vec<_>, _>>()?;
             let acting = acting?;
             for (text, parsed) in new.into_iter().zip(parsed) {
-                let acts = text::calls(text).any(|name| acting.contains(&name));
-                self.statements.put(text, (parsed, names.remove(text).map(Into::into)), acts);
+                let effects = text::calls(text).filter_map(|name| acting.get(&name).copied()).max();
+                let name = names.remove(text).map(Into::into);
+                self.statements.put(text, (parsed, name), effects.unwrap_or_default());
             }
         }
-        let known = known.into_iter().zip(chunk).map(|(known, ask)| {
-            known.unwrap_or_else(|| {
-                let known = self.statements.reuse(ask).expect("the cache holds a whole chunk");
-                Cached { is_doubtful: false, ..known }
-            })
-        });
+        let known = known
+            .into_iter()
+            .zip(chunk)
+            .map(|(known, ask)| known.unwrap_or_else(|| self.statements.just_parsed(&ask.text)));
         Ok(known.collect())
     }
 
