@@ -112,6 +112,22 @@ async fn a_repaired_try_is_not_stuck_for_the_next_one() {
     }
 }
 
+#[tokio::test]
+async fn no_try_follows_the_resolution_of_an_undo_that_is_under_way() {
+    let (world, service) = over(undo_gets(0)).await;
+    abort_after_step(&world, "k").await;
+    service.hears(2).await;
+    let undone = json!({ "branch": "pay", "outcome": "aborted", "reason": "by hand" });
+    let resolve = || world.post("/v1/transactions/k:resolve", undone.clone());
+    assert_eq!(resolve().await.code(), "call_under_way");
+    assert_eq!(open(&world, "k:try2", &[]).await.code(), "undo_pending");
+    service.answer(undo_gets(400));
+    service.release();
+    shows(&world, "k", |shown| shown["stuck"] == true).await;
+    assert_eq!(resolve().await.status, 200);
+    assert_eq!(open_after_undos(&world, "k:try2").await.status, 202);
+}
+
 /// A log that has only the third try is one that has forgotten the other two.
 #[tokio::test]
 async fn forgotten_tries_abort_again_and_call_nothing() {

@@ -91,7 +91,8 @@ fn because(t: &Transaction) -> String {
         if let Some(cure) = &reason.cure {
             let _ = writeln!(text, "  Cure: {}", clean(cure));
         }
-        if reason.retryable {
+        // Of a mixed transaction, some work has stayed.
+        if reason.retryable && t.state != State::Mixed {
             text.push_str("  The same work may succeed under a new gid.\n");
         }
     }

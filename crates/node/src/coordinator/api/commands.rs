@@ -6,22 +6,27 @@ use handfast_core::{
     id::RunId,
     rules::Rules,
     transaction::{
-        AckWhen, Activity, Answer, Branch, Command, CommitRequest, Fate, Index, Input, Known,
-        KnownBranch,
+        AckWhen, Activity, Answer, Branch, Command, CommitRequest, Decision, Fate, Index, Input,
+        Known, KnownBranch,
     },
 };
 use handfast_log::Entry;
 use handfast_wire as wire;
 
-use super::Api;
-use crate::coordinator::{
-    model::{Present, Rejected, command_input, first_run_id, view},
-    recovery::HeldCommandVerdict,
-    runs::{ResponseDetail, TransactionAnswer},
+use super::{Api, signals::index_of};
+use crate::{
+    coordinator::{
+        model::{Present, Rejected, command_input, first_run_id, view},
+        recovery::HeldCommandVerdict,
+        runs::{ResponseDetail, TransactionAnswer},
+    },
+    platform::backoff::Backoff,
 };
 
 /// Most time that a `:commit` waits for the databases. Its caller then learns of the decision.
 const APPLIED_WITHIN_MS: u64 = 5_000;
+/// How long the resolution of a block's undo waits for a call of it that is under way.
+const UNDO_ENDS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Api {
     /// Sends a command to a transaction; `reason` and `by` are kept for the audit trail. Returns
@@ -56,6 +61,9 @@ impl Api {
         if matches!(command, Command::Retry { .. } | Command::Edit { .. }) {
             self.runs.release(gid, command.branch()).await?;
         }
+        if let Command::Resolve { branch, committed: false, anyway: false } = &command {
+            Box::pin(self.await_undo_of_block(gid, branch)).await?;
+        }
         let (name, branch) = (command.name(), command.branch());
         tracing::info!(gid, by, command = name, branch, reason, "a command");
         let changes = matches!(command, Command::Edit { .. } | Command::Resolve { .. });
@@ -67,6 +75,26 @@ impl Api {
         let shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await;
         Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
         shown
+    }
+
+    /// The next try of a block begins once its undos are resolved, and an undo that is still under
+    /// way could remove that try's work.
+    async fn await_undo_of_block(&self, gid: &str, branch: &str) -> Result<(), Rejected> {
+        let (end, mut backoff) = (Instant::now() + UNDO_ENDS_WITHIN, Backoff::new());
+        loop {
+            let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(()) };
+            let is_under_way = saved.known.as_ref().is_some_and(|known| {
+                let is_called = |at| known.is_called(at) && live.activity(at) == Activity::Applying;
+                known.plan.as_ref().is_some_and(|plan| plan.terms.open)
+                    && matches!(known.decision, Some(Decision::Abort(_)))
+                    && index_of(known, branch).is_some_and(is_called)
+            });
+            match is_under_way {
+                false => return Ok(()),
+                true if Instant::now() >= end => return Err(Rejected::CallUnderWay),
+                true => backoff.wait().await,
+            }
+        }
     }
 
     /// An application's commit. It is frequent, so it has neither a log line nor a timeline.

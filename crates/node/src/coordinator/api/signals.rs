@@ -271,7 +271,7 @@ impl Scoped<'_> {
     }
 }
 
-fn index_of(known: &Known, branch: &str) -> Option<Index> {
+pub(super) fn index_of(known: &Known, branch: &str) -> Option<Index> {
     (0..).zip(&known.branches).find(|(_, it)| it.name == branch).map(|(at, _)| at)
 }
 

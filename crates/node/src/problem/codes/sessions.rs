@@ -46,7 +46,8 @@ codes! {
         "An earlier try of this gid has aborted, but is stuck or mixed, so some of its work may \
          remain. The new try has not begun."
         "Finish the earlier try with `handfast tx retry` or `handfast tx resolve`. Then call the \
-         retry helper again with the same gid.";
+         retry helper again with the same gid. After `resolve --done`, its work stays, and no try \
+         follows.";
     EARLIER_TRY "earlier_try" 409 "An earlier try has not aborted"
         "A gid that ends in `:try` and a number names a later try of the gid before that. An \
          earlier try has committed, or still may. The new try has not begun."
