@@ -5,12 +5,10 @@ use uuid::Uuid;
 
 use crate::{
     Error, Handfast, NotDone, Open, Outcome,
+    client::REUSED,
     session::{kept::Keeper, lease},
     wire::BeginTransaction,
 };
-
-/// The node's code for a gid that another request has.
-const REUSED: &str = "other_content";
 
 /// The result of [`Transaction::run_with`](crate::Transaction::run_with).
 #[derive(Debug)]
@@ -47,13 +45,8 @@ pub(crate) async fn open(
     begin.owner = Some(Uuid::new_v4().simple().to_string());
     let (gid, call) = handfast.send_begin(&begin, is_made).await?;
     let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
-    if let Some(problem) = problem.filter(|problem| problem.code == REUSED) {
-        if let Ok(answer) = &call.last
-            && !problem.differs.is_empty()
-        {
-            // Another kind of work has the gid, so its outcome says nothing about this block.
-            return Err(handfast.link.error(answer, answer.status));
-        }
+    // With `differs`, another kind of work has the gid, whose outcome says nothing about a block.
+    if problem.is_some_and(|problem| problem.code == REUSED && problem.differs.is_empty()) {
         let outcome = handfast.wait(&gid, handfast.link.timeout).await;
         let outcome = or_unknown(handfast, &gid, outcome);
         return Ok((gid, Opening::Taken(outcome)));

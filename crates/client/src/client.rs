@@ -14,6 +14,8 @@ use crate::{
     wire::{self, BeginTransaction, Finding, ListFilter, Resource, TransactionPage},
 };
 
+/// The node's code for a gid that another request has.
+pub(crate) const REUSED: &str = "other_content";
 pub(crate) const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
 /// How long a transaction waits for its locks, if it does not say it.
 const LOCK_WAIT_MS: u64 = 5_000;
@@ -264,11 +266,14 @@ impl Handfast {
             });
         }
         let problem = answer.problem();
+        // Other work has the gid, so no earlier attempt can have begun this one.
+        let is_certain =
+            problem.as_ref().is_some_and(|it| it.code == REUSED && !it.differs.is_empty());
         if let Some(transaction) = problem.and_then(|p| p.transaction) {
             return Ok(Outcome::of(*transaction, self.ask_at(gid)));
         }
         let error = self.link.error(&answer, answer.status);
-        match call.may_have_arrived {
+        match call.may_have_arrived && !is_certain {
             true => Ok(Outcome::Unknown(self.unknown(gid, error.to_string()))),
             false => Err(error),
         }

@@ -232,7 +232,15 @@ impl Api {
         {
             Box::pin(self.recovery.check_hold(&begin)).await?;
         }
-        Ok(self.begin(begin, trace).await?)
+        let is_open = begin.terms.as_ref().is_some_and(|terms| terms.open);
+        self.begin(begin, trace).await.map_err(|rejected| match rejected {
+            // This tells a client that no earlier attempt has begun its work either. Of an open
+            // transaction, only the owner may differ.
+            Rejected::OtherContent if !is_open => {
+                Problem::from(rejected).differs(vec!["content".into()])
+            }
+            _ => rejected.into(),
+        })
     }
 
     /// The first release took values that are refused now. If it has begun this gid, the request
