@@ -65,6 +65,32 @@ async fn a_copy_of_an_earlier_version_does_not_get_the_hidden_values_of_the_last
 }
 
 #[tokio::test]
+async fn renamed_branches_keep_their_own_hidden_values() {
+    let service = Service::start(|_| (200, Json::Null)).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let step = |name: &str, call: &str, key: &str| {
+        let call = json!({ "call": call, "headers": { "X-Api-Key": key } });
+        json!({ "name": name, "resource": "svc", "kind": "step", "do": call, "undo": "POST /u" })
+    };
+    for (version, [one, other], keys) in
+        [(1, ["a", "b"], ["A", "B"]), (2, ["x", "y"], ["A", "B"]), (3, ["x", "y"], ["(hidden)"; 2])]
+    {
+        let branches = [step(one, "POST /a", keys[0]), step(other, "POST /b", keys[1])];
+        let saga = json!({ "name": "order", "version": version, "branches": branches });
+        assert_eq!(apply(&world, &saga).await.status, 200, "{saga}");
+    }
+    assert_eq!(world.post("/v1/sagas/order:run", json!({})).await.status, 200);
+    assert_eq!(Vec::from_iter(service.heard().into_iter().map(|it| it.api_key)), ["A", "B"]);
+
+    let copied = step("x", "POST /a", "(hidden)");
+    let refused = world.post("/v1/transactions", json!({ "branches": [copied] })).await;
+    assert_eq!((refused.status.as_u16(), refused.code()), (422, "bad_call"));
+    world.post("/v1/transactions", json!({ "gid": "open", "open": true })).await;
+    assert_eq!(world.post("/v1/transactions/open/branches", copied).await.code(), "bad_call");
+    assert_eq!(service.heard().len(), 2);
+}
+
+#[tokio::test]
 async fn a_definition_is_compared_by_its_meaning_and_not_stored() {
     let service = Service::start(|_| (200, Json::Null)).await;
     let world = World::new(&[("resources.svc.url", &service.url)]);
@@ -110,6 +136,7 @@ async fn a_saga_is_applied_shown_and_run() {
     assert_eq!((done.status.as_u16(), &done.body["gid"]), (200, &json!("r1")), "{}", done.body);
     let other = run(json!({ "gid": "r1", "input": { "room": 7 } })).await;
     assert_eq!((other.status.as_u16(), other.code()), (422, "other_content"), "another version");
+    assert_eq!(other.body["differs"], json!(["content"]));
     assert_eq!(run(json!({ "input": { "room": 8 } })).await.status.as_u16(), 200);
     assert_eq!(service.calls(), ["do POST /book/7", "do POST /second/8"]);
     assert_eq!(world.get("/v1/transactions/r1").await.body["saga"], "order@1");

@@ -101,11 +101,15 @@ pub(super) fn refuse_ambiguous_values(
     let (version, others) = (definition.version, headers_of_saga(&mut definition));
     let branches = Vec::from_iter(sent.branches.iter().map(|branch| branch.name.clone()));
     for (sent, (place, restored)) in sent.headers().into_iter().zip(headers_of_saga(restored)) {
-        let Destination { branch, field, resource, .. } = place;
+        let Destination { branch, field, resource, call, .. } = place;
         let has_branch = others.iter().any(|(it, _)| it.branch == branch);
-        let others = others.iter().filter(|(it, _)| match has_branch {
-            true => it.branch == branch && it.field == field,
-            false => it.resource == resource && !branches.contains(&it.branch),
+        let is_gone = |it: &Destination| it.resource == resource && !branches.contains(&it.branch);
+        let is_renamed = |it: &Destination| is_gone(it) && it.field == field && it.call == call;
+        let was_renamed = others.iter().any(|(it, _)| is_renamed(it));
+        let others = others.iter().filter(|(it, _)| match (has_branch, was_renamed) {
+            (true, _) => it.branch == branch && it.field == field,
+            (false, true) => is_renamed(it),
+            (false, false) => is_gone(it),
         });
         let others = others.flat_map(|(_, headers)| headers.iter());
         for (name, _) in sent.iter().filter(|(_, value)| *value == HIDDEN) {
@@ -120,6 +124,18 @@ pub(super) fn refuse_ambiguous_values(
         }
     }
     Ok(())
+}
+
+/// Refuses a branch that was copied from a definition as it is shown: its service would get the
+/// placeholder for a credential.
+pub(super) fn refuse_hidden_values(branch: &wire::Branch) -> Result<(), Problem> {
+    let wire::Branch { act, undo, attempt, confirm, cancel, message, .. } = branch;
+    let calls = [act, undo, attempt, confirm, cancel].into_iter().flatten();
+    let messages = calls.clone().filter_map(|call| call.message.as_deref()).chain(message);
+    let mut headers = calls.map(|it| &it.headers).chain(messages.map(|it| &it.headers)).flatten();
+    let Some((name, _)) = headers.find(|(_, value)| *value == HIDDEN) else { return Ok(()) };
+    let detail = format!("the header `{name}` is `{HIDDEN}`, which only stands for a credential");
+    Err(Problem::new(&codes::BAD_CALL, detail).branch(&branch.name).cure(SEND_THE_VALUE))
 }
 
 fn if_found<T>(stored: Result<T, Problem>) -> Result<Option<T>, Problem> {

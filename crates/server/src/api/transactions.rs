@@ -16,7 +16,7 @@ use handfast_node::coordinator::{AddedSession, OperatorCommand, Scoped, checks::
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{Api, Part},
+    api::{Api, Part, credentials::refuse_hidden_values},
     http::{
         Problem,
         asked::{Asked, How, NoQuery},
@@ -133,6 +133,7 @@ async fn begin(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let wanted: wire::BeginTransaction = body::json(request).await?;
+    wanted.branches.iter().try_for_each(refuse_hidden_values)?;
     let gid = wanted.gid.clone();
     Ok(begun(api.transactions().within(&scope).begin(wanted, &trace, &place).await, gid))
 }
@@ -267,7 +268,10 @@ impl NewBranch {
             Ok(Kind { kind: Some(kind) }) if kind == "session" => {
                 body::parse(&body).map(Self::Session)
             }
-            _ => body::parse(&body).map(Self::Branch),
+            _ => {
+                let branch: Box<wire::Branch> = body::parse(&body)?;
+                refuse_hidden_values(&branch).map(|()| Self::Branch(branch))
+            }
         }
     }
 }
