@@ -15,8 +15,7 @@ import (
 // New returns the Database for a pool of pgx.
 //
 // On its transactions, Begin makes a savepoint. Conn and LargeObjects panic, because they would
-// give out the connection itself, which outlasts the block. The Conn of their rows is nil, also in
-// a RowScanner.
+// give out the connection itself, which outlasts the block.
 func New(pool *pgxpool.Pool) *handfast.Database[pgx.Tx] {
 	isShown := sync.OnceValue(func() bool { return showsConnections(pool.Config()) })
 	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[pgx.Tx], error) {

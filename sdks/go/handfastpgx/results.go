@@ -16,12 +16,19 @@ type rows struct {
 	// It is nil if the query was refused.
 	real pgx.Rows
 	err  error
+	// A RowScanner gets pgx's own rows, and can use their connection once they have ended.
+	hasShownConn   bool
+	stopInspecting func() error
 }
 
 func (r *rows) read(read func()) {
 	if r.err == nil {
 		r.err = r.guard.Read(func() error {
 			read()
+			if r.hasShownConn && !r.real.Conn().PgConn().IsBusy() {
+				r.hasShownConn = false
+				return cmp.Or(r.real.Err(), r.stopInspecting())
+			}
 			return r.real.Err()
 		})
 	}
@@ -38,24 +45,10 @@ func (r *rows) Next() (hasRow bool) {
 	return hasRow
 }
 
-// scanWith does what pgx would, but keeps pgx's own rows and their connection from the scanner.
-func (r *rows) scanWith(scanner pgx.RowScanner) error {
-	if r.read(func() {}); r.err != nil {
-		return r.err
-	}
-	err := scanner.ScanRow(r)
-	if err != nil {
-		r.Close()
-		r.err = cmp.Or(r.err, err)
-	}
-	return err
-}
-
 func (r *rows) Scan(into ...any) (err error) {
-	if len(into) == 1 {
-		if scanner, is := into[0].(pgx.RowScanner); is {
-			return r.scanWith(scanner)
-		}
+	if len(into) == 1 && r.stopInspecting != nil {
+		_, isScanner := into[0].(pgx.RowScanner)
+		r.hasShownConn = r.hasShownConn || isScanner
 	}
 	if r.read(func() { err = r.real.Scan(into...) }); err != nil {
 		return err

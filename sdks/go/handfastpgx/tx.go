@@ -72,6 +72,7 @@ func (t *tx) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.Comm
 
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	result := &rows{guard: t.pinned.guard}
+	result.stopInspecting = func() error { return t.pinned.stopInspecting(ctx) }
 	result.err = t.run(ctx, sql, args, func() (err error) {
 		t.pinned.track(func() func() {
 			result.real, err = t.pinned.real.Conn().Query(ctx, sql, args...)

@@ -296,7 +296,7 @@ func (k *connKeeper) ScanRow(rows pgx.Rows) error {
 // Code that can reach pgx's own connection cannot commit a part of the block there.
 func testRawConnection(t *testing.T, l *leasing) {
 	ctx := t.Context()
-	for _, way := range []string{"batch", "tracer", "hook"} {
+	for _, way := range []string{"batch", "scanner", "tracer", "hook"} {
 		for _, end := range []string{"COMMIT", "ROLLBACK; BEGIN"} {
 			var keeper connKeeper
 			ledger := configuredPgx(t, func(config *pgxpool.Config) {
@@ -319,6 +319,8 @@ func testRawConnection(t *testing.T, l *leasing) {
 							return row.Scan(&keeper)
 						})
 						must(0, db.SendBatch(ctx, batch).Close())
+					} else if way == "scanner" {
+						must(0, db.QueryRow(ctx, "SELECT 1").Scan(&keeper))
 					}
 					_, _ = keeper.conn.Exec(ctx, end)
 					return nil
@@ -334,7 +336,7 @@ func testRawConnection(t *testing.T, l *leasing) {
 	must(l.run(t, ctx, []string{"ledger"}, func(ctx context.Context, tx *handfast.Tx) error {
 		db, keeper := must(ledger.Join(ctx, tx, "ledger")), connKeeper{}
 		must(0, db.QueryRow(ctx, "SELECT 7").Scan(&keeper))
-		check(t, keeper == connKeeper{value: 7}, "the scanner has the connection, or no value")
+		check(t, keeper.value == 7 && keeper.conn != nil, "the scanner lacks a value or connection")
 		// As in pgx, the error of a scanner ends the rows.
 		rows := must(db.Query(ctx, "VALUES ('a'), ('b')"))
 		check(t, rows.Next() && rows.Scan(&keeper) != nil && !rows.Next() && rows.Err() != nil)
