@@ -93,12 +93,20 @@ func outcomeOf(gid string, response transport.Response) (outcome, error) {
 	} else if response.IsSuccess() && wire.Decode(response.Body, &view) != nil {
 		view = nil
 	}
+	// If other work has the gid, the node has accepted no earlier attempt either.
+	isTaken := response.Code() == "other_content" && len(response.Problem.Differs) > 0
 	if view != nil && view.GID == gid {
 		seen.view = view
-	} else if !response.IsSuccess() && !response.MayHaveArrived {
+	} else if isTaken || (!response.IsSuccess() && !response.MayHaveArrived) {
 		return seen, failureOf(response)
 	}
 	return seen, nil
+}
+
+// isRefusal reports whether the node has refused the last attempt, and would refuse another.
+func isRefusal(response transport.Response) bool {
+	status := response.Status
+	return response.Problem != nil && status < 500 && status != 408 && status != 429
 }
 
 // poll asks until the outcome is enough, the end has come, or the context is done. It asks at least
@@ -113,8 +121,7 @@ func (c *Client) poll(
 		}
 		response := c.transport.Do(ctx, request)
 		seen, _ := outcomeOf(gid, response)
-		status := response.Status
-		if response.Problem != nil && status < 500 && status != 408 && status != 429 {
+		if isRefusal(response) {
 			return seen, problemOf(response.Problem)
 		}
 		if isEnough(seen) || !backoff.Wait(ctx) {

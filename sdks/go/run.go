@@ -68,6 +68,32 @@ func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (
 	return c.run(ctx, run.path(), body, header, defaultStep)
 }
 
+// runInWorkers waits until the context is done, once the request may have arrived.
+func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) {
+	body, err := encoder{}.encode(run)
+	if err != nil {
+		return Result{}, err
+	}
+	gid, response := c.postNamed(ctx, run.path(), body, nil, defaultStep)
+	seen, err := outcomeOf(gid, response)
+	// Polling cannot replace the response: the gid may belong to other work.
+	backoff := transport.Backoff{Next: 50 * time.Millisecond}
+	for err == nil && seen.view == nil && !isRefusal(response) && backoff.Wait(ctx) {
+		// The body has kept the gid of the first request.
+		_, response = c.postNamed(ctx, run.path(), body, nil, defaultStep)
+		response.MayHaveArrived = true
+		seen, err = outcomeOf(gid, response)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	if seen.isRunning() {
+		// The run has begun, so a refusal to tell says nothing about it.
+		seen, _ = c.poll(ctx, gid, time.Time{}, outcome.isKnown)
+	}
+	return seen.result()
+}
+
 // StartSaga is [Client.RunSaga], but returns the gid as soon as the node has the run.
 func (c *Client) StartSaga(ctx context.Context, run SagaRun) (gid string, err error) {
 	return c.startSaga(ctx, run, nil)

@@ -309,14 +309,13 @@ func (d *declaration) definition() (json.RawMessage, error) {
 // For a saga in workers it waits until the context is done, also while the node is away.
 func (s *Saga[In]) Run(ctx context.Context, c *Client, gid string, input In) (r Result, _ error) {
 	err := s.begin(ctx, c, gid, input, func(run SagaRun) (err error) {
-		r, err = c.runSaga(ctx, run, s.markedRoute())
+		if s.isInWorkers() {
+			r, err = c.runInWorkers(ctx, run)
+		} else {
+			r, err = c.runSaga(ctx, run, s.markedRoute())
+		}
 		return err
 	})
-	if unknown, ok := errors.AsType[*UnknownError](err); ok && s.isInWorkers() && ctx.Err() == nil {
-		// The run may have begun, so a refusal to tell says nothing about it.
-		seen, _ := c.poll(ctx, unknown.GID, time.Time{}, outcome.isKnown)
-		return seen.result()
-	}
 	return r, err
 }
 

@@ -158,6 +158,12 @@ async def code_start(hf: Any, command: Json) -> Json:
     return {"started": (await done(hf.start_saga(saga, command["input"], command["gid"]))).gid}
 
 
+async def code_run(hf: Any, command: Json) -> Json:
+    saga = declare(command, command["sagas"][0])
+    ended = await done(hf.run_saga(saga, command["input"], command.get("gid")))
+    return {"outcome": "committed", "gid": ended.gid, "outputs": ended.outputs}
+
+
 async def code_work(hf: Any, command: Json) -> Json:
     sagas = [declare(command, saga) for saga in command["sagas"]]
     WORKERS.append(hf.worker(*sagas, database=sessions(command["database"])))
@@ -170,4 +176,4 @@ async def code_stop(_hf: Any, _command: Json) -> Json:
     return {"working": False}
 
 
-OPS = [code_definition, code_serve, code_register, code_start, code_work, code_stop]
+OPS = [code_definition, code_serve, code_register, code_start, code_run, code_work, code_stop]

@@ -23,6 +23,7 @@ import pg from "pg";
 import { z } from "zod";
 
 import { type CodeSaga, type Command, endSession, failure, poolOf, runAll } from "./command.js";
+import { outcomeOf } from "./outcomes.js";
 
 const Order = z.object({
   note: z.string(),
@@ -117,6 +118,11 @@ export function code_register(hf: Handfast, command: Command): Promise<object> {
 export async function code_start(hf: Handfast, command: Command): Promise<object> {
   const { gid, input } = command;
   return { started: (await hf.startSaga(declare(command).first, { gid, input })).gid };
+}
+
+export function code_run(hf: Handfast, command: Command): Promise<object> {
+  const { gid, input } = command;
+  return outcomeOf(hf, hf.saga(declare(command).first, { gid, input }));
 }
 
 export async function code_work(hf: Handfast, command: Command): Promise<object> {

@@ -10,16 +10,15 @@ import { type Prepared, runCalled } from "./joining/join.js";
 import { refuseEmptying } from "./json.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
 import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
+import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
 import {
-  type Committed,
-  type Finished,
-  type Outcome,
-  orThrow,
-  pathOf,
-  poll,
-  pollBegun,
-} from "./outcome.js";
-import { type RunOptions, decisionMs, exactBranch, exactRequest, submit } from "./request.js";
+  type RunOptions,
+  type SubmitOptions,
+  decisionMs,
+  exactBranch,
+  exactRequest,
+  submit,
+} from "./request.js";
 import { RunHandle, type RunResult, StartedRun, sendSignal, withTypes } from "./sagas/handle.js";
 import type { AnySaga } from "./sagas/saga.js";
 import { type SagaRun, startInCode } from "./sagas/start.js";
@@ -214,12 +213,12 @@ export class Handfast {
     run: wire.RunSaga = {},
     options: SagaOptions = {},
   ): Promise<Committed> {
-    let seen = await this.#runSaga(saga, run, { ...options, ownMs: options.waitMs ?? 30_000 });
-    if (typeof saga === "string" || !saga.declaration.isInWorkers) return orThrow(seen);
-    const hasLimit = options.waitMs !== undefined || run.wait === "none";
-    if (seen.outcome === "unknown" && seen.gid !== undefined && !hasLimit) {
-      seen = await pollBegun(this.transport, seen.gid, { timeoutMs: Infinity });
+    const limited = { ...options, ownMs: options.waitMs ?? 30_000 };
+    if (typeof saga === "string" || !saga.declaration.isInWorkers) {
+      return orThrow(await this.#runSaga(saga, run, limited));
     }
+    const isUnlimited = options.waitMs === undefined && run.wait !== "none";
+    const seen = await this.#runSaga(saga, run, { ...limited, isUnlimited });
     return withTypes(orThrow(seen), saga.declaration);
   }
 
@@ -344,11 +343,7 @@ export class Handfast {
     return value;
   }
 
-  #runSaga(
-    saga: string | AnySaga,
-    given: wire.RunSaga,
-    options: RunOptions & { ownMs: number },
-  ): Promise<Outcome> {
+  #runSaga(saga: string | AnySaga, given: wire.RunSaga, options: SubmitOptions): Promise<Outcome> {
     const { transport } = this;
     const declared = typeof saga === "string" ? undefined : saga.declaration;
     const all = { ...options, headers: declared?.headers, direct: declared?.isInWorkers };

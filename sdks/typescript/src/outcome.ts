@@ -86,8 +86,16 @@ export function outcomeOf(transport: Transport, gid: string, call: Call): Outcom
   const isSuccess = answer !== undefined && answer.status < 300;
   const found = isSuccess ? (answer.json as wire.Transaction | null) : answer?.problem?.transaction;
   if (found?.gid === gid) return outcomeIn(transport, found);
-  if (!isSuccess && !mayHaveArrived) transport.result(call, "POST");
+  // If other work has the gid, the node has accepted no earlier attempt either.
+  const isTaken = answer?.problem?.code === "other_content" && !!answer.problem.differs?.length;
+  if (isTaken || (!isSuccess && !mayHaveArrived)) transport.result(call, "POST");
   return unknown(transport, gid, why);
+}
+
+/** The problem with which the node has refused the last attempt, if it would refuse another. */
+export function refusalOf({ answer }: Call): wire.Problem | undefined {
+  const isFinal = answer && answer.status < 500 && ![408, 429].includes(answer.status);
+  return isFinal ? answer.problem : undefined;
 }
 
 /** Returns the outcome if it is a commit, and throws it otherwise. */
@@ -110,9 +118,9 @@ export async function poll(
   const backoff = new Backoff(5, 1000, timeoutMs);
   for (;;) {
     const call = await transport.call("GET", pathOf(gid), { timeoutMs: backoff.left(), signal });
-    const { status = 503, problem, json } = call.answer ?? {};
-    if (problem && status < 500 && ![408, 429].includes(status)) throw new ProblemError(problem);
-    const found = json as wire.Transaction | undefined;
+    const refusal = refusalOf(call);
+    if (refusal) throw new ProblemError(refusal);
+    const found = call.answer?.json as wire.Transaction | undefined;
     const seen =
       found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, call.why);
     if (isEnough(seen) || !(await backoff.wait(signal))) return seen;

@@ -1,8 +1,9 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
+import { Backoff } from "./backoff.js";
 import { msOf } from "./durations.js";
 import { Decimal, type Loss, findLoss, fitsNumber, refuseEmptying } from "./json.js";
-import { type Outcome, outcomeOf, pollBegun } from "./outcome.js";
+import { type Outcome, outcomeOf, pollBegun, refusalOf } from "./outcome.js";
 import type { Strings, TransactionRequest } from "./strings.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
@@ -120,23 +121,37 @@ export async function sendNamed(
   return { gid, call: await send(gid) };
 }
 
+/** How long a request that starts a transaction waits. */
+export interface SubmitOptions extends RunOptions {
+  /** The time that the node itself may need. */
+  ownMs: number;
+  /** Once the request may have arrived, it waits without a limit, also while the node is away. */
+  isUnlimited?: boolean;
+}
+
 /** Sends a request that starts a transaction, and waits for its outcome unless told not to. */
 export async function submit(
   transport: Transport,
   path: string,
   body: wire.BeginTransaction,
-  options: RunOptions & Pick<CallOptions, "headers" | "direct"> & { ownMs: number },
+  { isUnlimited, ...options }: SubmitOptions & Pick<CallOptions, "headers" | "direct">,
 ): Promise<Outcome> {
-  const end = performance.now() + options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
-  const { gid, call } = await sendNamed(transport, body.gid, (named) =>
-    transport.call("POST", path, { ...options, body: { ...body, gid: named } }),
-  );
+  const limitMs = options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
+  const backoff = new Backoff(50, 1000, isUnlimited ? Infinity : limitMs);
+  const send = (gid: string) =>
+    transport.call("POST", path, { ...options, body: { ...body, gid } });
+  const { gid, call } = await sendNamed(transport, body.gid, send);
   // A snapshot read is not recorded: without its response it has failed, as a GET has.
   if (body.isolation === "snapshot" && !call.answer?.problem?.transaction) {
     transport.result(call, "GET");
   }
-  const seen = outcomeOf(transport, gid, call);
+  let [last, seen] = [call, outcomeOf(transport, gid, call)];
+  // Polling cannot replace the response: the gid may belong to other work.
+  while (isUnlimited && !seen.transaction && !refusalOf(last) && (await backoff.wait())) {
+    last = { ...(await send(gid)), mayHaveArrived: true };
+    seen = outcomeOf(transport, gid, last);
+  }
   const waits = body.wait !== "none" && !body.hold && !body.open;
   if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;
-  return pollBegun(transport, gid, { timeoutMs: Math.max(0, end - performance.now()) });
+  return pollBegun(transport, gid, { timeoutMs: backoff.left() });
 }

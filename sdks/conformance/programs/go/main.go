@@ -68,6 +68,7 @@ var operations = map[string]func(*command, context.Context, *handfast.Client) (a
 	"code_serve":      (*command).codeServe,
 	"code_register":   (*command).codeRegister,
 	"code_start":      (*command).codeStart,
+	"code_run":        (*command).codeRun,
 	"code_work":       (*command).codeWork,
 	"code_stop":       (*command).codeStop,
 }

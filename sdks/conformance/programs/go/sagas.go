@@ -252,6 +252,11 @@ func (c *command) codeStart(ctx context.Context, hf *handfast.Client) (any, erro
 	return object{"started": gid}, err
 }
 
+func (c *command) codeRun(ctx context.Context, hf *handfast.Client) (any, error) {
+	result, err := handfast.NewSaga[any](c.config(c.Sagas[0])).Run(ctx, hf, c.GID, c.Input)
+	return shown(result, err, stepsOf(result.GID, err)...)
+}
+
 func (c *command) codeWork(ctx context.Context, hf *handfast.Client) (any, error) {
 	worker = hf.Worker(handfast.WorkerConfig{}, c.declareAll()...)
 	return object{"working": true}, worker.Start(ctx)

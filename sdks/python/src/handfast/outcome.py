@@ -20,7 +20,7 @@ from ._sagas import nothing, values
 from ._waiting import deadlock
 from .audit import because
 from .branches import exact, refuse_rounded
-from .errors import Aborted, BadRequest, Busy, NotFound, NotHandfast, Unknown, Unreachable
+from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable
 from .saga import Saga, Step
 
 T = TypeVar("T")
@@ -169,6 +169,9 @@ def seen_in(link: Link, gid: str, call: Call) -> wire.Transaction:
         problem = last.problem()
         if problem and "transaction" in problem:
             return problem["transaction"]
+        if problem and problem["code"] == "other_content" and problem.get("differs"):
+            # Other work has the gid, so the node has accepted no earlier attempt either.
+            raise link.error(call)
     error = link.error(call)
     raise unknown(link, gid, str(error)) if call.may_have_acted else error
 
@@ -271,38 +274,47 @@ async def run_to_commit(
         within = _RUN_SECONDS if within is None else within
         return committed(link, await run_saga(link, name, within, traceparent, **fields))
     backoff = Backoff(0.05, 1, math.inf if within is None else within)
-    unsure: Unknown | None = None
-    while True:
-        try:
-            own = min(backoff.left(), _RUN_SECONDS)
-            seen = await run_saga(link, name, own, traceparent, **fields)
-            return await wait(link, seen["gid"], backoff.left(), seen)
-        except Unknown as error:
-            unsure, fields["gid"] = error, error.gid or fields["gid"]
-        except (Unreachable, Busy, NotHandfast):
-            if unsure is None:
-                raise
-        if not backoff.left():
-            raise unsure
-        # If the node does not know the gid, the start has not arrived, and is sent again.
-        with contextlib.suppress(NotFound):
-            return await wait(link, fields["gid"], backoff.left())
-        if not await backoff.wait(link.io):
-            raise unsure
+    own = min(backoff.left(), _RUN_SECONDS)
+    seen = await _run_own_version(link, name, own, traceparent, fields, repeats=backoff)
+    return await wait(link, seen["gid"], backoff.left(), seen)
+
+
+def _is_refused(call: Call) -> bool:
+    """Whether the node has refused the last attempt, and would refuse another."""
+    last = call.last
+    if not isinstance(last, ReceivedResponse) or last.problem() is None:
+        return False
+    return last.status < 500 and last.status not in (408, 429)
 
 
 async def _run_stored(
-    link: Link, name: str, fields: dict[str, Any], **options: Any
+    link: Link, name: str, fields: dict[str, Any], repeats: Backoff | None = None, **options: Any
 ) -> wire.Transaction:
+    """With `repeats`, a request that may have arrived is sent until the node responds to it."""
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
     gid, call = await begin(link, path, body, is_made, **options)
-    return seen_in(link, gid, call)
+    while True:
+        try:
+            return seen_in(link, gid, call)
+        except Unknown:
+            # Polling cannot replace the response: the gid may belong to other work.
+            if repeats is None or _is_refused(call) or not await repeats.wait(link.io):
+                raise
+        left = repeats.left()
+        options |= {"own": min(left, _RUN_SECONDS), "patience": min(left, link.timeout)}
+        _, repeated = await begin(link, path, {**body, "gid": gid}, False, **options)
+        call = Call(repeated.last, may_have_acted=True)
 
 
 async def _run_own_version(
-    link: Link, saga: Saga, within: float, traceparent: str | None, fields: dict[str, Any]
+    link: Link,
+    saga: Saga,
+    within: float,
+    traceparent: str | None,
+    fields: dict[str, Any],
+    repeats: Backoff | None = None,
 ) -> wire.Transaction:
     if fields.get("version") not in (None, saga.version):
         raise ValueError(f"`{saga}` runs only with its own version")
@@ -310,7 +322,7 @@ async def _run_own_version(
     fields = {**fields, "input": input.sent, "version": saga.version}
     options = {"headers": headers, "own": within, "lean": saga._in_workers}
     try:
-        return await _run_stored(link, saga.name, fields, **options)
+        return await _run_stored(link, saga.name, fields, repeats, **options)
     except BadRequest as error:
         if error.code != "other_content" or fields["gid"] is None:
             raise
@@ -322,7 +334,9 @@ async def _run_own_version(
         repeated = {**fields, "input": input.as_in(run.get("input")), "version": int(version)}
         if repeated == fields:
             raise
-    return await _run_stored(link, name, repeated, **options)
+    if repeats:
+        options["own"] = min(repeats.left(), within)
+    return await _run_stored(link, name, repeated, repeats, **options)
 
 
 async def delete_saga(link: Link, name: str) -> None:

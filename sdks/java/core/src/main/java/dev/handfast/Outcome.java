@@ -23,7 +23,10 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     if (view != null && view.text("gid").equals(gid)) {
       return new Outcome(gid, view, response.why(), null);
     }
-    boolean isRefused = !response.isSuccess() && !response.mayHaveArrived();
+    // If other work has the gid, the node has accepted no earlier attempt either.
+    boolean isTaken =
+        response.code().equals("other_content") && !response.problem().texts("differs").isEmpty();
+    boolean isRefused = isTaken || (!response.isSuccess() && !response.mayHaveArrived());
     return new Outcome(gid, null, response.why(), isRefused ? failureOf(response) : null);
   }
 

@@ -53,6 +53,14 @@ final class CodeSagas {
     return Map.of("started", gid);
   }
 
+  static Object run(Command command) {
+    JsonObject fields = command.fields();
+    var saga = HookedSaga.begin(command, fields.objects("sagas").get(0), Map.class);
+    return Runs.withAllSteps(
+        command,
+        () -> saga.run(command.client(), fields.text("gid"), fields.object("input").map()));
+  }
+
   static Object work(Command command) {
     worker = Worker.of(command.client(), declareAll(command)).start();
     return Map.of("working", true);

@@ -82,7 +82,7 @@ final class Runs {
   }
 
   /** Asks the node for the names of the steps, which an application knows. */
-  private static Object withAllSteps(Command command, Supplier<Result> run) {
+  static Object withAllSteps(Command command, Supplier<Result> run) {
     AtomicReference<Result> result = new AtomicReference<>();
     return Outcomes.of(
         () -> result.updateAndGet(none -> run.get()),
