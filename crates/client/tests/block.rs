@@ -37,6 +37,15 @@ async fn a_used_gid_is_waited_for_also_after_a_lost_answer() {
 }
 
 #[tokio::test]
+async fn the_gid_of_other_work_is_refused_also_after_a_lost_answer() {
+    let mut refusal = problem(422, "other_content");
+    refusal["differs"] = serde_json::json!(["content"]);
+    let script = Script::new(vec![Step::HangUp, answer(422, refusal)]).await;
+    let ran = script.client().transaction("t-1").run().await;
+    assert!(matches!(&ran, Err(Error::BadRequest(it)) if it.code == "other_content"), "{ran:?}");
+}
+
+#[tokio::test]
 async fn no_block_runs_without_an_answer() {
     let ran = run(&Script::new(vec![Step::HangUp]).await.client_with_ms(0)).await;
     assert!(matches!(ran, Ran { outcome: Outcome::Unknown(_), returned: None, .. }), "{ran:?}");
