@@ -240,12 +240,6 @@ func testLateGuard(t *testing.T, l *leasing) {
 			set(db, "standard_conforming_strings")
 			_, _ = db.Exec(ctx, `SELECT '\''; COMMIT --'`)
 		}},
-		{false, func(db pgx.Tx) {
-			set(db, "standard_conforming_strings")
-			_, _ = db.Exec(ctx, `SELECT 'a\''; ROLLBACK`)
-			_, err := db.Exec(ctx, "SELECT 1")
-			check(t, err != nil, "a statement has run outside the transaction")
-		}},
 	} {
 		ledger := configuredPgx(t, func(*pgxpool.Config) {})
 		result, err := l.run(t, ctx, []string{"ledger"},

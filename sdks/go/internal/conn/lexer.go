@@ -6,18 +6,6 @@ import "strings"
 type lexer struct {
 	rest    string
 	dialect Dialect
-	// Whether PostgreSQL has standard_conforming_strings off.
-	isEscaping bool
-}
-
-// isWellFormed reports whether every quote and comment ends, and has the backslashes inside it.
-func (l lexer) isWellFormed() bool {
-	l.rest += "\n;"
-	last := ""
-	for l.rest != "" && last != `\` {
-		last = l.next()
-	}
-	return last == ";"
 }
 
 // next returns a word, a quoted text with its quotes, or a sign. It returns "" at the end.
@@ -67,7 +55,7 @@ func (l *lexer) tokenLength() int {
 	text, isPostgres := l.rest, l.dialect == Postgres
 	switch first := text[0]; {
 	case first == '\'' || first == '"':
-		return quotedLength(text, !isPostgres || l.isEscaping && first == '\'')
+		return quotedLength(text, !isPostgres)
 	case first == '`' && !isPostgres:
 		return quotedLength(text, false)
 	case isPostgres && (first == 'e' || first == 'E') && strings.HasPrefix(text[1:], "'"):

@@ -54,7 +54,7 @@ var plainVerbs = []string{"select", "insert", "update", "delete"}
 
 // isPlain spares most texts the reading of all their tokens.
 func isPlain(sql string, dialect Dialect) bool {
-	first := (&lexer{rest: sql, dialect: dialect}).next()
+	first := (&lexer{sql, dialect}).next()
 	isFirst := func(verb string) bool { return strings.EqualFold(verb, first) }
 	return slices.ContainsFunc(plainVerbs, isFirst) && !strings.Contains(sql, ";")
 }
@@ -64,25 +64,14 @@ func classify(sql string, dialect Dialect) statement {
 	if isPlain(sql, dialect) {
 		return statement{}
 	}
-	// The server's setting is not known. It runs no part of a text that it cannot read.
-	escaping := lexer{rest: sql, dialect: dialect, isEscaping: true}
-	if dialect == Postgres && strings.Contains(sql, `\'`) && escaping.isWellFormed() {
-		if found := classifyTokens(escaping); found.kind == forbidden {
-			return found
-		}
-	}
-	return classifyTokens(lexer{rest: sql, dialect: dialect})
-}
-
-func classifyTokens(tokens lexer) statement {
 	found, count := statement{}, 0
-	for tokens.rest != "" {
+	for tokens := (lexer{sql, dialect}); tokens.rest != ""; {
 		head := nextHead(&tokens)
 		if len(head) == 0 {
 			continue
 		}
 		count++
-		if one := classifyHead(head, tokens.dialect); one.kind > found.kind {
+		if one := classifyHead(head, dialect); one.kind > found.kind {
 			found = one
 		}
 	}

@@ -71,15 +71,8 @@ func TestACommitIsFoundExactlyWhereItWouldRun(t *testing.T) {
 			}
 			sql.WriteString(pick(comments[dialect]...) + ";")
 		}
-		found := classifyTokens(lexer{rest: sql.String(), dialect: dialect})
-		if (found.kind == forbidden) != hasCommit {
+		if found := classify(sql.String(), dialect); (found.kind == forbidden) != hasCommit {
 			t.Fatalf("%q in %s: %v", sql.String(), dialect, found)
-		}
-		// Only this string has another end with standard_conforming_strings off.
-		mayHaveCommit := hasCommit || dialect == Postgres && strings.Contains(sql.String(), ` '\'`)
-		isRefused := classify(sql.String(), dialect).kind == forbidden
-		if hasCommit && !isRefused || isRefused && !mayHaveCommit {
-			t.Fatalf("%q in %s is refused: %v", sql.String(), dialect, isRefused)
 		}
 		// It must end, whatever is left open.
 		classify(sql.String()[random.IntN(sql.Len()):], dialect)

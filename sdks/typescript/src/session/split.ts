@@ -14,16 +14,13 @@ const escaped = (quote: string): string =>
   String.raw`${quote}[^${quote}\\]*(?:(?:\\[^]|${quote}${quote})[^${quote}\\]*)*${quote}?`;
 const NOT_IN_WORD = String.raw`(?<![\w$\x80-\uffff])`;
 
-const postgresTokens = (plainString: string): RegExp =>
-  new RegExp(
-    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}[eE]${escaped("'")}|${plainString}|` +
-      String.raw`${NOT_IN_WORD}(\$(?!\d)[\w\x80-\uffff]*\$)[^]*?(?:\3|$))`,
-    "g",
-  );
-
 /** A semicolon, and everything that can hide one. The groups are a comment and a string. */
 const TOKENS: Record<Dialect, RegExp> = {
-  postgres: postgresTokens("'[^']*'?"),
+  postgres: new RegExp(
+    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}[eE]${escaped("'")}|'[^']*'?|` +
+      String.raw`${NOT_IN_WORD}(\$(?!\d)[\w\x80-\uffff]*\$)[^]*?(?:\3|$))`,
+    "g",
+  ),
   // The server runs what is inside `/*! … */`, so only its two ends are comments.
   mysql: new RegExp(
     String.raw`((?:--(?=\s)|#)[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*[^]*?(?:\*/|$))|;|` +
@@ -31,9 +28,6 @@ const TOKENS: Record<Dialect, RegExp> = {
     "g",
   ),
 };
-/** PostgreSQL's, with `standard_conforming_strings = off`. */
-const ESCAPING_TOKENS = postgresTokens(escaped("'"));
-const ENDS = /^(?:commit|end|abort|rollback(?![^]*\bto\b)|prepare\s+transaction)\b/i;
 
 /** MariaDB runs such a block at once. */
 export const COMPOUND = /^(?:begin\s+not\s+atomic|if|case|loop|while|repeat|for)\b/i;
@@ -48,24 +42,9 @@ const OPENS_BODY: Record<Dialect, RegExp> = {
 
 /** The statements of a text, without empty ones. */
 export function split(sql: string, dialect: Dialect): Statement[] {
-  const usual = withBodies(betweenSemicolons(sql, TOKENS[dialect]), dialect);
-  if (dialect !== "postgres" || !sql.includes("\\'")) return usual;
-  // The server's setting is not known. If this reading is wrong, the server refuses a statement.
-  const parts = betweenSemicolons(`${sql}\n;`, ESCAPING_TOKENS);
-  const hasBackslash = ({ code }: Statement) => code.replace(/"[^"]*"/g, "").includes("\\");
-  if (parts.at(-1)?.text !== "" || parts.some(hasBackslash)) return usual;
-  const escaping = withBodies(parts, dialect);
-  return countEnds(escaping) > countEnds(usual) ? escaping : usual;
-}
-
-function countEnds(statements: Statement[]): number {
-  return statements.filter(({ code }) => ENDS.test(code)).length;
-}
-
-function withBodies(parts: Statement[], dialect: Dialect): Statement[] {
   const statements: Statement[] = [];
   let body: Statement | undefined;
-  for (const part of parts) {
+  for (const part of betweenSemicolons(sql, dialect)) {
     if (body) {
       body.text += `;${part.text}`;
       body.code += `;${part.code}`;
@@ -79,8 +58,8 @@ function withBodies(parts: Statement[], dialect: Dialect): Statement[] {
   return statements;
 }
 
-function betweenSemicolons(sql: string, tokens: RegExp): Statement[] {
-  const parts: Statement[] = [];
+function betweenSemicolons(sql: string, dialect: Dialect): Statement[] {
+  const [tokens, parts] = [TOKENS[dialect], [] as Statement[]];
   let [start, at, code] = [0, 0, ""];
   for (;;) {
     tokens.lastIndex = at;

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 # A semicolon, and everything that can hide one. An unclosed quote reaches to the end.
@@ -13,8 +13,6 @@ _POSTGRES_TOKENS = re.compile(
     r"(?<![\w$])(?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z))",
     re.DOTALL,
 )
-# With `standard_conforming_strings = off`, every string is as one with `E`.
-_ESCAPING_TOKENS = re.compile(_POSTGRES_TOKENS.pattern.replace(r"(?<![\w$])[eE]'", "'"), re.DOTALL)
 # The server runs what is inside `/*! … */`, so only its two ends are comments.
 _MYSQL_TOKENS = re.compile(
     r"(?P<comment>(?:--(?=\s)|#)[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*.*?(?:\*/|\Z))|;|`[^`]*`?|"
@@ -22,7 +20,6 @@ _MYSQL_TOKENS = re.compile(
     re.DOTALL,
 )
 _COMMENT_MARKS = re.compile(r"/\*|\*/")
-_QUOTED_NAME = re.compile(r'"[^"]*"')
 
 _ROWS = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE)\s", re.IGNORECASE)
 _SAVEPOINT = re.compile(
@@ -62,7 +59,7 @@ class Statement(NamedTuple):
     name: str | None = None
 
 
-_WORK, _END = Statement("work"), Statement("end")
+_WORK = Statement("work")
 
 
 def is_plain_work(sql: str) -> bool:
@@ -74,19 +71,7 @@ def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
     """What each statement of the string does to the transaction."""
     if is_plain_work(sql):
         return [_WORK]
-    usual = _classify_all(_split(sql, is_mysql), is_mysql)
-    if is_mysql or "\\'" not in sql:
-        return usual
-    # The server's setting is not known. It runs no part of a string that it cannot read.
-    *parts, unclosed = _split(f"{sql}\n;", is_mysql, is_escaping=True)
-    if unclosed or any("\\" in _QUOTED_NAME.sub("", part) for part in parts):
-        return usual
-    escaping = _classify_all(parts, is_mysql)
-    return escaping if escaping.count(_END) > usual.count(_END) else usual
-
-
-def _classify_all(codes: Iterable[str], is_mysql: bool) -> list[Statement]:
-    parts = filter(None, (code.strip() for code in codes))
+    parts = filter(None, (part.strip() for part in _split(sql, is_mysql)))
     statements = []
     for code in parts:
         if is_mysql and _COMPOUND.match(code):
@@ -116,11 +101,9 @@ def _classify(code: str, is_mysql: bool) -> Statement:
     return Statement("end" if ends else "work")
 
 
-def _split(
-    sql: str, is_mysql: bool, *, keeps_strings: bool = False, is_escaping: bool = False
-) -> Iterator[str]:
+def _split(sql: str, is_mysql: bool, *, keeps_strings: bool = False) -> Iterator[str]:
     """The parts between semicolons, without comments and with empty strings."""
-    tokens = _MYSQL_TOKENS if is_mysql else _ESCAPING_TOKENS if is_escaping else _POSTGRES_TOKENS
+    tokens = _MYSQL_TOKENS if is_mysql else _POSTGRES_TOKENS
     pieces, at = [], 0
     while token := tokens.search(sql, at):
         pieces.append(sql[at : token.start()])

@@ -4,30 +4,11 @@ package dev.handfast.internal.jdbc;
 final class Lexer {
   private final String sql;
   private final boolean isPostgres;
-  private final boolean isEscaping;
   private int at;
 
   Lexer(String sql, Dialect dialect) {
-    this(sql, dialect, false);
-  }
-
-  private Lexer(String sql, Dialect dialect, boolean isEscaping) {
     this.sql = sql;
     this.isPostgres = dialect == Dialect.POSTGRES;
-    this.isEscaping = isEscaping;
-  }
-
-  /**
-   * Reads as PostgreSQL does with {@code standard_conforming_strings} off. Returns null if a quote
-   * or comment then has no end, or a backslash is outside them.
-   */
-  static Lexer escaping(String sql) {
-    Lexer tokens = new Lexer(sql + "\n;", Dialect.POSTGRES, true);
-    String last = "";
-    while (tokens.hasMore() && !last.equals("\\")) {
-      last = tokens.next();
-    }
-    return last.equals(";") ? new Lexer(sql, Dialect.POSTGRES, true) : null;
   }
 
   int position() {
@@ -93,7 +74,7 @@ final class Lexer {
   private int endOfToken() {
     char first = charAt(at);
     if (first == '\'' || first == '"') {
-      return endOfQuoted(at, !isPostgres || (isEscaping && first == '\''));
+      return endOfQuoted(at, !isPostgres);
     } else if (first == '`' && !isPostgres) {
       return endOfQuoted(at, false);
     } else if (isPostgres && (isNext("e'") || isNext("E'"))) {

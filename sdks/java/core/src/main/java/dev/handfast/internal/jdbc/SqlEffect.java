@@ -52,17 +52,9 @@ record SqlEffect(Kind kind, String name) {
       Pattern.compile("autocommit (: )?= (?!(0|off|false|'off') )");
 
   static SqlEffect of(String sql, Dialect dialect) {
-    // The server's setting is not known. It runs no part of a text that it cannot read.
-    boolean isAmbiguous = dialect == Dialect.POSTGRES && sql.contains("\\'");
-    Lexer escaping = isAmbiguous ? Lexer.escaping(sql) : null;
-    SqlEffect other = escaping == null ? NONE : ofTokens(escaping, dialect);
-    return other.kind == Kind.FORBIDDEN ? other : ofTokens(new Lexer(sql, dialect), dialect);
-  }
-
-  static SqlEffect ofTokens(Lexer tokens, Dialect dialect) {
     SqlEffect found = NONE;
     int count = 0;
-    while (tokens.hasMore()) {
+    for (Lexer tokens = new Lexer(sql, dialect); tokens.hasMore(); ) {
       Deque<String> head = nextHead(tokens, dialect);
       if (!head.isEmpty()) {
         count++;

@@ -83,12 +83,8 @@ class SqlEffectTest {
                 : "SELECT " + value.get() + " " + value.get();
         sql += comment.get() + statement + comment.get() + ";";
       }
-      Kind expected = hasCommit ? Kind.FORBIDDEN : Kind.ORDINARY;
-      assertEquals(expected, SqlEffect.ofTokens(new Lexer(sql, dialect), dialect).kind(), sql);
-      // Only this string has another end with standard_conforming_strings off.
-      if (hasCommit || !isPostgres || !sql.contains(" '\\'")) {
-        assertEquals(expected, SqlEffect.of(sql, dialect).kind(), sql);
-      }
+      assertEquals(
+          hasCommit ? Kind.FORBIDDEN : Kind.ORDINARY, SqlEffect.of(sql, dialect).kind(), sql);
       // It must end, whatever is left open.
       SqlEffect.of(sql.substring(random.nextInt(sql.length())), dialect);
       SqlEffect.of(sql.substring(0, random.nextInt(sql.length())), dialect);
