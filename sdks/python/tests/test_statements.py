@@ -1,8 +1,12 @@
 """No string, comment or body hides a statement, or counts as one."""
 
 from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
 
 from handfast._local.statements import parse
+from handfast._local.watch import Misuse, Watch
 
 TABLE = Path(__file__).parents[2] / "conformance/statements.txt"
 KINDS = {"hidden": "work", "set": "work", "commit": "end", "rollback": "end"}
@@ -16,3 +20,22 @@ def test_each_statement_of_the_shared_table_is_found():
         kinds = KINDS | {"begin": "end" if dialect == "mysql" else "work"}
         found = [":".join(filter(None, one)) for one in parse(sql, is_mysql=dialect == "mysql")]
         assert found == [kinds.get(verdict, verdict) for verdict in verdicts.split()], line
+
+
+def postgres_with(setting):
+    parameters = {"standard_conforming_strings": setting}
+    return SimpleNamespace(info=SimpleNamespace(parameter_status=parameters.get))
+
+
+def mysql_with(flags):
+    return SimpleNamespace(server_status=flags)
+
+
+def test_the_servers_setting_decides_an_ambiguous_string():
+    for dialect, sql, usual, inverted in [
+        ("postgres", r"SELECT '\''; ROLLBACK --'", postgres_with("on"), postgres_with("off")),
+        ("mysql", r"SELECT 'a\'; ROLLBACK -- '", mysql_with(1), mysql_with(513)),
+    ]:
+        Watch(dialect).before_statement(sql, usual)
+        with pytest.raises(Misuse, match="would end"):
+            Watch(dialect).before_statement(sql, inverted)

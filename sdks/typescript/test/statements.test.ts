@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { split } from "../src/session/split.js";
+import { statementsOf } from "../src/session/backslashes.js";
+import type { DriverConnection, Loan } from "../src/session/drivers/driver.js";
+import { SharedConnection } from "../src/session/shared.js";
 import { type Dialect, controlOf, hidesStatements } from "../src/session/statements.js";
 
 const TABLE = new URL("../../../conformance/statements.txt", import.meta.url);
@@ -19,7 +21,38 @@ test("no string, comment or body hides a statement, or counts as one", () => {
   for (const line of readFileSync(TABLE, "utf8").match(/^\w.*/gm)!) {
     const text = line.replaceAll("<LF>", "\n").replaceAll("<CR>", "\r");
     const [dialect, verdicts, ...sql] = text.split(" | ") as [Dialect, string, string];
-    const found = split(sql.join(" | "), dialect).map(({ code }) => verdictOf(code, dialect));
+    const statements = statementsOf(sql.join(" | "), dialect);
+    const found = statements.map(({ code }) => verdictOf(code, dialect));
     assert.equal(found.join(" "), verdicts.replaceAll("set", "work"), line);
+  }
+});
+
+test("the server's setting decides only an ambiguous text", async () => {
+  for (const [dialect, setting, sql, expected] of [
+    ["postgres", "on", "SELECT '\\''; ROLLBACK --'", "asked sent"],
+    ["postgres", "off", "SELECT '\\''; ROLLBACK --'", "asked refused"],
+    ["postgres", "off", "SAVEPOINT a; SELECT '\\''; ROLLBACK", "sent asked refused"],
+    ["postgres", "off", "SELECT 'a\\''; SELECT 1", "sent"],
+    ["mysql", "", "SELECT 'a\\'; ROLLBACK -- '", "asked sent"],
+    ["mysql", "ANSI,NO_BACKSLASH_ESCAPES", "SELECT 'a\\'; ROLLBACK -- '", "asked refused"],
+  ] as const) {
+    const events: string[] = [];
+    const note = (event: string) => {
+      events.push(event);
+      return Promise.resolve([{ setting }]);
+    };
+    const driver: Partial<DriverConnection> = {
+      dialect,
+      query: () => note("asked"),
+      joined: (loan) => loan,
+    };
+    const loan = new SharedConnection(driver as DriverConnection).join() as Loan;
+    await loan
+      .run(sql, () => note("sent"))
+      .catch((error: Error) => {
+        assert.match(error.message, /`ROLLBACK` is not allowed/);
+        return note("refused");
+      });
+    assert.equal(events.join(" "), expected, sql);
   }
 });

@@ -79,8 +79,10 @@ func (g *Guard) run(ctx context.Context, sql string, send func() error) error {
 	if err := g.refusal(); err != nil {
 		return err
 	}
-	statement := classify(sql, g.dialect)
+	statement, err := g.classifyForServer(ctx, sql)
 	switch {
+	case err != nil:
+		return err
 	case statement.kind == forbidden:
 		return g.forbid(statement.name)
 	case (statement.kind == release || statement.kind == rollbackTo) && g.find(statement.name) < 0:

@@ -6,6 +6,8 @@ import "strings"
 type lexer struct {
 	rest    string
 	dialect Dialect
+	// Whether a backslash in a string does the opposite of the dialect's default.
+	isInverted bool
 }
 
 // next returns a word, a quoted text with its quotes, or a sign. It returns "" at the end.
@@ -54,10 +56,10 @@ func (l *lexer) blank() int {
 func (l *lexer) tokenLength() int {
 	text, isPostgres := l.rest, l.dialect == Postgres
 	switch first := text[0]; {
-	case first == '\'' || first == '"':
-		return quotedLength(text, !isPostgres)
-	case first == '`' && !isPostgres:
+	case first == '"' && isPostgres, first == '`' && !isPostgres:
 		return quotedLength(text, false)
+	case first == '\'' || first == '"':
+		return quotedLength(text, isPostgres == l.isInverted)
 	case isPostgres && (first == 'e' || first == 'E') && strings.HasPrefix(text[1:], "'"):
 		return 1 + quotedLength(text[1:], true)
 	case isPostgres && first == '$':

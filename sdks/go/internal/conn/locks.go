@@ -43,7 +43,7 @@ type settings struct{ level, apply, restore string }
 // EXCLUSIVE keeps all writers out too, and the application's own statement then raises the mode.
 func (s settings) earlyLock(sql string) string {
 	var words []string
-	for tokens := (lexer{sql, Postgres}); tokens.rest != ""; {
+	for tokens := (lexer{rest: sql, dialect: Postgres}); tokens.rest != ""; {
 		words = append(words, tokens.next())
 	}
 	parts := lockMode.FindStringSubmatch(strings.TrimSpace(strings.Join(words, " ")))
@@ -63,7 +63,7 @@ func preludeOf(sql string) (found prelude, isAll bool) {
 	if isPlain(sql, Postgres) {
 		return prelude{}, false
 	}
-	for tokens := (lexer{sql, Postgres}); tokens.rest != ""; {
+	for tokens := (lexer{rest: sql, dialect: Postgres}); tokens.rest != ""; {
 		text := tokens.rest
 		head := nextHead(&tokens)
 		if len(head) == 0 {

@@ -54,7 +54,7 @@ var plainVerbs = []string{"select", "insert", "update", "delete"}
 
 // isPlain spares most texts the reading of all their tokens.
 func isPlain(sql string, dialect Dialect) bool {
-	first := (&lexer{sql, dialect}).next()
+	first := (&lexer{rest: sql, dialect: dialect}).next()
 	isFirst := func(verb string) bool { return strings.EqualFold(verb, first) }
 	return slices.ContainsFunc(plainVerbs, isFirst) && !strings.Contains(sql, ";")
 }
@@ -64,14 +64,22 @@ func classify(sql string, dialect Dialect) statement {
 	if isPlain(sql, dialect) {
 		return statement{}
 	}
+	usual := classifyTokens(lexer{rest: sql, dialect: dialect})
+	if other := stricterReading(sql, dialect, usual); other != usual && isMalformed(sql, dialect) {
+		return other
+	}
+	return usual
+}
+
+func classifyTokens(tokens lexer) statement {
 	found, count := statement{}, 0
-	for tokens := (lexer{sql, dialect}); tokens.rest != ""; {
+	for tokens.rest != "" {
 		head := nextHead(&tokens)
 		if len(head) == 0 {
 			continue
 		}
 		count++
-		if one := classifyHead(head, dialect); one.kind > found.kind {
+		if one := classifyHead(head, tokens.dialect); one.kind > found.kind {
 			found = one
 		}
 	}

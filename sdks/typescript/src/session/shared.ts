@@ -7,6 +7,7 @@
 import { setImmediate } from "node:timers";
 
 import { UsageError, isConflict } from "../errors.js";
+import { hiddenControl, mayBeAmbiguous, statementsOf } from "./backslashes.js";
 import {
   CURE,
   type DriverConnection,
@@ -18,7 +19,7 @@ import { LockedRows } from "./locked-rows.js";
 import { JobQueue } from "./queue.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
-import { type Statement, split } from "./split.js";
+import type { Statement } from "./split.js";
 import { type Control, LEVELS, controlOf, hidesStatements, takesLock } from "./statements.js";
 import { type Opening, TableLocks } from "./table-locks.js";
 import { currentCallbackEpoch, currentTrail, withTrail } from "./trail.js";
@@ -158,7 +159,9 @@ export class SharedConnection {
     };
     const loan: Loan = {
       run: (sql, send, values) => {
-        const [sender, statements] = [senderOf(loan, values), split(sql, this.driver.dialect)];
+        const sender = senderOf(loan, values);
+        const statements = statementsOf(sql, this.driver.dialect);
+        if (mayBeAmbiguous(sql)) send = this.#refusingHiddenControl(sql, send);
         if (this.#needsTurn(statements, sender) && !this.#turns?.isUnended(turn)) {
           const [next, previousEnd] = (this.#turns ??= new Turns()).take(sender);
           [turn, waiting] = [next, previousEnd ?? waiting];
@@ -170,6 +173,15 @@ export class SharedConnection {
       release: isFromPool ? release : undefined,
     };
     return loan;
+  }
+
+  /** Checks each part as it is sent, because an earlier one may change the server's setting. */
+  #refusingHiddenControl<T>(sql: string, send: Send<T>): Send<T> {
+    return async (part) => {
+      const control = await hiddenControl(part ?? sql, this.driver);
+      if (control) throw (this.#failure = this.#forbid(control));
+      return send(part);
+    };
   }
 
   /** A single operation of an ORM does not wait, because an open transaction may be awaiting it. */

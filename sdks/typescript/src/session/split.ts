@@ -12,22 +12,25 @@ export interface Statement {
 /** A string with backslashes. An unclosed one reaches to the end. */
 const escaped = (quote: string): string =>
   String.raw`${quote}[^${quote}\\]*(?:(?:\\[^]|${quote}${quote})[^${quote}\\]*)*${quote}?`;
+const plain = (quote: string): string => `${quote}[^${quote}]*${quote}?`;
 const NOT_IN_WORD = String.raw`(?<![\w$\x80-\uffff])`;
 
 /** A semicolon, and everything that can hide one. The groups are a comment and a string. */
-const TOKENS: Record<Dialect, RegExp> = {
+const tokensWith = (postgres: typeof plain, mysql: typeof plain): Record<Dialect, RegExp> => ({
   postgres: new RegExp(
-    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}[eE]${escaped("'")}|'[^']*'?|` +
+    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}[eE]${escaped("'")}|${postgres("'")}|` +
       String.raw`${NOT_IN_WORD}(\$(?!\d)[\w\x80-\uffff]*\$)[^]*?(?:\3|$))`,
     "g",
   ),
   // The server runs what is inside `/*! … */`, so only its two ends are comments.
   mysql: new RegExp(
     String.raw`((?:--(?=\s)|#)[^\n]*|/\*M?!\d*|\*/(?!\*)|/\*[^]*?(?:\*/|$))|;|` +
-      `\`[^\`]*\`?|(${escaped("'")}|${escaped('"')})`,
+      `\`[^\`]*\`?|(${mysql("'")}|${mysql('"')})`,
     "g",
   ),
-};
+});
+const TOKENS = tokensWith(plain, escaped);
+const INVERTED_TOKENS = tokensWith(escaped, plain);
 
 /** MariaDB runs such a block at once. */
 export const COMPOUND = /^(?:begin\s+not\s+atomic|if|case|loop|while|repeat|for)\b/i;
@@ -40,11 +43,11 @@ const OPENS_BODY: Record<Dialect, RegExp> = {
   ),
 };
 
-/** The statements of a text, without empty ones. */
-export function split(sql: string, dialect: Dialect): Statement[] {
+/** The statements of a text, without empty ones. For `isInverted`, see backslashes.ts. */
+export function split(sql: string, dialect: Dialect, isInverted = false): Statement[] {
   const statements: Statement[] = [];
   let body: Statement | undefined;
-  for (const part of betweenSemicolons(sql, dialect)) {
+  for (const part of betweenSemicolons(sql, (isInverted ? INVERTED_TOKENS : TOKENS)[dialect])) {
     if (body) {
       body.text += `;${part.text}`;
       body.code += `;${part.code}`;
@@ -58,8 +61,16 @@ export function split(sql: string, dialect: Dialect): Statement[] {
   return statements;
 }
 
-function betweenSemicolons(sql: string, dialect: Dialect): Statement[] {
-  const [tokens, parts] = [TOKENS[dialect], [] as Statement[]];
+/** Whether the default reading leaves a quote or comment open, or has a backslash outside them. */
+export function isMalformed(sql: string, dialect: Dialect): boolean {
+  const parts = betweenSemicolons(`${sql}\n;`, TOKENS[dialect]);
+  const hasBackslash = ({ code }: Statement) => code.replace(/"[^"]*"/g, "").includes("\\");
+  // MySQL allows such a backslash, in `\N`.
+  return parts.at(-1)?.text !== "" || (dialect === "postgres" && parts.some(hasBackslash));
+}
+
+function betweenSemicolons(sql: string, tokens: RegExp): Statement[] {
+  const parts: Statement[] = [];
   let [start, at, code] = [0, 0, ""];
   for (;;) {
     tokens.lastIndex = at;

@@ -88,7 +88,7 @@ class _Django:
         if self.db.connection is not self._driver:
             raise self.watch.refuse(ENDED)
         text = sql if isinstance(sql, str) else ""
-        self.watch.before_statement(text)
+        self.watch.before_statement(text, self._driver)
         result = execute(sql, *arguments)
         self.watch.after_statement(text)
         return result

@@ -84,7 +84,7 @@ def _guard_mysql(db: Any, step: RunningStep) -> Iterator[None]:
 
     def query(sql: Any, *arguments: Any, **options: Any) -> Any:
         text = sql if isinstance(sql, str) else bytes(sql).decode(errors="replace")
-        step.watch.before_statement(text)
+        step.watch.before_statement(text, db)
         result = original(sql, *arguments, **options)
         step.watch.after_statement(text)
         return result

@@ -66,7 +66,7 @@ def _statement(connection: Any, text: str) -> Iterator[None]:
     if step and connection.info.transaction_status == TransactionStatus.IDLE:
         step.uncommitted.pop(connection, None)
     if watch:
-        watch.before_statement(text)
+        watch.before_statement(text, connection)
     yield
     if watch:
         watch.after_statement(text)

@@ -134,8 +134,9 @@ class Guards:
         self._listen(connection, "before_cursor_execute", self._before_statement)
         self._listen(connection, "commit", self._before_connection_commit)
 
-    def _before_statement(self, _: Connection, __: Any, sql: str, values: Any, *___: Any) -> Any:
-        self._watch.before_statement(sql)
+    def _before_statement(self, db: Connection, _: Any, sql: str, values: Any, *__: Any) -> Any:
+        # Only a string with a backslash needs the driver, which takes several calls to find.
+        self._watch.before_statement(sql, db.connection.driver_connection if "\\" in sql else None)
         return sql, values
 
     def _after_statement(self, _: Connection, __: Any, sql: str, *___: Any) -> None:

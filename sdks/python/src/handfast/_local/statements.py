@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 # A semicolon, and everything that can hide one. An unclosed quote reaches to the end.
 _POSTGRES_TOKENS = re.compile(
@@ -19,6 +19,16 @@ _MYSQL_TOKENS = re.compile(
     r"(?P<string>'(?:[^'\\]+|\\.)*'?|\"(?:[^\"\\]+|\\.)*\"?)",
     re.DOTALL,
 )
+# `standard_conforming_strings = off` and NO_BACKSLASH_ESCAPES invert what a backslash does to a
+# quote: every string is as one with `E`, or a backslash takes no character with it.
+_INVERTED_TOKENS = {
+    _POSTGRES_TOKENS: re.compile(
+        _POSTGRES_TOKENS.pattern.replace(r"(?<![\w$])[eE]'", "'"), re.DOTALL
+    ),
+    _MYSQL_TOKENS: re.compile(_MYSQL_TOKENS.pattern.replace(r"\\.", r"\\"), re.DOTALL),
+}
+_NO_BACKSLASH_ESCAPES = 512  # A flag of MySQL's protocol.
+_QUOTED_NAME = re.compile(r'"[^"]*"')
 _COMMENT_MARKS = re.compile(r"/\*|\*/")
 
 _ROWS = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE)\s", re.IGNORECASE)
@@ -59,7 +69,7 @@ class Statement(NamedTuple):
     name: str | None = None
 
 
-_WORK = Statement("work")
+_WORK, _END = Statement("work"), Statement("end")
 
 
 def is_plain_work(sql: str) -> bool:
@@ -67,11 +77,35 @@ def is_plain_work(sql: str) -> bool:
     return ";" not in sql and bool(_ROWS.match(sql))
 
 
-def parse(sql: str, *, is_mysql: bool) -> list[Statement]:
+def inverts_backslashes(driver: Any) -> bool:
+    """Whether the server has reported such a setting to this connection of a driver."""
+    if status := getattr(getattr(driver, "info", None), "parameter_status", None):
+        return bool(status("standard_conforming_strings") == "off")
+    return bool(getattr(driver, "server_status", 0) & _NO_BACKSLASH_ESCAPES)
+
+
+def parse(sql: str, *, is_mysql: bool, is_inverted: bool = False) -> list[Statement]:
     """What each statement of the string does to the transaction."""
     if is_plain_work(sql):
         return [_WORK]
-    parts = filter(None, (part.strip() for part in _split(sql, is_mysql)))
+    usual = _classify_all(_split(sql, is_mysql), is_mysql)
+    # An end stays one, because MySQL runs the statements before a malformed one.
+    if ("\\'" not in sql and '\\"' not in sql) or _END in usual:
+        return usual
+    if is_inverted or _is_malformed(sql, is_mysql):
+        return _classify_all(_split(sql, is_mysql, is_inverted=True), is_mysql)
+    return usual
+
+
+def _is_malformed(sql: str, is_mysql: bool) -> bool:
+    # An open quote or comment swallows the added semicolon.
+    *parts, unclosed = _split(f"{sql}\n;", is_mysql)
+    # MySQL allows a backslash outside quotes, in `\N`.
+    return bool(unclosed) or (not is_mysql and "\\" in _QUOTED_NAME.sub("", "".join(parts)))
+
+
+def _classify_all(codes: Iterator[str], is_mysql: bool) -> list[Statement]:
+    parts = filter(None, (code.strip() for code in codes))
     statements = []
     for code in parts:
         if is_mysql and _COMPOUND.match(code):
@@ -101,9 +135,13 @@ def _classify(code: str, is_mysql: bool) -> Statement:
     return Statement("end" if ends else "work")
 
 
-def _split(sql: str, is_mysql: bool, *, keeps_strings: bool = False) -> Iterator[str]:
+def _split(
+    sql: str, is_mysql: bool, *, keeps_strings: bool = False, is_inverted: bool = False
+) -> Iterator[str]:
     """The parts between semicolons, without comments and with empty strings."""
     tokens = _MYSQL_TOKENS if is_mysql else _POSTGRES_TOKENS
+    if is_inverted:
+        tokens = _INVERTED_TOKENS[tokens]
     pieces, at = [], 0
     while token := tokens.search(sql, at):
         pieces.append(sql[at : token.start()])

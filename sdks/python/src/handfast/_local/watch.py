@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .._db.connection import finish
-from .statements import Statement, is_plain_work, parse
+from .statements import Statement, inverts_backslashes, is_plain_work, parse
 from .table_locks import TableLocks
 
 ENDED = (
@@ -66,6 +66,7 @@ class Watch:
         self.table_locks: TableLocks | None = None
         """For a transaction in PostgreSQL that begins with a query of the SDK's."""
         self._is_mysql = database == "mysql"
+        self._is_inverted = False
         self.is_paused = False
         self._are_savepoints_unknown = False
 
@@ -114,7 +115,7 @@ class Watch:
             with self.paused():
                 await self.table_locks.lock_first(sql, self.refuse)
 
-    def before_statement(self, sql: str) -> None:
+    def before_statement(self, sql: str, driver: Any = None) -> None:
         """Raises if the string would end the transaction, or run outside it."""
         if self.is_paused:
             return
@@ -128,7 +129,9 @@ class Watch:
             finish(self.lock_first(sql))
         if self._are_savepoints_unknown:
             self.refuse(_SAVEPOINTS_UNKNOWN)
-        statements = parse(sql, is_mysql=self._is_mysql)
+        # Kept for `after_statement`, because the string may change the setting.
+        self._is_inverted = "\\" in sql and inverts_backslashes(driver)
+        statements = parse(sql, is_mysql=self._is_mysql, is_inverted=self._is_inverted)
         # A library that unwinds its savepoints must not hide the error that made it do so.
         if not statements or not all(statement.name for statement in statements):
             self.check()
@@ -150,7 +153,7 @@ class Watch:
         self._are_savepoints_unknown = False
         if is_plain_work(sql):
             return
-        statements = parse(sql, is_mysql=self._is_mysql)
+        statements = parse(sql, is_mysql=self._is_mysql, is_inverted=self._is_inverted)
         for kind, name in statements[len(_leading_savepoints(statements)) :]:
             if kind == "savepoint":
                 self.begin_savepoint(name)

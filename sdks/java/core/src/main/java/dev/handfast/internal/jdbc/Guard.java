@@ -301,10 +301,14 @@ public final class Guard {
    *
    * @param sql null for a call that writes without a text
    */
-  Object execute(String sql, SqlEffect effect, Statement statement, DriverCall send)
+  Object execute(String sql, SqlEffect usual, Statement statement, DriverCall send)
       throws SQLException {
     return callForSql(
         () -> {
+          SqlEffect effect =
+              sql == null || failure != null
+                  ? usual
+                  : Backslashes.effectAtServer(sql, connection, usual);
           admit(effect);
           if (staleReads != null) {
             staleReads.check(sql, statement);

@@ -4,10 +4,17 @@ package dev.handfast.internal.jdbc;
 final class Lexer {
   private final String sql;
   private final boolean isPostgres;
+  private final boolean isInverted;
   private int at;
 
   Lexer(String sql, Dialect dialect) {
+    this(sql, dialect, false);
+  }
+
+  /** For {@code isInverted}, see {@link Backslashes}. */
+  Lexer(String sql, Dialect dialect, boolean isInverted) {
     this.sql = sql;
+    this.isInverted = isInverted;
     this.isPostgres = dialect == Dialect.POSTGRES;
   }
 
@@ -73,10 +80,10 @@ final class Lexer {
 
   private int endOfToken() {
     char first = charAt(at);
-    if (first == '\'' || first == '"') {
-      return endOfQuoted(at, !isPostgres);
-    } else if (first == '`' && !isPostgres) {
+    if (first == (isPostgres ? '"' : '`')) {
       return endOfQuoted(at, false);
+    } else if (first == '\'' || first == '"') {
+      return endOfQuoted(at, isPostgres == isInverted);
     } else if (isPostgres && (isNext("e'") || isNext("E'"))) {
       return endOfQuoted(at + 1, true);
     }

@@ -52,9 +52,13 @@ record SqlEffect(Kind kind, String name) {
       Pattern.compile("autocommit (: )?= (?!(0|off|false|'off') )");
 
   static SqlEffect of(String sql, Dialect dialect) {
+    return Backslashes.effectByText(sql, dialect, ofTokens(new Lexer(sql, dialect), dialect));
+  }
+
+  static SqlEffect ofTokens(Lexer tokens, Dialect dialect) {
     SqlEffect found = NONE;
     int count = 0;
-    for (Lexer tokens = new Lexer(sql, dialect); tokens.hasMore(); ) {
+    while (tokens.hasMore()) {
       Deque<String> head = nextHead(tokens, dialect);
       if (!head.isEmpty()) {
         count++;
