@@ -88,9 +88,8 @@ export class Open extends Member {
     );
     this.gid = gid;
     const problem = call.answer?.problem;
-    this.isTaken = problem?.code === "other_content";
-    // Another kind of work has the gid, so its outcome says nothing about this block.
-    if (this.isTaken && problem?.differs?.length) this.transport.result(call, "POST");
+    // With `differs`, the gid is not that of another run of this block, and `outcomeOf` throws.
+    this.isTaken = problem?.code === "other_content" && !problem.differs?.length;
     const seen = this.isTaken ? await this.poll() : outcomeOf(this.transport, this.gid, call);
     this.#ticket = seen.transaction?.join ?? undefined;
     // The application may print the outcome.

@@ -92,10 +92,8 @@ class Open(Work):
             self.link.io.spawn(self._abort_unseen(body, own, error))
             raise
         problem = call.last.problem() if isinstance(call.last, ReceivedResponse) else None
-        if problem and problem["code"] == "other_content":
-            if problem.get("differs"):
-                # Another kind of work has the gid, so its outcome says nothing about this block.
-                raise self.link.error(call)
+        # With `differs`, the gid is not that of another run of this block, and `seen_in` raises.
+        if problem and problem["code"] == "other_content" and not problem.get("differs"):
             self.has_other_owner = True
             self._note((await self._outcome()).transaction)
         seen = seen_in(self.link, self.gid, call)

@@ -89,11 +89,9 @@ final class Opener implements Member {
       // It may hold locks. Only the response shows whether it is this run's to abort.
       response = calls.postToTidyUp(NodeCalls.TRANSACTIONS, body, Map.of()).afterLostAttempt();
     }
-    isTaken = response.code().equals("other_content");
-    if (isTaken && !response.problem().texts("differs").isEmpty()) {
-      // Another kind of work has the gid, so its outcome says nothing about this block.
-      throw Outcome.failureOf(response);
-    }
+    // With `differs`, the gid is not that of another run of this block, and Outcome refuses it.
+    isTaken =
+        response.code().equals("other_content") && response.problem().texts("differs").isEmpty();
     Outcome seen =
         isTaken ? calls.await(gid, Duration.ZERO) : Outcome.of(gid, response).unlessRefused();
     if (isTaken || !seen.isRunning()) {
