@@ -7,6 +7,7 @@ pub(super) mod calls;
 mod credentials;
 mod cures;
 pub(super) mod dispatch;
+mod gathered_commits;
 pub(super) mod lanes;
 mod moving;
 mod order;

@@ -26,6 +26,7 @@ use super::{
     branches::{BranchCall, PrepareTask},
     call_queue::CallQueue,
     calls::{self, CallRequest},
+    gathered_commits::GatheredCommits,
     ordered,
     verdicts::{Check, Checks},
 };
@@ -52,6 +53,7 @@ pub(crate) fn dispatcher(
     let (runtime, prepares, mut stuck_log) =
         (Handle::current(), Prepares::default(), StuckLog::default());
     let (mut recovered, checks) = (Some(decided_at), Checks::new());
+    let mut gathered = GatheredCommits::default();
     move |partition, mut effects| {
         execution.effects_allowed.wait();
         let (execution, _entered) = (&execution, runtime.enter());
@@ -76,8 +78,17 @@ pub(crate) fn dispatcher(
         let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
         let (told, commands, held) =
             (None, Vec::new(), execution.isolation.enter_gates(partition, &effects));
-        let mut turn =
-            Turn { execution, prepares, checks, partition, stuck_log, told, commands, held };
+        let mut turn = Turn {
+            execution,
+            prepares,
+            checks,
+            gathered: &mut gathered,
+            partition,
+            stuck_log,
+            told,
+            commands,
+            held,
+        };
         for (gid, effect) in effects {
             turn.dispatch(gid, effect);
         }
@@ -90,6 +101,7 @@ struct Turn<'a> {
     execution: &'a Arc<Execution>,
     prepares: &'a Prepares,
     checks: &'a Checks,
+    gathered: &'a mut GatheredCommits,
     partition: &'a mut Partition<Transaction>,
     stuck_log: &'a mut StuckLog,
     /// The last outcome that a caller got.
@@ -284,7 +296,11 @@ impl Turn<'_> {
 
     fn commit(&mut self, call: BranchCall, proof: Proof, one_phase: bool) {
         let tasks = self.execution.role.tasks();
+        // A transaction with a plan may hold locks of the node until its marks are found.
+        let can_wait =
+            call.is_own_commit && self.known(&call.gid).is_some_and(|it| it.plan.is_none());
         match self.held.remove(&(call.run, call.branch)) {
+            None if can_wait => return self.gathered.add(call, proof),
             None => tasks.spawn(call.commit(proof, one_phase)),
             Some(held) => tasks.spawn_unboxed(held.then(Box::pin(call.commit(proof, one_phase)))),
         };

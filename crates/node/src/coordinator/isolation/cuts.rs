@@ -269,6 +269,7 @@ impl Isolation {
             .await
             .unwrap_or(Err(Rejected::Busy));
         let closed: Vec<CutAtResource> = closed.map_err(|why| AttemptError::Failed(why.into()))?;
+        self.resources.own_commits().hurry_all();
         let since = if shares.is_some() { since } else { Instant::now() };
         let mut opening = Vec::new();
         for (at, (AdmittedReader { reader, .. }, closed)) in

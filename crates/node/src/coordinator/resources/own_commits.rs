@@ -32,6 +32,8 @@ pub(crate) struct OwnCommits {
     /// By resource. One that is here has a task that asks it.
     awaited: Mutex<HashMap<String, Vec<AwaitedMark>>>,
     hurry: Notify,
+    /// Starts the commits that were gathered, also if their task does not wait yet.
+    needed: Notify,
 }
 
 /// Their names, and since when they are noted.
@@ -67,7 +69,7 @@ impl OwnCommits {
     /// The application has committed what it could, and leaves the rest to the node.
     pub(crate) fn take_back(&self, gid: &str) {
         if self.expected.lock().remove(gid).is_some() {
-            self.hurry.notify_waiters();
+            self.hurry_all();
         }
     }
 
@@ -75,9 +77,20 @@ impl OwnCommits {
     pub(crate) fn hurry(&self, gid: &str) -> bool {
         let is_expected = self.expected.lock().contains_key(gid);
         if is_expected {
-            self.hurry.notify_waiters();
+            self.hurry_all();
         }
         is_expected
+    }
+
+    /// A cut or a caller waits for marks.
+    pub(crate) fn hurry_all(&self) {
+        self.needed.notify_one();
+        self.hurry.notify_waiters();
+    }
+
+    /// Waits for [`OwnCommits::hurry_all`]. Only one task at a time may.
+    pub(crate) async fn until_needed(&self) {
+        self.needed.notified().await;
     }
 }
 

@@ -204,6 +204,7 @@ impl Isolation {
             }
             let (across, (resume, resumed)) = (&isolation.cuts.across, mpsc::sync_channel(1));
             let gates = parts.iter().map(|part| part.gate.close()).collect();
+            isolation.resources.own_commits().hurry_all();
             let (blocks, moves) =
                 (isolation.role.held_blocks(), across.moves.load(Ordering::SeqCst));
             if tell.send(ClosedGates { gates, blocks, moves, resume }).is_ok() {

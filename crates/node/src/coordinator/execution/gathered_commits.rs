@@ -1,0 +1,44 @@
+//! Starts the commits of leased sessions in groups.
+//!
+//! Their applications commit them, so the node only has to find their marks. A task for each would
+//! wake threads just when the application needs the processor, and each database would be asked
+//! for a few marks at a time.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::vote::Proof;
+use tokio::{
+    sync::mpsc::{UnboundedSender, unbounded_channel},
+    time::timeout,
+};
+
+use super::branches::BranchCall;
+
+/// Most time from the first commit of a group to its start.
+const GATHER_FOR: Duration = Duration::from_millis(100);
+
+/// The way into the last group. Its task owns the calls, so they end with the node.
+#[derive(Default)]
+pub(super) struct GatheredCommits(Option<UnboundedSender<(BranchCall, Proof)>>);
+
+impl GatheredCommits {
+    /// The open transactions bound a group.
+    pub(super) fn add(&mut self, call: BranchCall, proof: Proof) {
+        let first = match &self.0 {
+            Some(group) => group.send((call, proof)).err().map(|started| started.0),
+            None => Some((call, proof)),
+        };
+        let Some((call, proof)) = first else { return };
+        let ((group, mut later), execution) = (unbounded_channel(), Arc::clone(&call.execution));
+        self.0 = Some(group);
+        execution.role.tasks().clone().spawn(async move {
+            let _ = timeout(GATHER_FOR, execution.resources.own_commits().until_needed()).await;
+            later.close();
+            let mut next = Some((call, proof));
+            while let Some((call, proof)) = next {
+                execution.role.tasks().spawn(call.commit(proof, false));
+                next = later.recv().await;
+            }
+        });
+    }
+}
