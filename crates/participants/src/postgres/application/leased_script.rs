@@ -94,21 +94,24 @@ fn set_name() -> String {
 /// an error. The application may have taken a role for its work that may not write marks.
 ///
 /// A branch that prepares passes the oid of the node's user, and no letter. One that decides passes
-/// the lock that cuts take, and reads the clock once it has that. If it has changed no setting, and
-/// decides for no other, one expression does it all.
+/// the lock that cuts take, and reads the clock once it has that. If it has changed no setting, one
+/// expression makes all checks.
 fn end(table: &str) -> String {
     let (name, has_name) = (set_name(), "starts_with(current_setting('application_name'), id)");
     let lock = "pg_advisory_xact_lock_shared(CAST(node_or_lock AS bigint))";
+    let has_changed = format!("NOT {has_name} OR current_setting('synchronous_commit') = 'off'");
     let may_finish = format!("pg_has_role(CAST(node_or_lock AS oid), current_user, {MAY_SET})");
     let with =
         format!("INSERT INTO {table} (branch, gid) VALUES (id || '{WITH}' || second_letter, '')");
     format!(
         "BEGIN <<checks>> BEGIN \
-         IF second_letter = '' THEN EXIT checks WHEN CASE \
-         WHEN NOT {has_name} OR current_setting('synchronous_commit') = 'off' THEN false \
+         IF second_letter = '' THEN EXIT checks WHEN CASE WHEN {has_changed} THEN false \
          WHEN {lock} IS NOT NULL THEN {IS_IN_TIME} END; \
          ELSIF second_letter IS NULL THEN \
-         EXIT checks WHEN {has_name} AND {may_finish} AND {IS_IN_TIME}; END IF; \
+         EXIT checks WHEN {has_name} AND {may_finish} AND {IS_IN_TIME}; \
+         ELSIF (CASE WHEN {has_changed} OR current_user <> session_user \
+         OR current_setting('transaction_read_only') = 'on' THEN false \
+         WHEN {lock} IS NOT NULL THEN {IS_IN_TIME} END) THEN {with}; EXIT checks; END IF; \
          DECLARE done text; taken text; BEGIN IF NOT {has_name} THEN \
          IF pg_current_xact_id_if_assigned() IS NULL \
          OR is_guarded AND NOT EXISTS (SELECT FROM pg_cursors WHERE name = id) THEN \
