@@ -74,11 +74,9 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		response.MayHaveArrived = true
 	}
 	var seen outcome
-	if o.isTaken = response.Code() == "other_content"; o.isTaken {
-		if len(response.Problem.Differs) > 0 {
-			// Another kind of work has the gid, so its outcome says nothing about this block.
-			return false, Result{}, failureOf(response)
-		}
+	// Otherwise another kind of work has the gid, and its outcome says nothing about this block.
+	o.isTaken = response.Code() == "other_content" && len(response.Problem.Differs) == 0
+	if o.isTaken {
 		seen = o.client.await(ctx, o.gid, 0)
 	} else if seen, err = outcomeOf(o.gid, response); err != nil {
 		return false, Result{}, err
