@@ -115,8 +115,9 @@ func (o *opener) beginLeased(
 	if len(b.sessions) > 0 {
 		first = b.lease.templates[b.sessions[0].resource]
 	}
-	s.useTemplate(template, b.values(len(b.sessions), first.letter, ""), needsGuard)
-	if s.send(ctx, s.statements.Begin) == nil {
+	values := b.values(len(b.sessions), first.letter, "")
+	s.useTemplate(template, values, needsGuard)
+	if s.sendLeasedBegin(ctx, values) == nil {
 		b.sessions = append(b.sessions, s)
 		return true, nil
 	}
@@ -125,6 +126,17 @@ func (o *opener) beginLeased(
 	}
 	// In this turn, so that no other session gets the same index.
 	return false, o.openInTurn(ctx)
+}
+
+// sendLeasedBegin gives the connection up if it fails.
+func (s *session) sendLeasedBegin(ctx context.Context, values *leasedValues) error {
+	if quick := s.template.quickBegin; len(quick) > 0 {
+		err := conn.Send(ctx, s.raw, s.dialect(), quick.fill(values)...)
+		if !conn.NeedsFullBegin(err) {
+			return s.giveUpAfter(ctx, err)
+		}
+	}
+	return s.send(ctx, s.statements.Begin)
 }
 
 // useTemplate leaves out the server's guard against a commit for as long as no statement needs it.

@@ -29,7 +29,7 @@ type sessionTemplate struct {
 	letter, database string
 	closes           bool
 
-	begin, prepare, commit, rollback, reset, decide splitStatements
+	begin, prepare, commit, rollback, reset, decide, quickBegin splitStatements
 
 	// Unless it is nil, a session may begin with it, and go on with this one after its guard.
 	unguarded *sessionTemplate
@@ -46,6 +46,7 @@ func splitTemplate(given wire.SessionTemplate) *sessionTemplate {
 		letter: given.Letter, database: session.Database, closes: session.Close,
 		begin: split(session.Begin), prepare: split(session.Prepare), commit: split(session.Commit),
 		rollback: split(session.Rollback), reset: split(session.Reset), decide: split(given.Decide),
+		quickBegin: split(given.QuickBegin),
 	}
 	if faster := given.Unguarded; faster != nil {
 		unguarded := *template

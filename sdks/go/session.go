@@ -127,7 +127,11 @@ func (s *session) dialect() conn.Dialect { return conn.Dialect(s.statements.Data
 
 // send gives the connection up if a statement fails.
 func (s *session) send(ctx context.Context, statements []string) error {
-	err := conn.Send(ctx, s.raw, s.dialect(), statements...)
+	return s.giveUpAfter(ctx, conn.Send(ctx, s.raw, s.dialect(), statements...))
+}
+
+// giveUpAfter keeps the connection only if err is nil, and returns err.
+func (s *session) giveUpAfter(ctx context.Context, err error) error {
 	if err != nil && s.statements.Close {
 		s.destroy()
 	} else if err != nil {

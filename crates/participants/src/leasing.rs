@@ -97,7 +97,9 @@ pub struct Templates {
     pub sql: SessionSql,
     /// The statements that commit a first branch; none if the database does not decide.
     pub decide: Vec<String>,
-    /// The same without the guard against a `COMMIT`, where that costs time.
+    /// A shorter `begin`, which fails without an effect unless the connection has had a full one.
+    pub quick_begin: Vec<String>,
+    /// The statements without the guard against a `COMMIT`, where that costs time.
     pub unguarded: Option<Unguarded>,
     /// The proof of each of its branches.
     pub proof: Proof,

@@ -187,6 +187,9 @@ func testConnectionAfterLease(t *testing.T, l *leasing, s *server) {
 				return end
 			})
 		check(t, errors.Is(err, end) && state() == before, err, before, state())
+		// A connection's first and later sessions both begin under the lease.
+		isOpening := func(path string) bool { return strings.HasSuffix(path, ":open") }
+		check(t, !slices.ContainsFunc(l.paths, isOpening), l.paths)
 	}
 }
 

@@ -2920,6 +2920,11 @@ export type SessionTemplate = {
   decide?: Array<string>;
   /** Stands for the resource in the statements. */
   letter: string;
+  /**
+   * A client may try these in place of `begin`. After MariaDB's error 1339, nothing has
+   * begun, and it sends `begin`.
+   */
+  quick_begin?: Array<string>;
   /** The id and the statements. */
   session: Session;
   /** Faster statements, for a client that sees each statement of the application. */

@@ -156,11 +156,21 @@ impl Leases {
         for (resource, made) in wanted.resources.iter().zip(join_all(made).await) {
             let name = resource.name.clone();
             match made {
-                Ok(Templates { id, sql, decide, unguarded, proof, database, clock_ms }) => {
+                Ok(Templates {
+                    id,
+                    sql,
+                    decide,
+                    quick_begin,
+                    unguarded,
+                    proof,
+                    database,
+                    clock_ms,
+                }) => {
                     let mut template = wire::SessionTemplate::default();
                     template.letter = letter(u8::try_from(resources.len()).unwrap_or(0)).into();
                     let decides = !decide.is_empty();
                     (template.session, template.decide) = (view::session(id, sql), decide);
+                    template.quick_begin = quick_begin;
                     template.unguarded = unguarded.map(|made| {
                         let mut sent = wire::UnguardedSession::default();
                         (sent.begin, sent.guard) = (made.begin, made.guard);

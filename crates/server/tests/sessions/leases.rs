@@ -189,6 +189,10 @@ async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_da
     let session = |count| Block { joined: vec![0], ..Block::new(&lease, count) }.session(0);
     let mut application = Application::begin(&site.databases[0], session(0)).await.unwrap();
     application.send(&session(0).rollback).await.unwrap();
+    let quick = |count| -> Vec<String> {
+        let block = Block { joined: vec![0], ..Block::new(&lease, count) };
+        serde_json::from_value(block.fill(&lease.sessions["d0"].quick_begin, 0)).unwrap()
+    };
     let each = |text: &str, between: &str| {
         let names = "idle_write_transaction_timeout max_statement_time innodb_lock_wait_timeout \
                      lock_wait_timeout";
@@ -200,12 +204,20 @@ async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_da
     for (count, own, within) in [(1, "= 9000", "BETWEEN 101 AND 600"), (2, "= 100", "= 100")] {
         application.send(&[format!("SET {}", each(own, ", "))]).await.unwrap();
         let Session { begin, rollback, .. } = session(count);
-        for texts in [&begin[..], &check(within), &rollback, &check(own)] {
-            application.send(texts).await.unwrap_or_else(|why| panic!("{why}: {texts:?}"));
+        for begin in [begin, quick(count)] {
+            for texts in [&begin[..], &check(within), &rollback, &check(own)] {
+                application.send(texts).await.unwrap_or_else(|why| panic!("{why}: {texts:?}"));
+            }
         }
     }
     application.send(&["USE information_schema".into()]).await.unwrap();
+    let refusal = application.send(&quick(3)).await.unwrap_err();
+    assert!(refusal.contains("Case not found"), "{refusal}");
+    let untouched = check("= 100 AND NOT @@in_transaction AND RELEASE_ALL_LOCKS() = 0");
+    application.send(&untouched).await.unwrap();
     let refusal = application.send(&session(3).begin).await.unwrap_err();
+    // The statement itself has these words too.
+    let refusal = refusal.strip_prefix(&session(3).begin[0]).unwrap();
     assert!(refusal.contains("another server or database"), "{refusal}");
 }
 

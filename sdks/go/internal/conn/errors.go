@@ -20,6 +20,11 @@ func IsCheckViolation(err error) bool {
 	})
 }
 
+// NeedsFullBegin reports whether MariaDB has refused a lease's quick_begin, without any effect.
+func NeedsFullBegin(err error) bool {
+	return hasCode(err, func(code string) bool { return code == "1339" })
+}
+
 // IsRefusedCommit reports whether PostgreSQL has answered a commit with a rollback: for bad data, a
 // constraint, an earlier error, a conflict or a trigger. Other errors can come after the commit,
 // as the timeout 25P04 does.

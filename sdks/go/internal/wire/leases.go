@@ -20,7 +20,8 @@ type SessionTemplate struct {
 	Session Session  `json:"session"`
 	Decide  []string `json:"decide"`
 
-	Unguarded *UnguardedSession `json:"unguarded"`
+	QuickBegin []string          `json:"quick_begin"`
+	Unguarded  *UnguardedSession `json:"unguarded"`
 }
 
 type UnguardedSession struct {

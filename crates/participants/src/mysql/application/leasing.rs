@@ -145,6 +145,7 @@ impl Mysql {
         let script =
             Script { id: &id, gid: Some(&gid), marker, server, place: &place, deadline_ms };
         let (sql, decide) = script.leased_sql(lock.as_deref());
+        let quick_begin = script.quick_begin();
         let origin = Origin {
             began_s: i64::try_from(clock_ms / 1_000).unwrap_or(i64::MAX),
             server: Some(identity.as_ref().clone()),
@@ -155,6 +156,7 @@ impl Mysql {
             id,
             sql,
             decide,
+            quick_begin,
             unguarded: None,
             proof: origin.proof(),
             database: marker.name.clone(),

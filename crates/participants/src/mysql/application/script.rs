@@ -66,6 +66,11 @@ impl Script<'_> {
         (sql, decide.unwrap_or_default())
     }
 
+    /// See [`crate::leasing::Templates::quick_begin`].
+    pub(super) fn quick_begin(&self) -> Vec<String> {
+        if self.server.mariadb { mariadb::quick_begin(self) } else { Vec::new() }
+    }
+
     fn begin(&self, insert: String) -> Vec<String> {
         let left_s = self.left_s();
         let (id, place, expected) = (self.id, place(self.server), self.place);

@@ -142,6 +142,7 @@ impl Session {
             id,
             sql,
             decide,
+            quick_begin: Vec::new(),
             unguarded: Some(unguarded),
             proof,
             database: server.database,

@@ -51,14 +51,51 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
     (sql, decide.unwrap_or_default())
 }
 
+/// The server takes a tenth of a branch's time to read the set-up that it then skips. A `CASE`
+/// without a match fails, and costs less than a `SIGNAL`.
+pub(super) fn quick_begin(script: &Script<'_>) -> Vec<String> {
+    compound(&format!("CASE WHEN {} THEN {}; END CASE", may_start(script), start(script)))
+}
+
 fn begin(script: &Script<'_>) -> String {
     let (id, place, expected) = (script.id, place(script.server), script.place);
-    let left_s = format!("(@handfast_s := CAST(CEIL({}) AS SIGNED))", script.left_s());
     let is_refused = format!(
         "(@handfast_why := CASE WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' \
-         WHEN {left_s} <= 0 THEN '{LATE}' \
-         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL"
+         WHEN {} <= 0 THEN '{LATE}' \
+         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL",
+        note_left_s(script)
     );
+    let (check, prepare) = (refuse_if(&is_refused, "@handfast_why"), prepare_timeouts());
+    let set_up =
+        format!("{check}; {prepare}; SET @handfast_ready = CAST({} AS BINARY)", ready(script));
+    // As a string, it is parsed only when it runs.
+    let set_up = compound(&set_up).concat().replace('\'', "''");
+    let (may_start, start) = (may_start(script), start(script));
+    format!("IF {may_start} IS NOT TRUE THEN EXECUTE IMMEDIATE '{set_up}'; END IF; {start}")
+}
+
+/// Whether the connection is set up, and the branch is in time. If so, it has taken the name lock.
+fn may_start(script: &Script<'_>) -> String {
+    let (id, ready, left_s) = (script.id, ready(script), note_left_s(script));
+    format!("IF(@handfast_ready = {ready} AND {left_s} > 0, GET_LOCK('{id}', 0), 0)")
+}
+
+fn start(script: &Script<'_>) -> String {
+    let (xid, insert) = (xa::xid(script.id), script.leased_insert());
+    format!("EXECUTE handfast_shorten; XA START {xid}; {insert}")
+}
+
+fn note_left_s(script: &Script<'_>) -> String {
+    format!("(@handfast_s := CAST(CEIL({}) AS SIGNED))", script.left_s())
+}
+
+/// Other resources, and nodes of other versions, may use the same connection.
+fn ready(script: &Script<'_>) -> String {
+    let hash = hex(&Sha256::digest(format!("{}{}", script.place, prepare_timeouts()))[..8]);
+    format!("CONCAT('{hash}', DATABASE())")
+}
+
+fn prepare_timeouts() -> String {
     let shorten = set_timeouts(|name, can_be_off| {
         let saved = format!("(@handfast_{name} := @@{name})");
         match can_be_off {
@@ -66,23 +103,8 @@ fn begin(script: &Script<'_>) -> String {
             false => format!("LEAST({saved}, @handfast_s)"),
         }
     });
-    let (check, xid) = (refuse_if(&is_refused, "@handfast_why"), xa::xid(id));
     let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
-    let prepare = format!(
-        "PREPARE handfast_shorten FROM '{shorten}'; PREPARE handfast_restore FROM '{restore}'"
-    );
-    // Other resources, and nodes of other versions, may use the same connection.
-    let hash = hex(&Sha256::digest(format!("{expected}{prepare}"))[..8]);
-    let ready = format!("CONCAT('{hash}', DATABASE())");
-    let set_up = format!("{check}; {prepare}; SET @handfast_ready = CAST({ready} AS BINARY)");
-    // As a string, it is parsed only when it runs.
-    let set_up = compound(&set_up).concat().replace('\'', "''");
-    format!(
-        "IF IF(@handfast_ready = {ready} AND {left_s} > 0, GET_LOCK('{id}', 0), 0) IS NOT TRUE \
-         THEN EXECUTE IMMEDIATE '{set_up}'; END IF; \
-         EXECUTE handfast_shorten; XA START {xid}; {}",
-        script.leased_insert()
-    )
+    format!("PREPARE handfast_shorten FROM '{shorten}'; PREPARE handfast_restore FROM '{restore}'")
 }
 
 fn set_timeouts(value: impl Fn(&str, bool) -> String) -> String {
