@@ -29,7 +29,7 @@ func (o *opener) commit(ctx context.Context, tx *Tx) (Result, error) {
 	if committed != nil {
 		detached, cancel := conn.Detach(ctx)
 		defer cancel()
-		err := forAll(kept, func(s *session) error { return s.commit(detached) })
+		err := commitAll(detached, kept)
 		hasOthers := o.hasVotes.Load() || len(kept) < len(tx.sessions) || len(tx.joined) > 0
 		if body.Ack == "applied" && (err != nil || hasOthers || len(o.request.Locks) > 0) {
 			// It only waits: the transaction has committed, whatever the response is.

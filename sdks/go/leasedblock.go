@@ -136,6 +136,7 @@ func (s *session) sendLeasedBegin(ctx context.Context, values *leasedValues) err
 			return s.giveUpAfter(ctx, err)
 		}
 	}
+	s.statements.Begin = s.template.begin.fill(values)
 	return s.send(ctx, s.statements.Begin)
 }
 
@@ -149,6 +150,7 @@ func (s *session) useTemplate(guarded *sessionTemplate, values *leasedValues, ne
 			err := conn.Send(ctx, s.raw, s.dialect(), s.template.guard.fill(values)...)
 			if err == nil {
 				s.template, s.statements = guarded, guarded.fill(values)
+				s.statements.Begin = guarded.begin.fill(values)
 			}
 			return err
 		})
@@ -209,7 +211,7 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 	switch {
 	case err == nil:
 		first.release()
-		err = forAll(others, func(s *session) error { return s.commit(patient) })
+		err = commitAll(patient, others)
 	case isRefused:
 		first.rollBack(ctx)
 	default:

@@ -68,10 +68,11 @@ func split(statements []string) (all splitStatements) {
 	return all
 }
 
+// fill leaves out Begin, which is long, and seldom sent if there is a quickBegin.
 func (t *sessionTemplate) fill(values *leasedValues) wire.Session {
 	return wire.Session{
 		Database: t.database, Close: t.closes,
-		Begin: t.begin.fill(values), Prepare: t.prepare.fill(values), Commit: t.commit.fill(values),
+		Prepare: t.prepare.fill(values), Commit: t.commit.fill(values),
 		Rollback: t.rollback.fill(values), Reset: t.reset.fill(values),
 	}
 }

@@ -150,25 +150,30 @@ func (s *session) destroy() {
 	s.raw = nil
 }
 
-func (s *session) prepare(ctx context.Context, mayCommit bool) error {
-	if err := s.send(ctx, s.statements.Prepare); err != nil {
-		return mistake("the session at `%s` did not prepare: %w", s.resource, err)
-	}
-	if s.isPrepared = true; !mayCommit || len(s.statements.Commit) == 0 {
-		s.leaveToNode(ctx)
-	}
-	return nil
+func prepareAll(ctx context.Context, sessions []*session, mayCommit bool) error {
+	statements := func(s *session) []string { return s.statements.Prepare }
+	return sendToAll(ctx, sessions, statements, func(s *session, err error) error {
+		if s.giveUpAfter(ctx, err) != nil {
+			return mistake("the session at `%s` did not prepare: %w", s.resource, err)
+		}
+		if s.isPrepared = true; !mayCommit || len(s.statements.Commit) == 0 {
+			s.leaveToNode(ctx)
+		}
+		return nil
+	})
 }
 
-// commit is for a prepared branch whose transaction has committed. If it fails, the node does it.
-func (s *session) commit(ctx context.Context) error {
-	err := conn.Send(ctx, s.raw, s.dialect(), s.statements.Commit...)
-	if err == nil {
-		s.release()
-	} else {
-		s.destroy()
-	}
-	return err
+// commitAll is for prepared branches of a committed transaction. If one fails, the node commits it.
+func commitAll(ctx context.Context, sessions []*session) error {
+	statements := func(s *session) []string { return s.statements.Commit }
+	return sendToAll(ctx, sessions, statements, func(s *session, err error) error {
+		if err == nil {
+			s.release()
+		} else {
+			s.destroy()
+		}
+		return err
+	})
 }
 
 // leaveToNode gives up the connection of a prepared branch.
@@ -196,17 +201,32 @@ func (s *session) rollBack(ctx context.Context) {
 	}
 }
 
-// forAll works on the sessions at once.
-func forAll(sessions []*session, work func(*session) error) error {
-	if len(sessions) == 0 {
-		return nil
+// sendToAll has the databases work at once, and passes each one's result through finish. To wake a
+// thread for a goroutine costs as much as a statement, so it starts only those that drivers need.
+func sendToAll(
+	ctx context.Context, sessions []*session,
+	statements func(*session) []string, finish func(*session, error) error,
+) error {
+	errs, waits := make([]error, len(sessions)), make([]func() error, len(sessions))
+	send := func(at int) {
+		s := sessions[at]
+		errs[at] = finish(s, conn.Send(ctx, s.raw, s.dialect(), statements(s)...))
 	}
-	errs := make([]error, len(sessions))
 	var others sync.WaitGroup
-	for at := 1; at < len(sessions); at++ {
-		others.Go(func() { errs[at] = work(sessions[at]) })
+	for at, s := range sessions {
+		if raw, ok := s.raw.(conn.Starting); ok {
+			waits[at] = raw.Start(ctx, statements(s))
+		} else if at == len(sessions)-1 {
+			send(at)
+		} else {
+			others.Go(func() { send(at) })
+		}
 	}
-	errs[0] = work(sessions[0])
+	for at, wait := range waits {
+		if wait != nil {
+			errs[at] = finish(sessions[at], wait())
+		}
+	}
 	others.Wait()
 	return errors.Join(errs...)
 }

@@ -212,11 +212,11 @@ func (tx *Tx) prepare(
 		}
 	}
 	if tx.opener == nil {
-		return forAll(tx.sessions, func(s *session) error { return s.prepare(ctx, false) })
+		return prepareAll(ctx, tx.sessions, false)
 	}
 	sessions := tx.sessions
 	if leased := tx.opener.leased; leased.decider() != nil {
 		sessions = leased.sessions[1:]
 	}
-	return forAll(sessions, func(s *session) error { return s.prepare(ctx, true) })
+	return prepareAll(ctx, sessions, true)
 }

@@ -19,6 +19,11 @@ type inspected struct{ *pinned }
 
 func (i inspected) BeforeOthers(hook func(context.Context) error) { i.beforeOthers = hook }
 
+// Start goes past pgx's tracer, which such a connection lacks.
+func (i inspected) Start(ctx context.Context, statements []string) func() error {
+	return i.real.Conn().PgConn().Exec(ctx, strings.Join(statements, "; ")).Close
+}
+
 // showsConnections reports whether the pool gives the application a connection that it can keep for
 // a block's time, or lets it set a tracer for one.
 func showsConnections(config *pgxpool.Config) bool {

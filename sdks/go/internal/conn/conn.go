@@ -51,6 +51,12 @@ type Inspecting interface {
 	BeforeOthers(hook func(context.Context) error)
 }
 
+// Starting is a Conn that can send statements without waiting for their result.
+type Starting interface {
+	// Start is as Send. The connection takes nothing else until wait has returned.
+	Start(ctx context.Context, statements []string) (wait func() error)
+}
+
 // Pool takes a connection out of a driver's pool.
 type Pool[T any] func(ctx context.Context) (Conn[T], error)
 
