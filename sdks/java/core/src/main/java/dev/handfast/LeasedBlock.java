@@ -105,7 +105,7 @@ final class LeasedBlock {
     SessionTemplate template = templateOf(0);
     String with = second == null ? "" : templateOf(1).letter;
     var values = new SessionTemplate.Values(number, deadline, template.letter, 0, with);
-    SQLException failure = first.decide(template.decide(values));
+    SQLException failure = first.decide(template.decide(values, first.isUnguarded()));
     if (failure != null && first.hasRefused(failure)) {
       throw failure;
     } else if (failure == null && (second == null || second.commit())) {

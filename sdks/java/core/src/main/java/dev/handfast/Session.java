@@ -21,6 +21,7 @@ final class Session {
   private final BorrowedConnection connection;
   private final SessionStatements statements;
   private volatile boolean isBeginFirst;
+  private volatile boolean isUnguarded;
   private boolean isPrepared;
 
   /** Begins the branch in a new transaction. After a failure, it has given the connection up. */
@@ -59,15 +60,31 @@ final class Session {
     this.statements = statements;
     this.connection = connection;
     this.guard = guard;
+    isUnguarded = statements.unguarded() != null && guard.canPrecedeOthers();
+  }
+
+  /** Whether the server would not refuse a commit, because no statement so far could be one. */
+  boolean isUnguarded() {
+    return isUnguarded;
+  }
+
+  private List<String> begin() {
+    return isUnguarded ? statements.unguarded().begin() : statements.begin();
+  }
+
+  private void sendGuard() throws SQLException {
+    statements.unguarded().isGuardNeeded().set(true);
+    connection.send(statements.unguarded().guard());
+    isUnguarded = false;
   }
 
   void sendBegin() throws SQLException {
-    sendBegin(statements.begin());
+    sendBegin(begin());
   }
 
   /** Sends {@code begin} on PostgreSQL so that {@link #undoBegin} can save the work before it. */
   void sendUndoableBegin() throws SQLException {
-    List<String> all = new ArrayList<>(statements.begin());
+    List<String> all = new ArrayList<>(begin());
     all.add(0, SAVEPOINT);
     all.add("RELEASE " + SAVEPOINT);
     sendBegin(all);
@@ -90,6 +107,7 @@ final class Session {
             "the resource is a " + database + " database, and the DataSource is not");
       }
       connection.send(begin);
+      guard.beforeOtherThanQueries(isUnguarded ? this::sendGuard : null);
     } catch (SQLException e) {
       throw failure("begin", e);
     }
@@ -121,7 +139,7 @@ final class Session {
    */
   void prepare(boolean mayCommit) throws SQLException {
     try {
-      connection.send(statements.prepare());
+      connection.send(isUnguarded ? statements.unguarded().prepare() : statements.prepare());
     } catch (SQLException e) {
       if (statements.close()) {
         connection.destroy();

@@ -2,6 +2,7 @@ package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * What the node gives a session to send.
@@ -9,6 +10,7 @@ import java.util.List;
  * @param begin lacks {@code BEGIN}: with autocommit off, PostgreSQL's driver sends its own
  * @param commit empty if only the node can commit the branch
  * @param close whether the connection of a branch that is left to the node must not be pooled
+ * @param unguarded null unless the session may begin without the server's guard against a commit
  */
 record SessionStatements(
     String database,
@@ -17,16 +19,30 @@ record SessionStatements(
     List<String> commit,
     List<String> rollback,
     List<String> reset,
-    boolean close) {
+    boolean close,
+    Unguarded unguarded) {
+
+  /**
+   * The usual statements apply once {@code guard} is sent.
+   *
+   * @param isGuardNeeded spares the lease's later sessions that round trip
+   */
+  record Unguarded(
+      List<String> begin, List<String> guard, List<String> prepare, AtomicBoolean isGuardNeeded) {}
+
+  static List<String> beginOf(JsonObject session) {
+    return session.texts("begin").stream().filter(sql -> !sql.equals("BEGIN")).toList();
+  }
 
   static SessionStatements of(JsonObject session) {
     return new SessionStatements(
         session.text("database"),
-        session.texts("begin").stream().filter(sql -> !sql.equals("BEGIN")).toList(),
+        beginOf(session),
         session.texts("prepare"),
         session.texts("commit"),
         session.texts("rollback"),
         session.texts("reset"),
-        session.flag("close"));
+        session.flag("close"),
+        null);
   }
 }

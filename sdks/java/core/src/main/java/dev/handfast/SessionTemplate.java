@@ -3,6 +3,7 @@ package dev.handfast;
 import dev.handfast.internal.JsonObject;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -24,6 +25,17 @@ final class SessionTemplate {
     }
   }
 
+  private record UnguardedTemplate(
+      List<String[]> begin, List<String[]> guard, List<String[]> prepare, List<String[]> decide) {
+    static UnguardedTemplate of(JsonObject given) {
+      return new UnguardedTemplate(
+          split(SessionStatements.beginOf(given)),
+          split(given.texts("guard")),
+          split(given.texts("prepare")),
+          split(given.texts("decide")));
+    }
+  }
+
   final String letter;
   private final SessionStatements whole;
   // Each statement is text, the name of a placeholder, text, and so on.
@@ -33,6 +45,9 @@ final class SessionTemplate {
   private final List<String[]> rollback;
   private final List<String[]> reset;
   private final List<String[]> decide;
+  // It is null where the guard costs nothing.
+  private final UnguardedTemplate unguarded;
+  private final AtomicBoolean isGuardNeeded = new AtomicBoolean();
 
   SessionTemplate(JsonObject template) {
     letter = template.text("letter");
@@ -43,6 +58,8 @@ final class SessionTemplate {
     rollback = split(whole.rollback());
     reset = split(whole.reset());
     decide = split(template.texts("decide"));
+    JsonObject faster = template.object("unguarded");
+    unguarded = faster == null ? null : UnguardedTemplate.of(faster);
   }
 
   boolean mayDecide() {
@@ -57,11 +74,20 @@ final class SessionTemplate {
         fill(commit, values),
         fill(rollback, values),
         fill(reset, values),
-        whole.close());
+        whole.close(),
+        unguarded == null || isGuardNeeded.get() ? null : unguarded(values));
   }
 
-  List<String> decide(Values values) {
-    return fill(decide, values);
+  private SessionStatements.Unguarded unguarded(Values values) {
+    return new SessionStatements.Unguarded(
+        fill(unguarded.begin, values),
+        fill(unguarded.guard, values),
+        fill(unguarded.prepare, values),
+        isGuardNeeded);
+  }
+
+  List<String> decide(Values values, boolean isUnguarded) {
+    return fill(isUnguarded ? unguarded.decide : decide, values);
   }
 
   private static List<String[]> split(List<String> statements) {

@@ -99,6 +99,7 @@ class OpenApiTest {
                 "Session",
                 "SessionLease",
                 "SessionTemplate",
+                "UnguardedSession",
                 "Problem",
                 "Receipt")
             .map(name -> schemas.object(name).object("properties"))

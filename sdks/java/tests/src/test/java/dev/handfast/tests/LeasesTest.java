@@ -17,8 +17,10 @@ import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.test.HandfastNode;
+import java.sql.Array;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
@@ -26,12 +28,14 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.postgresql.jdbc.PgConnection;
 
 /** What depends on the drivers when a block has a leased gid. */
 class LeasesTest {
   private static final TestDatabase POSTGRES = TestDatabase.postgres(0);
   private static final TestDatabase MYSQL = TestDatabase.mysql();
   private static final TestDatabase OTHER = TestDatabase.postgres(1);
+  private static final String GUARDS = "SELECT count(*) FROM pg_cursors WHERE is_holdable";
 
   @RegisterExtension
   static HandfastNode node =
@@ -147,6 +151,54 @@ class LeasesTest {
       assertEquals(before.subList(0, 2), after.subList(0, 2));
       return before.equals(after);
     }
+  }
+
+  private interface WayToDriver {
+    Connection from(Connection handle) throws SQLException;
+  }
+
+  static List<WayToDriver> waysToDriver() {
+    return List.of(
+        handle -> handle.unwrap(PgConnection.class),
+        handle -> {
+          Array array = handle.createArrayOf("int4", new Integer[] {1});
+          return array.getResultSet().getStatement().getConnection();
+        },
+        handle -> {
+          Savepoint savepoint = handle.setSavepoint();
+          Connection raw = handle.unwrap(PgConnection.class);
+          handle.rollback(savepoint);
+          return raw;
+        });
+  }
+
+  @ParameterizedTest
+  @MethodSource("waysToDriver")
+  void theServerRefusesACommitOnceTheApplicationCanSendOne(WayToDriver way) throws SQLException {
+    try (OpenTransaction tx = leased(POSTGRES)) {
+      Connection handle = tx.join("ledger", POSTGRES.pool());
+      execute(handle, insert(id));
+      execute(tx.join("other", OTHER.pool()), insert(id));
+      assertEquals(0, number(handle, GUARDS));
+      Connection raw = way.from(handle);
+      assertThrows(SQLException.class, raw::commit);
+      assertThrows(AbortedException.class, tx::commit);
+    }
+    assertEquals(List.of(0L, 0L), accounts(POSTGRES));
+  }
+
+  @Test
+  void sessionsWithALateGuardDecideAndPrepare() throws SQLException {
+    try (OpenTransaction tx = leased(POSTGRES)) {
+      for (Connection handle :
+          List.of(tx.join("ledger", POSTGRES.pool()), tx.join("other", OTHER.pool()))) {
+        execute(handle, insert(id));
+        handle.rollback(handle.setSavepoint());
+        assertEquals(1, number(handle, GUARDS));
+      }
+      tx.commit();
+    }
+    assertEquals(List.of(1L, 1L), accounts(POSTGRES));
   }
 
   @Test

@@ -123,6 +123,11 @@ public final class BorrowedConnection {
     isExposed = true;
   }
 
+  /** Whether the application has no way to it. Another DataSource might give it out again. */
+  boolean isHidden() {
+    return !isExposed && pool.getClass().getName().equals(HIKARI);
+  }
+
   /** Returns the connection to its pool. No transaction may be open: autocommit would commit it. */
   public void release() {
     if (isExposed) {

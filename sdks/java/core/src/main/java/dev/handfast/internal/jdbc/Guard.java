@@ -1,6 +1,7 @@
 package dev.handfast.internal.jdbc;
 
 import java.lang.reflect.Proxy;
+import java.sql.Array;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -52,6 +53,8 @@ public final class Guard {
   private volatile String writeRefusal;
   private volatile Precaution precaution;
   private volatile boolean hasPrecaution;
+  private volatile Precaution beforeOthers;
+  private volatile boolean hasGivenArray;
   private volatile Runnable lateSqlHook = () -> {};
 
   // Their monitor is never held during a statement.
@@ -175,6 +178,23 @@ public final class Guard {
     return hasPrecaution;
   }
 
+  /** Whether the application can neither pass by nor roll back {@link #beforeOtherThanQueries}. */
+  public boolean canPrecedeOthers() {
+    return connection.isHidden() && !hasGivenArray && !hasSavepoint();
+  }
+
+  /** Sets what precedes, once, all but single queries, and every way to the driver's objects. */
+  public void beforeOtherThanQueries(Precaution value) {
+    beforeOthers = value;
+  }
+
+  private void allowOthers() throws SQLException {
+    if (beforeOthers != null) {
+      beforeOthers.take();
+      beforeOthers = null;
+    }
+  }
+
   /** Runs the hook whenever a statement is refused because the transaction is sealed. */
   public void onLateSql(Runnable hook) {
     lateSqlHook = hook;
@@ -231,7 +251,8 @@ public final class Guard {
     return connection.dialect();
   }
 
-  void expose() {
+  void expose() throws SQLException {
+    allowOthers();
     connection.expose();
     prelude.end();
     mayHaveFailed = true;
@@ -269,6 +290,10 @@ public final class Guard {
       Object result = call.run();
       if (result instanceof Statement statement) {
         statements.add(statement);
+      } else if (result instanceof Array) {
+        // Its result set leads to the driver's connection.
+        hasGivenArray = true;
+        allowOthers();
       }
       return result;
     } catch (SQLException e) {
@@ -310,6 +335,9 @@ public final class Guard {
                   ? usual
                   : Backslashes.effectAtServer(sql, connection, usual);
           admit(effect);
+          if (beforeOthers != null && (sql == null || !SqlEffect.isOneQuery(sql, dialect()))) {
+            allowOthers();
+          }
           if (staleReads != null) {
             staleReads.check(sql, statement);
           }

@@ -51,7 +51,20 @@ record SqlEffect(Kind kind, String name) {
   private static final Pattern ENABLES_AUTOCOMMIT =
       Pattern.compile("autocommit (: )?= (?!(0|off|false|'off') )");
 
+  // In these, no function or trigger can end the transaction.
+  private static final Set<String> QUERY_VERBS =
+      Set.of("select", "insert", "update", "delete", "merge", "with");
+
+  /** It takes no semicolon even in quotes, whose end depends on the server's settings. */
+  static boolean isOneQuery(String sql, Dialect dialect) {
+    return sql.indexOf(';') < 0
+        && QUERY_VERBS.contains(new Lexer(sql, dialect).next().toLowerCase(Locale.ROOT));
+  }
+
   static SqlEffect of(String sql, Dialect dialect) {
+    if (isOneQuery(sql, dialect)) {
+      return NONE;
+    }
     return Backslashes.effectByText(sql, dialect, ofTokens(new Lexer(sql, dialect), dialect));
   }
 
