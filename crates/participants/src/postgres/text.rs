@@ -138,10 +138,16 @@ pub(super) fn reads_clock(text: &str) -> bool {
         })
 }
 
-/// Each word that stands before an opening parenthesis, as the server would read it: functions
-/// among others.
+/// Whether a text may update the view `pg_settings`, whose rule calls `set_config`.
+pub(super) fn updates_settings(text: &str) -> bool {
+    changes_rows(text) && text.to_ascii_lowercase().contains("pg_settings")
+}
+
+/// Each word that stands before an opening parenthesis, or before a comment that may precede one,
+/// as the server would read it: functions among others.
 pub(super) fn calls(text: &str) -> impl Iterator<Item = String> + '_ {
-    text.match_indices('(').filter_map(|(at, _)| {
+    let is_mark = |at: usize| ["(", "/*", "--"].iter().any(|mark| text[at..].starts_with(mark));
+    text.match_indices(['(', '/', '-']).filter(move |(at, _)| is_mark(*at)).filter_map(|(at, _)| {
         let before = text[..at].trim_end();
         if let Some(quoted) = before.strip_suffix('"') {
             return Some(quoted.rsplit('"').next()?.to_owned());

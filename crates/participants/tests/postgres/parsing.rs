@@ -28,6 +28,9 @@ async fn a_statement_is_read_with_the_settings_of_its_branch_and_no_other() {
         "SET LOCAL TIME ZONE 'Asia/Tokyo'".into(),
         "SELECT set_config('timezone', 'Asia/Tokyo', true)".into(),
         format!("SELECT {table}_zone()"),
+        format!("SELECT {table}_zone/**/()"),
+        format!("SELECT {table}_zone -- why\n()"),
+        "UPDATE pg_settings SET setting = 'Asia/Tokyo' WHERE name = 'TimeZone'".into(),
     ] {
         // After this, the server analyses a prepared statement again at its next run.
         bed.client.batch_execute(&format!("TRUNCATE {table}")).await.unwrap();

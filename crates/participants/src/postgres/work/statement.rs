@@ -19,6 +19,7 @@ use tokio_postgres::Statement;
 use crate::{
     output::{Output, Returns},
     postgres::{
+        effects::Effects,
         errors::Fault,
         params::{self, Bound},
         session::Session,
@@ -118,6 +119,7 @@ impl Session {
             let acting = acting?;
             for (text, parsed) in new.into_iter().zip(parsed) {
                 let effects = text::calls(text).filter_map(|name| acting.get(&name).copied()).max();
+                let effects = text::updates_settings(text).then_some(Effects::Any).or(effects);
                 let name = names.remove(text).map(Into::into);
                 self.statements.put(text, (parsed, name), effects.unwrap_or_default());
             }
