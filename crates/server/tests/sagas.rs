@@ -86,6 +86,10 @@ async fn renamed_branches_keep_their_own_hidden_values() {
     let refused = world.post("/v1/transactions", json!({ "branches": [copied] })).await;
     assert_eq!((refused.status.as_u16(), refused.code()), (422, "bad_call"));
     world.post("/v1/transactions", json!({ "gid": "open", "open": true })).await;
+    let edit = json!({ "branch": copied, "reason": "copied" });
+    assert_eq!(world.post("/v1/transactions/open:edit", edit).await.code(), "bad_call");
+    let asking = json!({ "open": true, "ask": { "resource": "svc", "call": copied["do"] } });
+    assert_eq!(world.post("/v1/transactions", asking).await.code(), "bad_call");
     assert_eq!(world.post("/v1/transactions/open/branches", copied).await.code(), "bad_call");
     assert_eq!(service.heard().len(), 2);
 }

@@ -130,12 +130,21 @@ pub(super) fn refuse_ambiguous_values(
 /// placeholder for a credential.
 pub(super) fn refuse_hidden_values(branch: &wire::Branch) -> Result<(), Problem> {
     let wire::Branch { act, undo, attempt, confirm, cancel, message, .. } = branch;
-    let calls = [act, undo, attempt, confirm, cancel].into_iter().flatten();
+    let calls = [act, undo, attempt, confirm, cancel].map(Option::as_ref);
+    refuse_hidden_in(&calls, message.as_ref()).map_err(|problem| problem.branch(&branch.name))
+}
+
+/// As [`refuse_hidden_values`], for any calls.
+pub(super) fn refuse_hidden_in(
+    calls: &[Option<&wire::Call>],
+    message: Option<&wire::Message>,
+) -> Result<(), Problem> {
+    let calls = calls.iter().flatten();
     let messages = calls.clone().filter_map(|call| call.message.as_deref()).chain(message);
     let mut headers = calls.map(|it| &it.headers).chain(messages.map(|it| &it.headers)).flatten();
     let Some((name, _)) = headers.find(|(_, value)| *value == HIDDEN) else { return Ok(()) };
     let detail = format!("the header `{name}` is `{HIDDEN}`, which only stands for a credential");
-    Err(Problem::new(&codes::BAD_CALL, detail).branch(&branch.name).cure(SEND_THE_VALUE))
+    Err(Problem::new(&codes::BAD_CALL, detail).cure(SEND_THE_VALUE))
 }
 
 fn if_found<T>(stored: Result<T, Problem>) -> Result<Option<T>, Problem> {

@@ -16,7 +16,10 @@ use handfast_node::coordinator::{AddedSession, OperatorCommand, Scoped, checks::
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{Api, Part, credentials::refuse_hidden_values},
+    api::{
+        Api, Part,
+        credentials::{refuse_hidden_in, refuse_hidden_values},
+    },
     http::{
         Problem,
         asked::{Asked, How, NoQuery},
@@ -134,6 +137,7 @@ async fn begin(
     let trace = Trace::of(request.headers());
     let wanted: wire::BeginTransaction = body::json(request).await?;
     wanted.branches.iter().try_for_each(refuse_hidden_values)?;
+    refuse_hidden_in(&[wanted.ask.as_ref().map(|ask| &ask.call)], None)?;
     let gid = wanted.gid.clone();
     Ok(begun(api.transactions().within(&scope).begin(wanted, &trace, &place).await, gid))
 }
@@ -440,6 +444,7 @@ async fn retry(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
 ))]
 async fn edit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
     let edit: wire::Edit = body::json(body).await?;
+    refuse_hidden_values(&edit.branch)?;
     to.give(OperatorCommand::Edit(edit.into()), as_known).await
 }
 
