@@ -1,6 +1,12 @@
 package conn
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
+
+// PostgreSQL continues a string, with its escapes, at a quote that follows a line break.
+var continuation = regexp.MustCompile(`^[ \t\f\v]*(--[^\n\r]*)?[\n\r]([\s\v]|--[^\n\r]*[\n\r])*'`)
 
 // lexer splits SQL into tokens as the database does, as far as that decides where statements end.
 type lexer struct {
@@ -61,7 +67,12 @@ func (l *lexer) tokenLength() int {
 	case first == '\'' || first == '"':
 		return quotedLength(text, isPostgres == l.isInverted)
 	case isPostgres && (first == 'e' || first == 'E') && strings.HasPrefix(text[1:], "'"):
-		return 1 + quotedLength(text[1:], true)
+		end := 0
+		for opening := text[:2]; opening != ""; opening = continuation.FindString(text[end:]) {
+			end += len(opening) - 1
+			end += quotedLength(text[end:], true)
+		}
+		return end
 	case isPostgres && first == '$':
 		end := 1
 		for end < len(text) && text[end] != '$' && isInWord(text[end]) {

@@ -14,11 +14,14 @@ const escaped = (quote: string): string =>
   String.raw`${quote}[^${quote}\\]*(?:(?:\\[^]|${quote}${quote})[^${quote}\\]*)*${quote}?`;
 const plain = (quote: string): string => `${quote}[^${quote}]*${quote}?`;
 const NOT_IN_WORD = String.raw`(?<![\w$\x80-\uffff])`;
+/** PostgreSQL continues a string, with its escapes, at a quote that follows a line break. */
+const CONTINUATION = String.raw`[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:\s|--[^\n\r]*[\n\r])*`;
+const E_STRING = `[eE]${escaped("'")}(?:${CONTINUATION}${escaped("'")})*`;
 
 /** A semicolon, and everything that can hide one. The groups are a comment and a string. */
 const tokensWith = (postgres: typeof plain, mysql: typeof plain): Record<Dialect, RegExp> => ({
   postgres: new RegExp(
-    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}[eE]${escaped("'")}|${postgres("'")}|` +
+    String.raw`(--[^\n\r]*|/\*)|;|"[^"]*"?|(${NOT_IN_WORD}${E_STRING}|${postgres("'")}|` +
       String.raw`${NOT_IN_WORD}(\$(?!\d)[\w\x80-\uffff]*\$)[^]*?(?:\3|$))`,
     "g",
   ),

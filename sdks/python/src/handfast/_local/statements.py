@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+# PostgreSQL continues a string, with its escapes, at a quote that follows a line break.
+_CONTINUATION = r"[ \t\f\v]*(?:--[^\n\r]*)?[\n\r](?:\s|--[^\n\r]*[\n\r])*"
 # A semicolon, and everything that can hide one. An unclosed quote reaches to the end.
 _POSTGRES_TOKENS = re.compile(
     r"(?P<comment>--[^\n\r]*|/\*)|;|\"[^\"]*\"?|"
-    r"(?P<string>(?<![\w$])[eE]'(?:[^'\\]+|\\.|'')*'?|'[^']*'?|"
+    rf"(?P<string>(?<![\w$])[eE]'(?:[^'\\]+|\\.|'(?:{_CONTINUATION})?')*'?|'[^']*'?|"
     r"(?<![\w$])(?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z))",
     re.DOTALL,
 )

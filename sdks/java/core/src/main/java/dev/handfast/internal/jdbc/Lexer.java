@@ -1,7 +1,14 @@
 package dev.handfast.internal.jdbc;
 
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
 /** Splits SQL into tokens as the database does, as far as that decides where statements end. */
 final class Lexer {
+  // PostgreSQL continues a string, with its escapes, at a quote that follows a line break.
+  private static final Pattern CONTINUATION =
+      Pattern.compile("[ \\t\\f\\x0B]*(?:--[^\\n\\r]*+)?[\\n\\r](?:\\s|--[^\\n\\r]*+)*+'");
+
   private final String sql;
   private final boolean isPostgres;
   private final boolean isInverted;
@@ -85,7 +92,11 @@ final class Lexer {
     } else if (first == '\'' || first == '"') {
       return endOfQuoted(at, isPostgres == isInverted);
     } else if (isPostgres && (isNext("e'") || isNext("E'"))) {
-      return endOfQuoted(at + 1, true);
+      int end = endOfQuoted(at + 1, true);
+      for (Matcher more = CONTINUATION.matcher(sql); more.region(end, sql.length()).lookingAt(); ) {
+        end = endOfQuoted(more.end() - 1, true);
+      }
+      return end;
     }
     boolean isDollar = isPostgres && first == '$';
     int end = isDollar ? at + 1 : at;
