@@ -188,6 +188,20 @@ class LeasesTest {
   }
 
   @Test
+  void workAfterAFailedTransactionWithoutAGuardDoesNotCommit() throws SQLException {
+    try (OpenTransaction tx = leased(POSTGRES)) {
+      Connection handle = tx.join("ledger", POSTGRES.pool());
+      execute(tx.join("other", OTHER.pool()), insert(id));
+      assertThrows(SQLException.class, () -> execute(handle, "SELECT 1 / 0"));
+      Connection raw = handle.unwrap(PgConnection.class);
+      raw.rollback();
+      execute(raw, insert(id));
+      assertThrows(AbortedException.class, tx::commit);
+    }
+    assertEquals(List.of(0L, 0L), accounts(POSTGRES));
+  }
+
+  @Test
   void sessionsWithALateGuardDecideAndPrepare() throws SQLException {
     try (OpenTransaction tx = leased(POSTGRES)) {
       for (Connection handle :

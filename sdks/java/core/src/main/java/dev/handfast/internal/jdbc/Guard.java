@@ -22,6 +22,7 @@ import java.util.function.Consumer;
 public final class Guard {
   private static final String INVALID_TRANSACTION_STATE = "25000";
   private static final String READ_ONLY_TRANSACTION = "25006";
+  private static final String FAILED_TRANSACTION = "25P02";
   private static final int MYSQL_IN_TRANSACTION = 1568;
 
   /** A call of the driver. */
@@ -190,7 +191,15 @@ public final class Guard {
 
   private void allowOthers() throws SQLException {
     if (beforeOthers != null) {
-      beforeOthers.take();
+      try {
+        beforeOthers.take();
+      } catch (SQLException e) {
+        if (!FAILED_TRANSACTION.equals(e.getSQLState())) {
+          throw e;
+        }
+        // The application's own call may still succeed. There is no savepoint to return to.
+        fail("an earlier statement has failed", e);
+      }
       beforeOthers = null;
     }
   }
@@ -301,6 +310,10 @@ public final class Guard {
       noteConflict(e);
       if (cutOff == null && SqlErrors.isCutOff(e)) {
         cutOff = e;
+        if (beforeOthers != null) {
+          // A driver that fails over goes on in a new transaction, and no cursor would be missed.
+          fail("the connection was lost: " + e.getMessage(), e);
+        }
       }
       throw e;
     } finally {
