@@ -13,6 +13,11 @@ import javax.sql.DataSource;
 /** A branch that the application works on, and that is prepared in the same connection. */
 final class Session {
   private static final String SAVEPOINT = "SAVEPOINT handfast_begin";
+  private static final String NO_PRIVILEGE = "42501";
+  private static final String LEAVE_ROLE =
+      "SELECT set_config('handfast.role', current_setting('role'), true); SET LOCAL ROLE NONE";
+  private static final String RESUME_ROLE =
+      "SELECT set_config('role', current_setting('handfast.role'), true)";
 
   final String name;
   final String resource;
@@ -22,6 +27,7 @@ final class Session {
   private final SessionStatements statements;
   private volatile boolean isBeginFirst;
   private volatile boolean isUnguarded;
+  private volatile boolean beginsWithoutRole;
   private boolean isPrepared;
 
   /** Begins the branch in a new transaction. After a failure, it has given the connection up. */
@@ -69,7 +75,8 @@ final class Session {
   }
 
   private List<String> begin() {
-    return isUnguarded ? statements.unguarded().begin() : statements.begin();
+    List<String> begin = isUnguarded ? statements.unguarded().begin() : statements.begin();
+    return beginsWithoutRole ? List.of(LEAVE_ROLE, String.join("; ", begin), RESUME_ROLE) : begin;
   }
 
   private void sendGuard() throws SQLException {
@@ -80,6 +87,24 @@ final class Session {
 
   void sendBegin() throws SQLException {
     sendBegin(begin());
+  }
+
+  /** The work so far may have taken a role that cannot write marks, as for row-level security. */
+  void sendLateBegin() throws SQLException {
+    if (connection.dialect() != Dialect.POSTGRES) {
+      sendBegin();
+      return;
+    }
+    try {
+      sendUndoableBegin();
+    } catch (SQLException e) {
+      if (!NO_PRIVILEGE.equals(e.getSQLState())) {
+        throw e;
+      }
+      undoBegin(connection, e);
+      beginsWithoutRole = true;
+      sendBegin();
+    }
   }
 
   /** Sends {@code begin} on PostgreSQL so that {@link #undoBegin} can save the work before it. */

@@ -183,7 +183,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
             SessionStatements statements = member.addSession(resource, resource);
             session = new Session(resource, resource, connection, guard, statements);
             register(session);
-            session.sendBegin();
+            session.sendLateBegin();
             member.noteSession(resource);
           }
           beginAgainAfterRollback(session);

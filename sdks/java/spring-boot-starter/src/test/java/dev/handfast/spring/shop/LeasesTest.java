@@ -180,4 +180,19 @@ class LeasesTest {
   private static void assumeOpened() {
     assumeTrue(requests().stream().anyMatch(path -> path.endsWith(":open")));
   }
+
+  @Test
+  void aRoleThatCannotWriteMarksMayBeTakenBeforeTheSecondDatabase() throws Exception {
+    String role = "tenant_" + id.substring(0, 8);
+    ledger.execute("CREATE ROLE " + role + "; GRANT INSERT ON note TO " + role);
+    run(
+        () -> {
+          ledger.execute("SET LOCAL ROLE " + role);
+          note(ledger);
+          note(stock);
+          assertEquals(role, ledger.queryForObject("SELECT current_user", String.class));
+        });
+    assertNotes(1, 1);
+    assertEquals("none", ledger.queryForObject("SHOW role", String.class));
+  }
 }
