@@ -210,7 +210,7 @@ async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_da
             }
         }
     }
-    application.send(&["USE information_schema".into()]).await.unwrap();
+    application.send(&["USE mysql".into()]).await.unwrap();
     let refusal = application.send(&quick(3)).await.unwrap_err();
     assert!(refusal.contains("Case not found"), "{refusal}");
     let untouched = check("= 100 AND NOT @@in_transaction AND RELEASE_ALL_LOCKS() = 0");
