@@ -299,8 +299,11 @@ impl Turn<'_> {
         // A transaction with a plan may hold locks of the node until its marks are found.
         let can_wait =
             call.is_own_commit && self.known(&call.gid).is_some_and(|it| it.plan.is_none());
-        match self.held.remove(&(call.run, call.branch)) {
-            None if can_wait => return self.gathered.add(call, proof),
+        let held = self.held.remove(&(call.run, call.branch));
+        if can_wait && held.is_none() {
+            return self.gathered.add(call, proof);
+        }
+        match held {
             None => tasks.spawn(call.commit(proof, one_phase)),
             Some(held) => tasks.spawn_unboxed(held.then(Box::pin(call.commit(proof, one_phase)))),
         };
