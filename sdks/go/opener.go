@@ -74,7 +74,7 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		response.MayHaveArrived = true
 	}
 	var seen outcome
-	// Otherwise another kind of work has the gid, and its outcome says nothing about this block.
+	// With `differs`, the gid is not that of another run of this block, and outcomeOf refuses it.
 	o.isTaken = response.Code() == "other_content" && len(response.Problem.Differs) == 0
 	if o.isTaken {
 		seen = o.client.await(ctx, o.gid, 0)

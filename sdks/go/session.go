@@ -201,8 +201,8 @@ func (s *session) rollBack(ctx context.Context) {
 	}
 }
 
-// sendToAll has the databases work at once, and passes each one's result through finish. To wake a
-// thread for a goroutine costs as much as a statement, so it starts only those that drivers need.
+// sendToAll has the databases work at once, and passes each one's result through finish.
+// A goroutine may have to wake a thread, so it starts only those that drivers need.
 func sendToAll(
 	ctx context.Context, sessions []*session,
 	statements func(*session) []string, finish func(*session, error) error,

@@ -52,7 +52,7 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
 }
 
 /// The server takes a tenth of a branch's time to read the set-up that it then skips. A `CASE`
-/// without a match fails, and costs less than a `SIGNAL`.
+/// without a match fails, so no `SIGNAL` must be parsed.
 pub(super) fn quick_begin(script: &Script<'_>) -> Vec<String> {
     compound(&format!("CASE WHEN {} THEN {}; END CASE", may_start(script), start(script)))
 }
