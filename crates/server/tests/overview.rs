@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use crate::{
     requests::World,
     service::Service,
-    services::{AMPLE, ends},
+    services::{self, AMPLE, ends},
 };
 
 /// A call of `/STATUS/TEXT` is answered with that status and text.
@@ -87,8 +87,11 @@ async fn tell(world: &World, verb: &str, mut command: Json) -> Vec<String> {
 async fn errors_that_differ_in_ids_are_one_group_and_its_filter_selects_it() {
     let (world, service) = world().await;
     deliver(&world, "good", &["/200/fine"], 300_000).await;
-    deliver(&world, "a1", &["/400/order-17"], 300_000).await;
-    deliver(&world, "a2", &["/400/order-4711"], 300_000).await;
+    // Examples are in the order in which they got stuck, which is after their responses.
+    for (gid, path) in [("a1", "/400/order-17"), ("a2", "/400/order-4711")] {
+        deliver(&world, gid, &[path], 300_000).await;
+        services::shows(&world, gid, |shown| shown["stuck"] == true).await;
+    }
     deliver(&world, "both", &["/400/order-5", "/403/order-5"], 300_000).await;
     deliver(&world, "flaky", &["/503/busy"], 50).await;
     let step = json!({ "name": "s", "resource": "svc", "kind": "step", "do": "POST /200/s",
