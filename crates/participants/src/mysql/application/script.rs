@@ -159,7 +159,7 @@ impl Script<'_> {
     fn gid_expression(&self) -> String {
         match self.gid.unwrap_or_default() {
             gid if gid.contains(':') => {
-                format!("CONCAT('{}')", gid.replace(':', "', CHAR(58 USING ascii), '"))
+                format!("CONCAT('{}')", gid.replace(':', "', CHAR(58), '"))
             }
             gid => format!("'{gid}'"),
         }
