@@ -118,8 +118,8 @@ pub struct SessionTemplate {
     /// transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decide: Vec<String>,
-    /// A client may try these in place of `begin`. After MariaDB's error 1339, nothing has
-    /// begun, and it sends `begin`.
+    /// A client may try these in place of `begin`. After MariaDB's error 1231 or 1243, nothing
+    /// has begun, and it sends `begin`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quick_begin: Vec<String>,
     /// Faster statements, for a client that sees each statement of the application.

@@ -2921,8 +2921,8 @@ export type SessionTemplate = {
   /** Stands for the resource in the statements. */
   letter: string;
   /**
-   * A client may try these in place of `begin`. After MariaDB's error 1339, nothing has
-   * begun, and it sends `begin`.
+   * A client may try these in place of `begin`. After MariaDB's error 1231 or 1243, nothing
+   * has begun, and it sends `begin`.
    */
   quick_begin?: Array<string>;
   /** The id and the statements. */

@@ -183,6 +183,28 @@ async fn an_open_transaction_on_mariadb_keeps_its_connection_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sessions_begin_on_a_connection_of_any_character_set() {
+    let Some(site) = Site::new(&[MYSQL], &[]).await else { return };
+    let lease = lease(&site, NEVER_MS).await;
+    for (count, names) in (0..).zip(["latin1", "gbk", "binary", "utf8 COLLATE utf8_unicode_ci"]) {
+        let in_character_set = |mut session: Session| {
+            session.begin.insert(0, format!("SET NAMES {names}"));
+            Application::begin(&site.databases[0], session)
+        };
+        let leased = Block { joined: vec![0], ..Block::new(&lease, count) }.session(0);
+        in_character_set(leased.clone()).await.unwrap().send(&leased.rollback).await.unwrap();
+        let gid = format!("t{count}:try2");
+        site.open(&gid).await;
+        let mut application = in_character_set(site.session(&gid, "s0", 0).await).await.unwrap();
+        application.add(1).await.unwrap();
+        application.prepare().await;
+        assert_eq!(site.tell(&gid, "commit").await.status, 200);
+        ends(&site.world, &gid, "committed").await;
+    }
+    assert_eq!(site.rows().await, [4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_database() {
     let Some(site) = Site::new(&[MYSQL], &[]).await else { return };
     let lease = lease(&site, NEVER_MS).await;
@@ -210,11 +232,18 @@ async fn each_branch_of_a_mariadb_connection_shortens_timeouts_and_checks_the_da
             }
         }
     }
-    application.send(&["USE mysql".into()]).await.unwrap();
-    let refusal = application.send(&quick(3)).await.unwrap_err();
-    assert!(refusal.contains("Case not found"), "{refusal}");
     let untouched = check("= 100 AND NOT @@in_transaction AND RELEASE_ALL_LOCKS() = 0");
-    application.send(&untouched).await.unwrap();
+    let _other = Application::begin(&site.databases[0], session(4)).await.unwrap();
+    for (before, count, cause) in [
+        ("SET timestamp = @@timestamp + 9000", 3, "deadline of the transaction has passed"),
+        ("SET timestamp = DEFAULT", 4, "another connection has this branch"),
+        ("USE mysql", 3, "send the full begin"),
+    ] {
+        application.send(&[before.into()]).await.unwrap();
+        let refusal = application.send(&quick(count)).await.unwrap_err();
+        assert!(refusal.contains(cause), "{refusal}");
+        application.send(&untouched).await.unwrap();
+    }
     let refusal = application.send(&session(3).begin).await.unwrap_err();
     // The statement itself has these words too.
     let refusal = refusal.strip_prefix(&session(3).begin[0]).unwrap();

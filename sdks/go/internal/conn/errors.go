@@ -22,7 +22,7 @@ func IsCheckViolation(err error) bool {
 
 // NeedsFullBegin reports whether MariaDB has refused a lease's quick_begin, without any effect.
 func NeedsFullBegin(err error) bool {
-	return hasCode(err, func(code string) bool { return code == "1339" })
+	return hasCode(err, func(code string) bool { return code == "1231" || code == "1243" })
 }
 
 // IsRefusedCommit reports whether PostgreSQL has answered a commit with a rollback: for bad data, a

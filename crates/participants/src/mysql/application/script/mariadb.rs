@@ -4,12 +4,13 @@
 //! for each check and assignment in it as for a statement, so these are few, and `:=` saves a value
 //! where it is read. No driver takes that for a parameter.
 //!
-//! The first branch of a connection checks its server, and prepares the two statements for the
-//! timeouts. These end with the connection, so later branches fail wherever else they are sent.
+//! The first branch of a connection checks its server, and prepares the two statements that enter
+//! and leave a branch. These end with the connection, so later branches fail wherever else they are
+//! sent. They name no table, so the server never has to prepare them again.
 
 use sha2::{Digest, Sha256};
 
-use super::{Script, place};
+use super::{Script, place, refuse};
 use crate::{
     SessionSql,
     hex::hex,
@@ -27,93 +28,102 @@ const TIMEOUTS: [(&str, bool); 4] = [
     ("lock_wait_timeout", false),
 ];
 
+const NOT_SET_UP: &str = "Handfast: send the full begin";
+/// Stands for a question mark, which a driver would take for a parameter of its own.
+const PARAMETER: char = '^';
+/// In hexadecimal digits, which every character set of a connection has. MariaDB 10.11 garbles a
+/// cast to binary in `USING`.
+const DATABASE: &str = "HEX(DATABASE())";
+
 /// The statements of a branch, and those that decide if there is a row to `lock`.
 pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql, Vec<String>) {
-    let (id, xid, left_s) = (script.id, xa::xid(script.id), script.left_s());
-    let (end, release) = (format!("XA END {xid}"), format!("RELEASE_LOCK('{id}')"));
-    let restore = "EXECUTE handfast_restore";
-    let leave = format!("DO {release}; {restore}");
-    let late = |or: &str| refuse_if(&format!("{left_s} <= 0{or}"), &format!("'{LATE}'"));
+    let xid = xa::xid(script.id);
+    let (end, leave) =
+        (format!("XA END {xid}"), format!("EXECUTE handfast_leave USING '{}'", script.id));
+    let in_time = format!("@@timestamp < {} / 1e3", script.deadline_ms);
     let sql = SessionSql {
         database: "mysql",
         begin: compound(&begin(script)),
-        prepare: compound(&format!("{}; {end}; XA PREPARE {xid}", late(""))),
+        prepare: vec![only_if(&in_time, &format!("{end}; XA PREPARE {xid}"), LATE)],
         commit: compound(&format!("XA COMMIT {xid}; {leave}")),
         rollback: compound(&format!("{end}; XA ROLLBACK {xid}; {leave}")),
         close: true,
         reset: Vec::new(),
     };
     // The commit comes last, so that no error follows it.
-    let decide = lock.map(|lock| {
-        let (rows, late) = (script.share_lock(lock), late(&format!(" OR NOT {release}")));
-        compound(&format!("{rows}; {late}; {restore}; {end}; XA COMMIT {xid} ONE PHASE"))
-    });
+    let commit = only_if(&in_time, &format!("{leave}; {end}; XA COMMIT {xid} ONE PHASE"), LATE);
+    let decide = lock.map(|lock| compound(&format!("{}; {commit}", script.share_lock(lock))));
     (sql, decide.unwrap_or_default())
 }
 
-/// The server takes a tenth of a branch's time to read the set-up that it then skips. A `CASE`
-/// without a match fails, so no `SIGNAL` must be parsed.
+/// The server takes a tenth of a branch's time to read the set-up that it then skips.
 pub(super) fn quick_begin(script: &Script<'_>) -> Vec<String> {
-    compound(&format!("CASE WHEN {} THEN {}; END CASE", may_start(script), start(script)))
+    compound(&start(script))
 }
 
 fn begin(script: &Script<'_>) -> String {
-    let (id, place, expected) = (script.id, place(script.server), script.place);
-    let is_refused = format!(
-        "(@handfast_why := CASE WHEN {place} <> '{expected}' THEN '{ELSEWHERE}' \
-         WHEN {} <= 0 THEN '{LATE}' \
-         WHEN GET_LOCK('{id}', 0) THEN NULL ELSE '{TAKEN}' END) IS NOT NULL",
-        note_left_s(script)
-    );
-    let (check, prepare) = (refuse_if(&is_refused, "@handfast_why"), prepare_timeouts());
-    let set_up =
-        format!("{check}; {prepare}; SET @handfast_ready = CAST({} AS BINARY)", ready(script));
+    let ready = format!("CONCAT('{}', {DATABASE})", set_up_hash(script));
+    let is_here = format!("{} = '{}'", place(script.server), script.place);
+    let set_up = format!("{}; SET @handfast_ready = CAST({ready} AS BINARY)", prepare_both());
     // As a string, it is parsed only when it runs.
-    let set_up = compound(&set_up).concat().replace('\'', "''");
-    let (may_start, start) = (may_start(script), start(script));
-    format!("IF {may_start} IS NOT TRUE THEN EXECUTE IMMEDIATE '{set_up}'; END IF; {start}")
-}
-
-/// Whether the connection is set up, and the branch is in time. If so, it has taken the name lock.
-fn may_start(script: &Script<'_>) -> String {
-    let (id, ready, left_s) = (script.id, ready(script), note_left_s(script));
-    format!("IF(@handfast_ready = {ready} AND {left_s} > 0, GET_LOCK('{id}', 0), 0)")
+    let set_up = quoted(&only_if(&is_here, &set_up, ELSEWHERE));
+    format!(
+        "IF (@handfast_ready = {ready}) IS NOT TRUE THEN EXECUTE IMMEDIATE {set_up}; END IF; {}",
+        start(script)
+    )
 }
 
 fn start(script: &Script<'_>) -> String {
-    let (xid, insert) = (xa::xid(script.id), script.leased_insert());
-    format!("EXECUTE handfast_shorten; XA START {xid}; {insert}")
-}
-
-fn note_left_s(script: &Script<'_>) -> String {
-    format!("(@handfast_s := CAST(CEIL({}) AS SIGNED))", script.left_s())
+    let (id, hash, deadline_ms) = (script.id, set_up_hash(script), &script.deadline_ms);
+    format!(
+        "EXECUTE handfast_enter USING '{hash}', {DATABASE}, {deadline_ms}, '{id}'; XA START {}; {}",
+        xa::xid(id),
+        script.leased_insert()
+    )
 }
 
 /// Other resources, and nodes of other versions, may use the same connection.
-fn ready(script: &Script<'_>) -> String {
-    let hash = hex(&Sha256::digest(format!("{}{}", script.place, prepare_timeouts()))[..8]);
-    format!("CONCAT('{hash}', DATABASE())")
+fn set_up_hash(script: &Script<'_>) -> String {
+    hex(&Sha256::digest(format!("{}{}", script.place, prepare_both()))[..8])
 }
 
-fn prepare_timeouts() -> String {
-    let shorten = set_timeouts(|name, can_be_off| {
+/// A `SET` changes nothing unless all of its values are taken, and the name lock is the last check.
+fn prepare_both() -> String {
+    let check = refuse(&format!(
+        "WHEN (@handfast_ready = CONCAT({PARAMETER}, {PARAMETER})) IS NOT TRUE THEN '{NOT_SET_UP}' \
+         WHEN (@handfast_s := CAST(CEIL({PARAMETER} / 1e3 - @@timestamp) AS SIGNED)) <= 0 \
+         THEN '{LATE}' WHEN GET_LOCK({PARAMETER}, 0) IS NOT TRUE THEN '{TAKEN}'"
+    ));
+    let shorten = assign_timeouts(|name, can_be_off| {
         let saved = format!("(@handfast_{name} := @@{name})");
         match can_be_off {
             true => format!("IF({saved} BETWEEN 1e-6 AND @handfast_s, @@{name}, @handfast_s)"),
             false => format!("LEAST({saved}, @handfast_s)"),
         }
     });
-    let restore = set_timeouts(|name, _| format!("@handfast_{name}"));
-    format!("PREPARE handfast_shorten FROM '{shorten}'; PREPARE handfast_restore FROM '{restore}'")
+    let restore = assign_timeouts(|name, _| format!("@handfast_{name}"));
+    let leave = format!("SET @handfast_s = RELEASE_LOCK({PARAMETER}), {restore}");
+    let each = [("enter", format!("{check}, {shorten}")), ("leave", leave)].map(|(name, text)| {
+        let text = format!("REPLACE({}, '{PARAMETER}', CHAR(63))", quoted(&text));
+        format!("PREPARE handfast_{name} FROM {text}")
+    });
+    each.join("; ")
 }
 
-fn set_timeouts(value: impl Fn(&str, bool) -> String) -> String {
-    let each = TIMEOUTS.map(|(name, can_be_off)| format!("{name} = {}", value(name, can_be_off)));
-    format!("SET {}", each.join(", "))
+fn assign_timeouts(value: impl Fn(&str, bool) -> String) -> String {
+    TIMEOUTS.map(|(name, can_be_off)| format!("{name} = {}", value(name, can_be_off))).join(", ")
 }
 
-fn refuse_if(condition: &str, message: &str) -> String {
-    format!("IF {condition} THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = {message}; END IF")
+/// It is a compound statement by itself.
+fn only_if(condition: &str, statements: &str, refusal: &str) -> String {
+    format!(
+        "IF {condition} THEN {statements}; \
+         ELSE SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = '{refusal}'; END IF"
+    )
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 pub(super) fn compound(statements: &str) -> Vec<String> {
