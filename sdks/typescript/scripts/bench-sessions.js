@@ -2,14 +2,16 @@
 // own databases, on the servers in HANDFAST_TEST_POSTGRES and HANDFAST_TEST_MYSQL, and its own
 // node, from HANDFAST_BINARY. Run `./check build` first.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { fork } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { mkdtemp, open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { parseArgs, promisify } from "node:util";
+import { parseArgs } from "node:util";
 
 import { Handfast } from "handfast";
 import { startNode } from "handfast/testing";
@@ -22,6 +24,8 @@ const CALLERS = [1, 32];
 const ACCOUNTS = Math.max(...CALLERS);
 /** The compiler works by the number of calls, so a warm-up by time would favour the faster way. */
 const WARM_UP_BLOCKS = 4000;
+/** The node records decisions a little later, which must not slow the next way. */
+const REST_MS = 300;
 /** Every leased gid has this. */
 const LEASED = "-8f45-";
 const AMOUNTS = { from: -1, decider: -1, to: 1 };
@@ -29,7 +33,7 @@ const AMOUNTS = { from: -1, decider: -1, to: 1 };
 const DRIVERS = {
   postgres: {
     create: (resource) => newPostgres(resource === "to" ? 1 : 0),
-    pool: (url) => new pg.Pool({ connectionString: url, max: ACCOUNTS }),
+    pool: (url) => new pg.Pool({ connectionString: url, max: ACCOUNTS, idleTimeoutMillis: 0 }),
     take: (pool) => pool.connect(),
     update: "UPDATE account SET balance = balance + $1 WHERE id = $2",
     begin: () => "BEGIN",
@@ -47,13 +51,13 @@ const DRIVERS = {
   },
 };
 
-/** A way without `against` is what the ways after it are compared with. */
+/** Each is compared with the first one that has as many databases. */
 const WAYS = {
   "two databases, by hand": { block: byHand, resources: ["from", "to"] },
-  "the node decides": { block: bySdk, resources: ["from", "to"], against: true },
-  may_decide: { block: bySdk, resources: ["decider", "to"], against: true },
+  "the node decides": { block: bySdk, resources: ["from", "to"] },
+  may_decide: { block: bySdk, resources: ["decider", "to"] },
   "a local transaction": { block: locally, resources: ["decider"] },
-  "one database, may_decide": { block: bySdk, resources: ["decider"], against: true },
+  "one database, may_decide": { block: bySdk, resources: ["decider"] },
 };
 
 /** Both sides work in turn, and prepare and commit side by side, as they do with the SDK. */
@@ -111,7 +115,7 @@ async function repeat(block, callers, { seconds = 0, blocks = 0 }) {
 }
 
 /** Runs in a process of its own, because the SDK's hooks slow down all promises of a process. */
-async function measure({ dialect, way, callers, seconds, urls, nodeUrl, directory }) {
+async function measure({ dialect, way, urls, nodeUrl, directory }) {
   const [driver, { block, resources }] = [DRIVERS[dialect], WAYS[way]];
   const sides = resources.map((resource) => {
     return { resource, amount: AMOUNTS[resource], pool: driver.pool(urls[resource]) };
@@ -119,31 +123,53 @@ async function measure({ dialect, way, callers, seconds, urls, nodeUrl, director
   const decisions = await open(join(directory, "log"), "a");
   const stage = { driver, sides, decisions, hf: new Handfast(nodeUrl) };
   const run = (account) => block(stage, account);
-  // Many callers warm the compiler up sooner. The second part settles on those that are measured.
-  const first = await repeat(run, ACCOUNTS, { blocks: WARM_UP_BLOCKS });
-  const second = await repeat(run, callers, { seconds: seconds / 2 });
-  const measured = await repeat(run, callers, { seconds });
-  await Promise.all([decisions.close(), ...sides.map(({ pool }) => pool.end())]);
-  return { ...measured, count: first.count + second.count + measured.count };
+  process.on("message", async ({ callers, ...length }) => {
+    process.send(await repeat(run, callers, length));
+  });
+  process.once("disconnect", () => process.exit());
+  process.send("ready");
 }
 
-async function report(stage, databases) {
+/** Starts the process of a way. Its `turn` measures once, and checks the books. */
+async function startWay(stage, databases, way) {
+  const job = JSON.stringify({ ...stage, way });
+  const child = fork(fileURLToPath(import.meta.url), ["--measure", job]);
+  const exited = new AbortController();
+  child.once("exit", () => exited.abort());
+  const answer = async () => (await once(child, "message", { signal: exited.signal }))[0];
+  await answer();
+  async function turn(work) {
+    for (const db of Object.values(databases)) await db.rows("UPDATE account SET balance = 0");
+    child.send(work);
+    const measured = await answer();
+    for (const resource of WAYS[way].resources) {
+      const [{ sum }] = await databases[resource].rows("SELECT sum(balance) AS sum FROM account");
+      assert.equal(Number(sum), AMOUNTS[resource] * measured.count, `\`${resource}\` is wrong`);
+    }
+    await sleep(REST_MS);
+    return measured;
+  }
+  return { way, turn, stop: () => child.kill() && once(child, "exit") };
+}
+
+/** The ways take turns, so that a change of the machine's speed meets all of them. */
+async function report({ dialect, seconds, rounds }, ways) {
+  // Many callers warm the compiler up sooner.
+  for (const { turn } of ways) await turn({ callers: ACCOUNTS, blocks: WARM_UP_BLOCKS });
   for (const callers of CALLERS) {
-    let baseRate;
-    for (const [way, { resources, against }] of Object.entries(WAYS)) {
-      for (const db of Object.values(databases)) await db.rows("UPDATE account SET balance = 0");
-      const job = JSON.stringify({ ...stage, way, callers });
-      const args = [...process.execArgv, fileURLToPath(import.meta.url), "--measure", job];
-      const { stdout } = await promisify(execFile)(process.execPath, args);
-      const { count, rate, leasedShare, microseconds } = JSON.parse(stdout);
-      for (const resource of resources) {
-        const [{ sum }] = await databases[resource].rows("SELECT sum(balance) AS sum FROM account");
-        assert.equal(Number(sum), AMOUNTS[resource] * count, `\`${resource}\` has a wrong balance`);
-      }
-      if (!against) baseRate = rate;
-      const figures = [rate.toFixed(0), (rate / baseRate).toFixed(2), microseconds.toFixed(0)];
-      if (against) figures.push(`${(leasedShare * 100).toFixed(0)} %`);
-      printRow(stage.dialect, String(callers), way, ...figures);
+    const turns = ways.map(() => []);
+    for (let round = 0; round <= rounds; round += 1) {
+      for (const [at, { turn }] of ways.entries()) turns[at].push(await turn({ callers, seconds }));
+    }
+    // The first round only settles on this number of callers.
+    const median = (at, name) =>
+      turns[at].slice(1).sort((one, other) => one[name] - other[name])[rounds >> 1][name];
+    for (const [at, { way }] of ways.entries()) {
+      const [rate, microseconds] = [median(at, "rate"), median(at, "microseconds")];
+      const ratio = rate / median(0, "rate");
+      const figures = [rate.toFixed(0), ratio.toFixed(2), microseconds.toFixed(0)];
+      if (at > 0) figures.push(`${(median(at, "leasedShare") * 100).toFixed(0)} %`);
+      printRow(dialect, String(callers), way, ...figures);
     }
   }
 }
@@ -153,7 +179,7 @@ function printRow(dialect, callers, way, ...figures) {
   console.log(`${dialect.padEnd(9)}${callers.padStart(7)}  ${way.padEnd(25)}${right}`);
 }
 
-async function compare(dialect, seconds) {
+async function compare(dialect, seconds, rounds) {
   const cleanups = [];
   try {
     const [databases, urls] = [{}, {}];
@@ -171,7 +197,12 @@ async function compare(dialect, seconds) {
     const settings = { "resources.decider.may_decide": true };
     const node = await startNode({ resources: urls, settings });
     cleanups.push(() => node.stop());
-    await report({ dialect, seconds, urls, nodeUrl: node.url, directory }, databases);
+    const stage = { dialect, seconds, rounds, urls, nodeUrl: node.url, directory };
+    for (const count of [2, 1]) {
+      const names = Object.keys(WAYS).filter((way) => WAYS[way].resources.length === count);
+      const ways = await Promise.all(names.map((way) => startWay(stage, databases, way)));
+      await report(stage, ways).finally(() => Promise.all(ways.map(({ stop }) => stop())));
+    }
   } finally {
     for (const cleanup of cleanups.reverse()) await cleanup();
   }
@@ -179,21 +210,23 @@ async function compare(dialect, seconds) {
 
 const { values } = parseArgs({
   options: {
-    seconds: { type: "string", default: "10" },
+    seconds: { type: "string", default: "2" },
+    rounds: { type: "string", default: "5" },
     database: { type: "string", multiple: true, default: Object.keys(DRIVERS) },
     measure: { type: "string" },
   },
 });
 if (values.measure) {
-  console.log(JSON.stringify(await measure(JSON.parse(values.measure))));
+  await measure(JSON.parse(values.measure));
 } else {
-  const seconds = Number(values.seconds);
+  const [seconds, rounds] = [Number(values.seconds), Number(values.rounds)];
+  assert.ok(Number.isInteger(rounds) && rounds > 0, "--rounds must be a positive whole number");
   assert.ok(seconds > 0, "--seconds must be a positive number");
   assert.ok(
     values.database.every((one) => one in DRIVERS),
     "--database must be postgres or mysql",
   );
   printRow("database", "callers", "way", "per second", "ratio", "client's µs", "leased");
-  for (const dialect of values.database) await compare(dialect, seconds);
+  for (const dialect of values.database) await compare(dialect, seconds, rounds);
   console.log("The databases hold every block that was counted.");
 }

@@ -51,7 +51,8 @@ fn commands(part: &str, Options { seconds, rounds, .. }: &Options) -> String {
              --seconds {seconds} --rounds {rounds} \"$@\""
         ),
         "typescript" => format!(
-            "cd typescript; ./check build; node scripts/bench-sessions.js --seconds {seconds}"
+            "cd typescript; ./check build; \
+             node scripts/bench-sessions.js --seconds {seconds} --rounds {rounds}"
         ),
         "spring" => "java/benchmark/run".into(),
         _ => format!(
