@@ -269,6 +269,28 @@ async def row_of(app, sql):
     return tuple((await app.run(sql)).one())
 
 
+@over(OWN_CONNECTIONS)
+async def test_a_connection_gets_the_quick_begin_while_it_is_set_up(pair, monkeypatch):
+    app = pair.plain
+    if "MariaDB" not in app.database.run("SELECT version()")[0][0]:
+        pytest.skip("only the leases of MariaDB prepare statements")
+    made = session_leases.Lease.__init__
+
+    def noting_begins(lease, answer, asked):
+        template = answer["sessions"]["plain"]
+        template["session"]["begin"].insert(0, "SET @sent = concat(@sent, 'F')")
+        template["quick_begin"].insert(0, "SET @sent = concat(@sent, 'q')")
+        made(lease, {**answer, "usable_ms": 60_000}, asked)
+
+    monkeypatch.setattr(session_leases.Lease, "__init__", noting_begins)
+    for reset, sent in [("", "F"), ("", "q"), (", @handfast_ready = NULL", "qF"), ("", "F")]:
+        await app.run(f"SET @sent = ''{reset}")
+        await done(app.db.rollback())
+        async with pair.block("plain"):
+            assert await row_of(app, "SELECT @sent") == (sent,)
+        assert pair.books() == ["plain"]
+
+
 @contextlib.contextmanager
 def no_prepared_statements(database):
     [(limit,)] = database.run("SELECT @@max_prepared_stmt_count")

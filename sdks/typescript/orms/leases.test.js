@@ -104,6 +104,31 @@ describe("the node decides", () => {
   onEachDatabase((stage) => {
     sharedTests(stage, ["commit"]);
 
+    if (stage.dialect === "mysql") {
+      test("a connection gets the quick begin while it is set up", async (t) => {
+        const { orm: pool, close } = openPool(stage);
+        t.after(close);
+        const noteBegins = inLease(({ session, quick_begin }) => {
+          session.begin.unshift("SET @sent = concat(@sent, 'F')");
+          quick_begin.unshift("SET @sent = concat(@sent, 'q')");
+        });
+        if (!JSON.stringify(await pool.query("SELECT version()")).includes("MariaDB")) {
+          return t.skip("only the leases of MariaDB have one");
+        }
+        const { run } = await leasingClient(stage, (text, verb) =>
+          noteBegins(text, verb).replace(/"usable_ms":\d+/, '"usable_ms":60000'),
+        );
+        const sent = [];
+        for (const [id, reset] of ["", "", ", @handfast_ready = NULL", ""].entries()) {
+          await pool.query(`SET @sent = ''${reset}`);
+          await run(async (tx) => put(await tx.join("db", pool), id));
+          sent.push((await pool.query("SELECT @sent AS sent"))[0][0].sent);
+        }
+        assert.deepEqual(sent, ["F", "q", "qF", "F"]);
+        assert.deepEqual(await stage.ids(), [0, 1, 2, 3]);
+      });
+    }
+
     test("concurrent joins and a delivery commit together", async () => {
       const { run } = await leasingClient(stage);
       const { transaction } = await run((tx) => {

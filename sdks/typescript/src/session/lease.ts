@@ -3,6 +3,7 @@
 import type { Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { Reports } from "./lease-reports.js";
+import type { Statements } from "./quick-begin.js";
 
 /** The node's default, and the range that a lease can have. */
 const DEADLINE_MS = 60_000;
@@ -42,17 +43,18 @@ function compile(statements: string[] = []): (values: Values) => string[] {
 export interface Template {
   letter: string;
   database: string;
-  session(values: Values): wire.Session;
+  session(values: Values): Statements;
   /** Absent unless the resource has `may_decide`. */
   decide: ((values: Values) => string[]) | undefined;
 }
 
-function templateOf({ letter, session, decide }: wire.SessionTemplate): Template {
+function templateOf({ letter, session, decide, quick_begin }: wire.SessionTemplate): Template {
   const { database, close } = session;
   const id = compileText(session.id);
   const [begin, prepare] = [compile(session.begin), compile(session.prepare)];
   const [commit, rollback] = [compile(session.commit), compile(session.rollback)];
   const reset = compile(session.reset);
+  const [quick, isReady] = [compile(quick_begin), new WeakMap<object, boolean>()];
   return {
     letter,
     database,
@@ -65,6 +67,7 @@ function templateOf({ letter, session, decide }: wire.SessionTemplate): Template
       commit: commit(values),
       rollback: rollback(values),
       reset: reset(values),
+      quick: quick_begin?.length ? { begin: quick(values), isReady } : undefined,
     }),
     decide: decide?.length ? compile(decide) : undefined,
   };

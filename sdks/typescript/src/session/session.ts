@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers";
 import type * as wire from "../wire.js";
 import { Borrowed } from "./borrowed.js";
 import type { DriverPool } from "./drivers/driver.js";
+import { type Statements, sendBegin } from "./quick-begin.js";
 import type { Savepoint } from "./savepoints.js";
 import type { Scope } from "./scope.js";
 import type { SharedConnection } from "./shared.js";
@@ -13,7 +14,7 @@ import type { SharedConnection } from "./shared.js";
  * Calls `begin` with the statements of a lease, unless the node must add the session by now.
  * Returns whether the session has begun. Never throws.
  */
-export type LeasedBegin = (begin: (statements: wire.Session) => Promise<void>) => Promise<boolean>;
+export type LeasedBegin = (begin: (statements: Statements) => Promise<void>) => Promise<boolean>;
 
 /** Where a session gets its statements. */
 export interface SessionSource {
@@ -142,14 +143,14 @@ export class Session {
 
   async #beginOn(
     borrowed: Borrowed,
-    statements: wire.Session,
+    statements: Statements,
     level: string | undefined,
   ): Promise<void> {
     this.#shared = borrowed.shared;
     borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
     this.#active = { borrowed, statements };
     try {
-      await borrowed.begin(statements.begin, level);
+      await sendBegin(borrowed, statements, level);
     } catch (error) {
       await this.#closeAndThrow(borrowed, error);
     }

@@ -52,6 +52,11 @@ def may_leave_mysql_timeouts(error: BaseException) -> bool:
     return any(_has_code(one, _INTERRUPTS_AND_XA_ERRORS) for one in _causes(error))
 
 
+def needs_full_begin(error: BaseException) -> bool:
+    """Whether MariaDB has refused a lease's `quick_begin`, without any effect."""
+    return any(_has_code(one, (1231, 1243)) for one in _causes(error))
+
+
 def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:
     number = error.args[0] if is_of_a_database(error) and error.args else None
     return _sqlstate(error) in codes or (isinstance(number, int) and number in codes)

@@ -9,8 +9,9 @@ import threading
 import time
 from collections.abc import Collection
 from typing import Any, NamedTuple
+from weakref import WeakKeyDictionary
 
-from .. import wire
+from .._db.quick_begin import LeasedSession, QuickBegin
 from .._io import ReceivedResponse
 from ..errors import HandfastError, Unknown
 from .decision_reports import Reports
@@ -46,13 +47,15 @@ class SessionTemplate:
         self._prepare, self._commit = _formats(session["prepare"]), _formats(session["commit"])
         self._rollback = _formats(session["rollback"])
         self._decide = _formats(answer.get("decide", []))
+        self._quick_begin = _formats(answer.get("quick_begin", []))
+        self._is_ready: WeakKeyDictionary[Any, bool] = WeakKeyDictionary()
 
     @property
     def may_decide(self) -> bool:
         return bool(self._decide)
 
-    def session(self, values: dict[str, object]) -> wire.Session:
-        return {
+    def session(self, values: dict[str, object]) -> LeasedSession:
+        session: LeasedSession = {
             "id": self._id.format_map(values),
             "database": self._database,
             "begin": [text.format_map(values) for text in self._begin],
@@ -61,6 +64,9 @@ class SessionTemplate:
             "rollback": [text.format_map(values) for text in self._rollback],
             "close": self._close,
         }
+        if quick := [text.format_map(values) for text in self._quick_begin]:
+            session["quick_begin"] = QuickBegin(quick, self._is_ready)
+        return session
 
     def decide(self, values: dict[str, object]) -> list[str]:
         return [text.format_map(values) for text in self._decide]

@@ -16,9 +16,9 @@ from .interface import (
     AskOutcome,
     Local,
     as_one_query,
-    begin_statements,
     has_reset,
     in_use,
+    send_begin,
     send_undo,
     table_locks_of,
 )
@@ -76,7 +76,7 @@ class _Django:
         self.db.execute_wrappers.insert(0, self._execute)
         self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
         is_first = not await adapt(self.db).has_sent()
-        self._send_together(begin_statements(session))
+        send_begin(session, self._driver, self._send_together)
         self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
 
     async def undo_begin(self) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from .. import wire
 from .._db.connection import adapt
 from .._db.driver_errors import is_mysql_disconnect
+from .._db.quick_begin import QuickBegin
 from .table_locks import TableLocks
 from .watch import Watch
 
@@ -117,6 +118,16 @@ def in_use(cure: str) -> ValueError:
 def begin_statements(session: wire.Session | None) -> list[str]:
     """Without PostgreSQL's `BEGIN`, which the libraries send themselves."""
     return [text for text in session["begin"] if text != "BEGIN"] if session else []
+
+
+def send_begin(
+    session: wire.Session | None, driver: object, send: Callable[[list[str]], None]
+) -> None:
+    """`driver` is the driver's own connection, on which `send` sends."""
+    if session and isinstance(quick := session.get("quick_begin"), QuickBegin):
+        quick.send(driver, send, session["begin"])
+    else:
+        send(begin_statements(session))
 
 
 def table_locks_of(session: wire.Session | None, db: Any, *, is_first: bool) -> TableLocks | None:

@@ -27,9 +27,9 @@ from .interface import (
     AskOutcome,
     Local,
     as_one_query,
-    begin_statements,
     has_reset,
     in_use,
+    send_begin,
     send_undo,
     table_locks_of,
 )
@@ -163,8 +163,8 @@ class _SqlAlchemy:
         if isinstance(target, Session):
             self._guards.add_session(target)
         # The drivers send `BEGIN` only with the first statement, which may be a listener's.
-        is_first = not _in_transaction(connection.connection.driver_connection)
-        self._send_together(begin_statements(self._session))
+        is_first = not _in_transaction(driver := connection.connection.driver_connection)
+        send_begin(self._session, driver, self._send_together)
         self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
 
     async def undo_begin(self) -> None:

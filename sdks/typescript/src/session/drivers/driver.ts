@@ -27,6 +27,8 @@ export interface Loan {
 /** A real connection. */
 export interface DriverConnection {
   readonly dialect: Dialect;
+  /** The same object whenever the pool gives this connection out, if the driver has one. */
+  readonly lasting?: object;
   /** Sends a statement of the SDK, and returns its rows. It throws only through its promise. */
   query(sql: string, values?: unknown): Promise<unknown>;
   /** Whether the transaction is still open, after a statement has failed. */

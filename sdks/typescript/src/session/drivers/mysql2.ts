@@ -139,6 +139,10 @@ export class Mysql2Connection implements DriverConnection {
     this.#client = client as PromiseConnection;
   }
 
+  get lasting(): object {
+    return this.#client.connection;
+  }
+
   async query(sql: string, values?: unknown): Promise<unknown> {
     return (await this.#client.query(sql, values))[0];
   }
