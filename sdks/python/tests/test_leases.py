@@ -5,12 +5,15 @@ import contextlib
 import os
 import subprocess
 import sys
+import threading
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
 import sqlalchemy as sa
 from databases import fresh
+from django import db as django_db
 from django.db import transaction as django_transaction
 from libraries import ALL, POSTGRES, PSYCOPG, App, Item, both, connect, done, entered, over
 from recorder import Recorder, ended
@@ -289,6 +292,57 @@ async def test_a_connection_gets_the_quick_begin_while_it_is_set_up(pair, monkey
         async with pair.block("plain"):
             assert await row_of(app, "SELECT @sent") == (sent,)
         assert pair.books() == ["plain"]
+
+
+def deadlock(database, own_row, other_row, waits):
+    """As the heavier transaction, which the server lets live."""
+    with sa.create_engine(database.sqlalchemy(), poolclass=sa.NullPool).connect() as db:
+        rows = ", ".join(f"('{own_row}{count or ''}')" for count in range(200))
+        db.exec_driver_sql(f"INSERT INTO item VALUES {rows}")
+        waits.set()
+        db.exec_driver_sql(f"INSERT INTO item VALUES ('{other_row}')")
+
+
+@over(OWN_CONNECTIONS)
+@pytest.mark.parametrize("is_leased", [True, False])
+@pytest.mark.parametrize("code", ["1062", "1213"])
+async def test_an_aborted_block_leaves_its_connection_as_it_was(pair, kind, is_leased, code):
+    app, row, waits = pair.plain, uuid.uuid4().hex, threading.Event()
+    if not is_leased:
+        pair.hf._leases.here().pause()
+    await app.run("SET @tenant = 7")
+    before = await row_of(app, query := f"{STATE[kind]}, @tenant, release_all_locks()")
+    await done(app.db.rollback())
+    with ThreadPoolExecutor() as threads, pytest.raises(Exception, match=code):
+        async with pair.block("plain", is_leased=is_leased) as tx:
+            if code == "1213":
+                threads.submit(deadlock, app.database, row, tx.gid, waits)
+                assert waits.wait(60)
+            await app.insert(row if code == "1213" else tx.gid)
+    assert (pair.ended(), pair.books()) == ("aborted", [])
+    assert await row_of(app, query) == before
+
+
+@both("connection", "django")
+async def test_a_dead_connection_fails_its_block_and_the_next_has_its_level(pair, kind):
+    app = pair.plain
+    if app.library == "connection":
+        app.db.execution_options(isolation_level="SERIALIZABLE")
+    is_mysql = kind == "mysql"
+    (number,) = await row_of(app, f"SELECT {'connection_id' if is_mysql else 'pg_backend_pid'}()")
+    app.db.rollback()
+    app.database.run(
+        f"KILL {number}" if is_mysql else f"SELECT pg_terminate_backend({number}, 60000)"
+    )
+    with pytest.raises((sa.exc.OperationalError, django_db.OperationalError)):
+        async with pair.block("plain"):
+            pass
+    assert pair.books() == []
+    if app.library == "django":
+        # As Django does at the end of a request.
+        app.db.close_if_unusable_or_obsolete()
+    async with pair.block("plain", is_leased=False):
+        assert app.library == "django" or app.db.get_isolation_level() == "SERIALIZABLE"
 
 
 @contextlib.contextmanager

@@ -109,6 +109,8 @@ class Leasable(Open):
             is_leased = any(one["name"] == name for one in self._leased_sessions)
             if is_leased and is_of_a_database(error) and name not in self._names_to_begin_again:
                 self._leases.here().pause()
+                if local.has_lost_settings(error):
+                    raise
                 if not session["close"] or await _recover_connection(local, error):
                     self._names_to_begin_again.add(name)
             raise
@@ -282,7 +284,7 @@ class Leasable(Open):
 
 
 async def _recover_connection(local: Local, error: Exception) -> bool:
-    """Whether the connection is as it was before its failed `begin`, or else is dead.
+    """Whether the connection is as it was before its failed `begin`, or else a pool's dead one.
 
     Any other is closed, and the library's next one would lack the settings of the application.
     """
@@ -293,7 +295,7 @@ async def _recover_connection(local: Local, error: Exception) -> bool:
     try:
         await local.undo_begin()
     except Exception as failure:
-        return is_mysql_disconnect(failure)
+        return is_mysql_disconnect(failure) and not local.has_lost_settings(failure)
     return True
 
 

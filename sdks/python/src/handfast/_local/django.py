@@ -12,11 +12,13 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .. import wire
 from .._db.connection import adapt
+from .._db.driver_errors import is_mysql_disconnect
 from .interface import (
     AskOutcome,
     Local,
     as_one_query,
     has_reset,
+    has_rolled_back,
     in_use,
     send_begin,
     send_undo,
@@ -61,7 +63,7 @@ class _Django:
         self._session: wire.Session | None = None
         self._atomic: transaction.Atomic | None = None
         self._on_commit: list[Any] = []
-        self._must_close = False
+        self._must_close = self._may_roll_back = False
 
     async def check(self) -> None:
         if self.db.in_atomic_block or not self.db.get_autocommit():
@@ -77,12 +79,16 @@ class _Django:
         self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
         is_first = not await adapt(self.db).has_sent()
         send_begin(session, self._driver, self._send_together)
+        self._may_roll_back = True
         self.watch.table_locks = table_locks_of(session, self.db, is_first=is_first)
 
     async def undo_begin(self) -> None:
         if self._session and self._must_close:
             send_undo(self._session, self._send)
             self._must_close = False
+
+    def has_lost_settings(self, error: Exception) -> bool:
+        return is_mysql_disconnect(error) or bool(getattr(self._driver, "closed", False))
 
     def _execute(self, execute: Callable[..., Any], sql: Any, *arguments: Any) -> Any:
         if self.db.connection is not self._driver:
@@ -123,6 +129,7 @@ class _Django:
 
     async def prepare(self) -> None:
         assert self._session
+        self._may_roll_back = False
         self._send_together(self._session["prepare"])
         # MariaDB and MySQL refuse the `COMMIT` of `atomic` while the branch is prepared.
         if not (self._session.get("commit") and self._must_close):
@@ -135,6 +142,7 @@ class _Django:
         self._leave_committed()
 
     async def decide(self, statements: list[str]) -> None:
+        self._may_roll_back = False
         self._send_together(statements)
         self._leave_committed()
 
@@ -160,7 +168,12 @@ class _Django:
                 logging.getLogger("handfast").exception("a callback of `on_commit` has failed")
 
     async def roll_back(self) -> None:
-        self._leave(RuntimeError())
+        may_roll_back, self._may_roll_back = self._may_roll_back, False
+        try:
+            if self._session and self._must_close and may_roll_back:
+                self._must_close = not has_rolled_back(self._session, self._driver)
+        finally:
+            self._leave(RuntimeError())
 
     async def abandon(self, ask: AskOutcome) -> None:
         await self.roll_back()

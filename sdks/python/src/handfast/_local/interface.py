@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
@@ -42,6 +43,9 @@ class Local(Protocol):
 
     async def undo_begin(self) -> None:
         """After a failed `begin`, lets `roll_back` keep a connection that it would close."""
+
+    def has_lost_settings(self, error: Exception) -> bool:
+        """Whether an error has ended the application's connection, which the library replaces."""
 
     async def begin_reading(self, statements: list[str]) -> None:
         """Begins a transaction in a snapshot. It ends with `end_reading` and `roll_back`."""
@@ -152,6 +156,25 @@ def send_undo(session: wire.Session, send: Callable[[list[str]], None]) -> None:
             raise
         # Before `XA START`, it may have taken the branch's lock. After it, `ROLLBACK` fails.
         send(["ROLLBACK", f"DO RELEASE_LOCK('{session['id']}')"])
+
+
+def has_rolled_back(session: wire.Session, driver: Any) -> bool:
+    """Ends a branch on MariaDB or MySQL that has not prepared, so that its connection can be kept.
+
+    It goes past the library, which sends nothing in a transaction that it takes for failed.
+    """
+    end, *others = session["rollback"]
+    try:
+        with contextlib.closing(driver.cursor()) as cursor:
+            # After a deadlock, the branch has ended already.
+            with contextlib.suppress(Exception):
+                cursor.execute(end)
+            for text in others:
+                cursor.execute(text)
+    except Exception:
+        _log.debug("a connection is closed, since it could not roll back", exc_info=True)
+        return False
+    return bool(others)
 
 
 def has_reset(session: wire.Session, send: Callable[[list[str]], None]) -> bool:

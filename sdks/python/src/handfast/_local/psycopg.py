@@ -250,6 +250,10 @@ class _Psycopg:
             db.cursor_factory = factory
             del db.transaction, _watches[db]
 
+    def has_lost_settings(self, error: Exception) -> bool:
+        # psycopg never connects again by itself.
+        return False
+
     async def begin_reading(self, statements: list[str]) -> None:
         await self.begin(None)
         await self.send(statements)

@@ -28,6 +28,7 @@ from .interface import (
     Local,
     as_one_query,
     has_reset,
+    has_rolled_back,
     in_use,
     send_begin,
     send_undo,
@@ -124,7 +125,7 @@ class _SqlAlchemy:
         self._root: RootTransaction | None = None
         self._guards: Guards | None = None
         self._must_close = self._ran_before_commit = self._ran_after_commit = False
-        self._has_committed = False
+        self._has_committed = self._may_roll_back = False
         self.watch = Watch(self.database)
 
     async def _run(self, work: Callable[[], None]) -> None:
@@ -154,17 +155,19 @@ class _SqlAlchemy:
         target = self._target
         if self._session and isinstance(target, Session) and target.twophase:
             raise ValueError("the session prepares by itself: do not use `twophase=True`")
+        self._restore_isolation()
         target.begin()
         connection = target.connection() if isinstance(target, Session) else target
         self._connection, self._root = connection, connection.get_transaction()
         if _commits_itself(connection):
             raise ValueError("the connection commits each statement: do not use AUTOCOMMIT")
-        self._guards = Guards(self.watch, connection, self._must_close)
+        self._guards = Guards(self.watch, connection, self._end_branch)
         if isinstance(target, Session):
             self._guards.add_session(target)
         # The drivers send `BEGIN` only with the first statement, which may be a listener's.
         is_first = not _in_transaction(driver := connection.connection.driver_connection)
         send_begin(self._session, driver, self._send_together)
+        self._may_roll_back = True
         self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
 
     async def undo_begin(self) -> None:
@@ -172,6 +175,17 @@ class _SqlAlchemy:
         if self._session and self._must_close and connection and not connection.invalidated:
             await self._run(partial(send_undo, self._session, self._send))
             self._must_close = False
+
+    def has_lost_settings(self, error: Exception) -> bool:
+        return isinstance(self._bind, Connection) and self._bind.invalidated
+
+    def _restore_isolation(self) -> None:
+        """SQLAlchemy would go on with a new connection of the driver's, at the default level."""
+        bind = self._bind
+        if not (isinstance(bind, Connection) and bind.invalidated):
+            return
+        if level := bind.get_execution_options().get("isolation_level"):
+            bind.execution_options(isolation_level=level)
 
     def _drop_guards(self) -> None:
         if self._guards:
@@ -281,6 +295,7 @@ class _SqlAlchemy:
 
     def _prepare(self) -> None:
         assert self._session and self._connection
+        self._may_roll_back = False
         self._send_together(self._session["prepare"])
         self.watch.refuse(_PREPARED)
         if not self._session.get("commit"):
@@ -322,6 +337,7 @@ class _SqlAlchemy:
         # These two send a `COMMIT` of their own, for which the server warns if nothing is open.
         commits_again = self._bind.dialect.driver in ("psycopg2", "asyncpg")
         self.watch.refuse(_PREPARED)
+        self._may_roll_back = False
         self._send_together([*statements, "BEGIN"] if commits_again else statements)
         self._must_close, self._has_committed = False, True
 
@@ -376,26 +392,37 @@ class _SqlAlchemy:
             target = self._target
             if isinstance(target, Session) and not self._ran_after_commit:
                 await self._run(partial(run_logged, target.dispatch.after_commit, target))
+            await self._run(self._restore_isolation)
         else:
-            await self._run(self._close)
+            if self._must_close:
+                await self._run(self._end_branch)
+                await self._run(self._restore_isolation)
 
-    def _close(self) -> None:
-        """A connection that the application still has gets a new one of the driver's."""
+    def _end_branch(self) -> None:
+        """On MariaDB and MySQL: rolls it back, or else closes the driver's connection."""
         connection = self._connection
-        if self._must_close and connection and not (connection.closed or connection.invalidated):
-            connection.invalidate()
+        if not (self._must_close and connection) or connection.closed or connection.invalidated:
+            return
+        try:
+            if self._session and self._may_roll_back:
+                self._must_close = not has_rolled_back(self._session, connection.connection)
+        finally:
+            if self._must_close:
+                self._must_close = False
+                connection.invalidate()
 
     async def roll_back(self) -> None:
         self._drop_guards()
         await self._run(self._roll_back)
 
     def _roll_back(self) -> None:
-        self._close()
+        self._end_branch()
         try:
             self._target.rollback()
         except BaseException:
             self._target.invalidate()
             raise
+        self._restore_isolation()
 
     async def abandon(self, ask: AskOutcome) -> None:
         self._drop_guards()
@@ -403,13 +430,14 @@ class _SqlAlchemy:
         if isinstance(target, Session) and (transaction := target.get_transaction()):
             session_hooks.postpone(target, transaction, ask)
         await self._run(self._free)
+        await self._run(self._restore_isolation)
 
     def _free(self) -> None:
         """Ends SQLAlchemy's transaction with no event that says how. Objects keep their values."""
         target, connection = self._target, self._connection
         assert connection
         with replaced(connection.dispatch, rollback=ignore):
-            self._close()
+            self._end_branch()
             if isinstance(target, Session):
                 target.expunge_all()
                 if transaction := target.get_transaction():

@@ -48,8 +48,10 @@ def _own_listeners(target: Any, name: str) -> deque[Any] | None:
 class Guards:
     """Makes every write outside the transaction raise, until `remove` is called."""
 
-    def __init__(self, watch: Watch, connection: Connection, must_close: bool) -> None:
-        self._watch, self._connection, self._must_close = watch, connection, must_close
+    def __init__(
+        self, watch: Watch, connection: Connection, end_branch: Callable[[], None] | None = None
+    ) -> None:
+        self._watch, self._connection, self._end_branch = watch, connection, end_branch
         self._removals = contextlib.ExitStack()
         self._is_removed = self._is_flushing = self._is_used = False
         self._closed: Session | None = None
@@ -152,11 +154,11 @@ class Guards:
         connection.invalidate()
         raise self._watch.refuse(COMMITS)
 
-    def _before_rollback(self, connection: Connection) -> None:
+    def _before_rollback(self, _: Connection) -> None:
         self._watch.refuse(ENDED)
         # MySQL refuses `ROLLBACK` in a branch, and that error would hide the one of a flush.
-        if self._must_close and not connection.invalidated:
-            connection.invalidate()
+        if self._end_branch:
+            self._end_branch()
 
     def _after_begin(self, _: Session, __: SessionTransaction, connection: Connection) -> None:
         if self._watch.refusal or connection is not self._connection:

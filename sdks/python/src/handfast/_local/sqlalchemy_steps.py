@@ -46,7 +46,7 @@ def guard(db: tuple[Session | Connection, Connection], step: RunningStep) -> Ite
     step.connection, step.address = connection, _address(connection.engine)
     step.db = target
     transaction = target.get_nested_transaction() or target.get_transaction()
-    guards = Guards(step.watch, connection, must_close=False)
+    guards = Guards(step.watch, connection)
     if isinstance(target, Session) and not step.allows_second_database:
         guards.add_session(target)
     try:

@@ -1,6 +1,6 @@
 //! The statements of a leased branch on MariaDB.
 //!
-//! Each list is one compound statement, because drivers send no lists by default. The server pays
+//! A list is one compound statement, because drivers send no lists by default. The server pays
 //! for each check and assignment in it as for a statement, so these are few, and `:=` saves a value
 //! where it is read. No driver takes that for a parameter.
 //!
@@ -46,7 +46,8 @@ pub(super) fn leased_sql(script: &Script<'_>, lock: Option<&str>) -> (SessionSql
         begin: compound(&begin(script)),
         prepare: vec![only_if(&in_time, &format!("{end}; XA PREPARE {xid}"), LATE)],
         commit: compound(&format!("XA COMMIT {xid}; {leave}")),
-        rollback: compound(&format!("{end}; XA ROLLBACK {xid}; {leave}")),
+        // After a deadlock `XA END` fails, and the rest still saves the connection.
+        rollback: [vec![end.clone()], compound(&format!("XA ROLLBACK {xid}; {leave}"))].concat(),
         close: true,
         reset: Vec::new(),
     };
