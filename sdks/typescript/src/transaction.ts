@@ -186,6 +186,9 @@ export async function runTransaction<T>(
   block: (tx: Transaction) => T | Promise<T>,
   options: TransactionOptions,
 ): Promise<Finished<T>> {
+  if (typeof block !== "function") {
+    throw new TypeError("the block is the second argument: give a gid or `undefined` before it");
+  }
   const { sessions = [], deadlineMs } = options;
   const name =
     gid === undefined && fitsLease(transport, options)

@@ -93,3 +93,10 @@ test("bad settings are refused without showing secrets", async () => {
   await using server = await serve(committed);
   await assert.rejects(new Handfast(server.url).get(".."), TypeError);
 });
+
+test("a block in the place of the gid is refused before any request", async (t) => {
+  const fetch = t.mock.fn(() => Promise.resolve(new Response(null, { status: 400 })));
+  const hf = new Handfast("http://127.0.0.1:1", { fetch });
+  await assert.rejects(hf.transaction((() => 1) as never, undefined as never), /second argument/);
+  assert.equal(fetch.mock.callCount(), 0);
+});
