@@ -134,7 +134,7 @@ async function measure({ dialect, way, urls, nodeUrl, directory }) {
 async function startWay(stage, databases, way) {
   const job = JSON.stringify({ ...stage, way });
   const child = fork(fileURLToPath(import.meta.url), ["--measure", job]);
-  const exited = new AbortController();
+  const exited = new globalThis.AbortController();
   child.once("exit", () => exited.abort());
   const answer = async () => (await once(child, "message", { signal: exited.signal }))[0];
   await answer();
