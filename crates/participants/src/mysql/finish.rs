@@ -151,9 +151,7 @@ async fn take_over(session: &mut Session, branch: &BranchId, end: End) -> Result
     // Work that is to be rolled back needs no time to end well.
     let mut taken = end != End::RollBack && take(session, branch, PATIENCE_S).await?;
     if !taken {
-        if let Some(owner) = xa::owner(session, branch).await? {
-            xa::kill(session, owner).await?;
-        }
+        xa::kill_owner(session, branch).await?;
         taken = take(session, branch, DYING_S).await?;
     }
     if taken && !session.server.detaches {

@@ -71,6 +71,16 @@ pub(super) async fn owner(
 
 /// Ends another session, if it is still there. Does not wait for it.
 pub(super) async fn kill(session: &mut Session, other: u64) -> Result<(), Stopped> {
+    kill_by_expression(session, &other.to_string()).await
+}
+
+/// Ends the session that has a branch's name lock, if any. In one statement, because between two an
+/// application can end the branch, and begin other work on its connection.
+pub(super) async fn kill_owner(session: &mut Session, branch: &BranchId) -> Result<(), Stopped> {
+    kill_by_expression(session, &format!("IS_USED_LOCK('{branch}')")).await
+}
+
+async fn kill_by_expression(session: &mut Session, other: &str) -> Result<(), Stopped> {
     match session.batch(&format!("KILL CONNECTION {other}")).await {
         Err(Stopped { error: Error::Server(said), .. }) if said.code == NO_SUCH_THREAD => Ok(()),
         killed => killed.map(drop),

@@ -278,8 +278,7 @@ impl Mysql {
 
 /// Without the right to do so, it leaves the branch to its timeouts.
 async fn end_connection(session: &mut Session, branch: &BranchId) -> Result<(), Stopped> {
-    let Some(owner) = xa::owner(session, branch).await? else { return Ok(()) };
-    match xa::kill(session, owner).await {
+    match xa::kill_owner(session, branch).await {
         Err(stopped) if errors::number(&stopped.error) == KILL_DENIED => Ok(()),
         ended => ended,
     }
