@@ -102,10 +102,7 @@ impl Database for Mysql {
     }
 
     async fn evict(&self, branch: &BranchId) {
-        let evict = async |session: &mut Session| match xa::owner(session, branch).await? {
-            Some(owner) => xa::kill(session, owner).await,
-            None => Ok(()),
-        };
+        let evict = async |session: &mut Session| xa::kill_owner(session, branch).await;
         drop(self.ask(evict).await);
     }
 }
