@@ -48,11 +48,10 @@ pub(super) fn bare_begin(sql: &Sql, read_only: bool) -> String {
     format!("BEGIN {} {access}", sql.isolation.map(level).unwrap_or_default())
 }
 
-/// Sets what [`begin`] sets, from the branch's name and its [`limits_ms`]. It returns no row.
+/// Sets the name and the statement timeout, as [`begin`] does. It returns no row.
 pub(super) const LIMIT_BLOCK: &str = "SELECT \
     WHERE set_config('application_name', $1, true) IS NULL \
-    OR set_config('statement_timeout', $2, true) IS NULL \
-    OR CASE WHEN $3 <> '' THEN set_config('lock_timeout', $3, true) IS NULL END";
+    OR set_config('statement_timeout', $2, true) IS NULL";
 
 /// The commands that set a branch's time limits, each behind a semicolon.
 pub(super) fn limits(sql: &Sql, statement_timeout_ms: u64) -> String {

@@ -155,19 +155,19 @@ impl Session {
         if let Ending::Step(mark) = way.ending {
             begin = format!("{begin}; {mark}");
         }
-        let again = format!("ROLLBACK; {begin}");
+        let again = || format!("ROLLBACK; {begin}");
         let reused = texts(sql).any(|one| self.statements.knows(one));
         let mut worked = self.attempt(branch, sql, &begin, way, TOGETHER_MAX).await;
         // The schema may have changed since a statement was prepared here.
         if reused && !self.prepare_sent && worked.as_ref().is_err_and(Fault::may_be_outdated) {
             self.statements = Statements::default();
             self.client().clear_type_cache();
-            worked = self.attempt(branch, sql, &again, way, TOGETHER_MAX).await;
+            worked = self.attempt(branch, sql, &again(), way, TOGETHER_MAX).await;
         }
         match worked {
             // A statement may need what an earlier one makes: try again, one after the other.
             Err(fault) if fault.is(refusal::SQL_SYNTAX) && sql.statements.len() > 1 => {
-                self.attempt(branch, sql, &again, way, 1).await
+                self.attempt(branch, sql, &again(), way, 1).await
             }
             other => other,
         }

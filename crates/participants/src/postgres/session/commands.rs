@@ -68,6 +68,6 @@ pub(super) async fn set_up_pipelines(Connection { client, pipelines, .. }: &Conn
     let mut trial = Pipeline::new();
     pipelines.has_stream()
         && trial.parse("handfast_begin", "BEGIN READ WRITE").is_some()
-        && trial.execute("handfast_limit", texts(&["handfast", "0", ""])).is_some()
+        && trial.execute("handfast_limit", texts(&["handfast", "0"])).is_some()
         && pipelines.run(client, trial).await.error.is_none()
 }

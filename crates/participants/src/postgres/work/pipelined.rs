@@ -52,10 +52,14 @@ impl Session {
                 None => pipeline.execute("handfast_begin", texts(&[]))?,
                 Some(_) => pipeline.text(&text::bare_begin(sql, false))?,
             };
-            let [statement_ms, lock_ms] = text::limits_ms(sql, self.shared.statement_timeout_ms)
-                .map(|(_, ms)| ms.map(|ms| ms.to_string()).unwrap_or_default());
-            begin =
-                Some(pipeline.execute("handfast_limit", texts(&[&id, &statement_ms, &lock_ms]))?);
+            let [(_, statement_ms), (_, lock_ms)] =
+                text::limits_ms(sql, self.shared.statement_timeout_ms);
+            // Few branches have one, and each would pay for it in `handfast_limit`.
+            if let Some(ms) = lock_ms {
+                pipeline.text(&format!("SET LOCAL lock_timeout = {ms}"))?;
+            }
+            let statement_ms = statement_ms?.to_string();
+            begin = Some(pipeline.execute("handfast_limit", texts(&[&id, &statement_ms]))?);
         }
         let statements = chunk.iter().zip(known).map(|(ask, known)| {
             let values = ask.params.iter().map(Bound).zip(known.parsed.params());
