@@ -120,6 +120,8 @@ pub struct Unguarded {
     pub prepare: Vec<String>,
     /// As in [`Templates`].
     pub decide: Vec<String>,
+    /// `begin`, `prepare` and `decide` again: each statement as a text, with its parameters.
+    pub bound: [Vec<(String, Vec<String>)>; 3],
 }
 
 /// Where the branches of a lease have left their marks, as [`Templates`] has said.

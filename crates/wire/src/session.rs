@@ -142,6 +142,33 @@ pub struct UnguardedSession {
     pub prepare: Vec<String>,
     /// In place of the template's `decide`.
     pub decide: Vec<String>,
+    /// The same, for a client that keeps prepared statements.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound: Option<BoundSession>,
+}
+
+/// Unguarded statements with parameters. Send each list so that an error skips its rest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct BoundSession {
+    /// In place of `begin`.
+    pub begin: Vec<BoundStatement>,
+    /// In place of `prepare`.
+    pub prepare: Vec<BoundStatement>,
+    /// In place of `decide`.
+    pub decide: Vec<BoundStatement>,
+}
+
+/// A statement of a lease. Both fields can have placeholders.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[non_exhaustive]
+pub struct BoundStatement {
+    /// Without placeholders, it also serves later leases.
+    pub text: String,
+    /// The values of `$1`, `$2` and so on.
+    pub params: Vec<String>,
 }
 
 /// What an application has done under a leased gid, and the node does not know yet.

@@ -308,6 +308,24 @@ export type BeginTransaction = {
 /** The answer to `:begin`. */
 export type BegunKey = RunningKey | DoneKey;
 
+/** Unguarded statements with parameters. Send each list so that an error skips its rest. */
+export type BoundSession = {
+  /** In place of `begin`. */
+  begin: Array<BoundStatement>;
+  /** In place of `decide`. */
+  decide: Array<BoundStatement>;
+  /** In place of `prepare`. */
+  prepare: Array<BoundStatement>;
+};
+
+/** A statement of a lease. Both fields can have placeholders. */
+export type BoundStatement = {
+  /** The values of `$1`, `$2` and so on. */
+  params: Array<string>;
+  /** Without placeholders, it also serves later leases. */
+  text: string;
+};
+
 /** The part of a transaction that one resource carries out, or a wait. */
 export type Branch = {
   /** Whether 404 or 410 as the answer to `undo` or `cancel` means that there is nothing to undo. */
@@ -3429,6 +3447,8 @@ export type TransactionPage = {
 export type UnguardedSession = {
   /** In place of the session's `begin`. */
   begin: Array<string>;
+  /** The same, for a client that keeps prepared statements. */
+  bound?: BoundSession;
   /** In place of the template's `decide`. */
   decide: Array<string>;
   /**

@@ -31,7 +31,7 @@ use handfast_core::{
     vote::Refusal,
 };
 use handfast_log::{Documents, LogError};
-use handfast_participants::leasing::{LeaseTerms, Templates};
+use handfast_participants::leasing::{LeaseTerms, Templates, Unguarded};
 use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
@@ -171,12 +171,7 @@ impl Leases {
                     let decides = !decide.is_empty();
                     (template.session, template.decide) = (view::session(id, sql), decide);
                     template.quick_begin = quick_begin;
-                    template.unguarded = unguarded.map(|made| {
-                        let mut sent = wire::UnguardedSession::default();
-                        (sent.begin, sent.guard) = (made.begin, made.guard);
-                        (sent.prepare, sent.decide) = (made.prepare, made.decide);
-                        sent
-                    });
+                    template.unguarded = unguarded.map(unguarded_session);
                     sessions.insert(name.clone(), template);
                     resources.push(LeasedResource { name, proof, database, clock_ms, decides });
                 }
@@ -332,4 +327,19 @@ pub(crate) fn too_late() -> Refusal {
 
 fn no_lease(detail: String) -> Problem {
     Problem::new(&codes::NO_SESSION_LEASE, detail)
+}
+
+fn unguarded_session(made: Unguarded) -> wire::UnguardedSession {
+    let statement = |text_and_params: (String, Vec<String>)| {
+        let mut sent = wire::BoundStatement::default();
+        (sent.text, sent.params) = text_and_params;
+        sent
+    };
+    let mut bound = wire::BoundSession::default();
+    [bound.begin, bound.prepare, bound.decide] =
+        made.bound.map(|list| Vec::from_iter(list.into_iter().map(statement)));
+    let mut sent = wire::UnguardedSession::default();
+    (sent.begin, sent.guard, sent.bound) = (made.begin, made.guard, Some(bound));
+    (sent.prepare, sent.decide) = (made.prepare, made.decide);
+    sent
 }

@@ -135,7 +135,7 @@ impl Session {
         let lock = terms.lock.filter(|_| self.server.is_kin(&self.server.to_string()));
         let (id, gid) = terms.id_and_gid(&self.shared.marks.cluster);
         let (sql, decide, unguarded) =
-            leased_script::statements((&id, &gid), (&procedures, &server), lock);
+            leased_script::statements((table, &id, &gid), (&procedures, &server), lock);
         let clock_ms = u64::try_from(server.clock_ms).unwrap_or(u64::MAX);
         let proof = self.session_proof(&((clock_ms + 500) / 1_000).to_string());
         Ok(Ok(Templates {

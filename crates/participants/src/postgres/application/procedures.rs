@@ -38,15 +38,18 @@ pub(in crate::postgres) struct LastTry(Mutex<HashMap<String, Instant>>);
 pub(in crate::postgres) struct Procedures {
     /// The schema of the table, quoted.
     schema: String,
-    begin: Procedure,
-    end: Procedure,
+    begin: Routine,
+    end: Routine,
+    /// For statements that cannot call a procedure. Each returns an empty text.
+    functions: Vec<Routine>,
 }
 
 /// The name and the type of each parameter.
 type Parameters = Vec<(&'static str, &'static str)>;
 type Definition = (Parameters, String);
 
-struct Procedure {
+struct Routine {
+    is_function: bool,
     /// With the schema.
     name: String,
     /// Each is text, or has the type of its literal, so that no other procedure of this name fits a
@@ -81,11 +84,23 @@ impl Procedures {
         Self::of(table, (of_begin, checks.begin(&mark)), (of_end, checks.end()), "")
     }
 
-    /// Each is given by its parameters and its body. They are made only together, so both names
-    /// change with either body.
-    pub(super) fn of_pair(table: &str, begin: Definition, end: Definition) -> Self {
-        let both = format!("{}{}", begin.1, end.1);
-        Self::of(table, begin, end, &both)
+    /// Each pair is for the begin and the end. They are made only together, so all names change
+    /// with any body.
+    pub(super) fn with_functions(
+        table: &str,
+        [begin, end]: [Definition; 2],
+        functions: [Definition; 2],
+    ) -> Self {
+        let bodies = format!("{}{}{}{}", begin.1, end.1, functions[0].1, functions[1].1);
+        let procedures = Self::of(table, begin, end, &bodies);
+        let function = |(name, (parameters, block)): (&str, Definition)| Routine {
+            is_function: true,
+            name: format!("{name}_function"),
+            parameters,
+            body: format!("BEGIN {block}; RETURN ''; END"),
+        };
+        let functions = procedures.names().into_iter().zip(functions).map(function).collect();
+        Self { functions, ..procedures }
     }
 
     /// The hashes in their names also cover `more`.
@@ -93,14 +108,21 @@ impl Procedures {
         let schema = table.rsplit_once('.').map_or("public", |(schema, _)| schema);
         let procedure = |verb: &str, (parameters, body): Definition| {
             let hash = hex(&Sha256::digest(format!("{table}{body}{more}"))[..6]);
-            Procedure { name: format!("{schema}.handfast_{verb}_{hash}"), parameters, body }
+            let name = format!("{schema}.handfast_{verb}_{hash}");
+            Routine { is_function: false, name, parameters, body }
         };
-        Self { schema: schema.into(), begin: procedure("begin", begin), end: procedure("end", end) }
+        let (begin, end) = (procedure("begin", begin), procedure("end", end));
+        Self { schema: schema.into(), begin, end, functions: Vec::new() }
     }
 
     /// Their names, with the schema.
     pub(super) fn names(&self) -> [&str; 2] {
         [&self.begin.name, &self.end.name]
+    }
+
+    /// Only after [`Procedures::with_functions`].
+    pub(super) fn function_names(&self) -> [&str; 2] {
+        [&self.functions[0].name, &self.functions[1].name]
     }
 
     /// `gid` is an expression. The last three say where the node is: the start of its server, the
@@ -123,28 +145,33 @@ impl Procedures {
         format!("CALL {}('{id}', '{deadline_s}')", self.end.name)
     }
 
-    /// An expression for whether both exist, and everybody may call them. They must be the node's
+    /// An expression for whether all exist, and everybody may call them. They must be the node's
     /// own: applications would run another user's code with their rights.
     pub(super) fn exist(&self) -> String {
-        let [begin, end] = self.oids();
+        let (count, oids) = (self.routines().count(), self.oids());
         format!(
-            "(SELECT count(*) = 2 FROM pg_proc WHERE oid IN ({begin}, {end}) \
+            "(SELECT count(*) = {count} FROM pg_proc WHERE oid IN ({oids}) \
              AND pg_get_userbyid(proowner) = current_user \
              AND has_function_privilege('public', oid, 'execute'))"
         )
     }
 
-    /// An expression for whether neither exists, and the node has the right to make them.
+    /// An expression for whether none exists, and the node has the right to make them.
     pub(super) fn may_be_made(&self) -> String {
-        let ([begin, end], schema) = (self.oids(), quoted(&self.schema));
+        let (oids, schema) = (self.oids(), quoted(&self.schema));
         format!(
-            "coalesce({begin}, {end}) IS NULL \
+            "coalesce({oids}) IS NULL \
              AND has_schema_privilege(to_regnamespace({schema}), 'create')"
         )
     }
 
-    fn oids(&self) -> [String; 2] {
-        [&self.begin, &self.end].map(|it| format!("to_regprocedure({})", quoted(&it.signature())))
+    fn routines(&self) -> impl Iterator<Item = &Routine> {
+        [&self.begin, &self.end].into_iter().chain(&self.functions)
+    }
+
+    fn oids(&self) -> String {
+        let oid = |routine: &Routine| format!("to_regprocedure({})", quoted(&routine.signature()));
+        Vec::from_iter(self.routines().map(oid)).join(", ")
     }
 
     /// Whether it has made them.
@@ -156,12 +183,12 @@ impl Procedures {
             }
             last.insert(self.begin.name.clone(), Instant::now());
         }
-        let [begin, end] = [&self.begin, &self.end].map(Procedure::definition);
-        note(session.client(), &format!("{begin}; {end}")).await
+        let definitions = Vec::from_iter(self.routines().map(Routine::definition));
+        note(session.client(), &definitions.join("; ")).await
     }
 }
 
-impl Procedure {
+impl Routine {
     fn signature(&self) -> String {
         let types = Vec::from_iter(self.parameters.iter().map(|(_, of_type)| *of_type));
         format!("{}({})", self.name, types.join(", "))
@@ -170,9 +197,11 @@ impl Procedure {
     fn definition(&self) -> String {
         let (name, signature, body) = (&self.name, self.signature(), quoted(&self.body));
         let parameters = self.parameters.iter().map(|(name, of_type)| format!("{name} {of_type}"));
+        let (kind, returns) =
+            if self.is_function { ("FUNCTION", " RETURNS text") } else { ("PROCEDURE", "") };
         format!(
-            "CREATE PROCEDURE {name}({}) LANGUAGE plpgsql AS {body}; \
-             GRANT EXECUTE ON PROCEDURE {signature} TO PUBLIC",
+            "CREATE {kind} {name}({}){returns} LANGUAGE plpgsql AS {body}; \
+             GRANT EXECUTE ON {kind} {signature} TO PUBLIC",
             Vec::from_iter(parameters).join(", ")
         )
     }

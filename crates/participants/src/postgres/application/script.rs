@@ -40,7 +40,7 @@ pub(in crate::postgres) struct ServerFacts {
     pub(super) node: String,
     /// The value of [`MAY_SET`].
     may_set: String,
-    has_transaction_timeout: bool,
+    pub(super) has_transaction_timeout: bool,
     /// Whether the database has the procedures.
     pub(super) has_procedures: bool,
 }
