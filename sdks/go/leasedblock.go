@@ -121,6 +121,7 @@ func (o *opener) beginLeased(
 		b.sessions = append(b.sessions, s)
 		return true, nil
 	}
+	s.template, s.values = nil, nil
 	if ctx.Err() == nil {
 		o.client.leases.pause()
 	}
@@ -137,12 +138,32 @@ func (s *session) sendLeasedBegin(ctx context.Context, values *leasedValues) err
 		}
 	}
 	s.statements.Begin = s.template.begin.fill(values)
+	if raw := s.binding(); raw != nil {
+		begin := s.template.boundBegin.fill(values)
+		return s.giveUpAfter(ctx, raw.BeginSoon(ctx, s.template, begin))
+	}
 	return s.send(ctx, s.statements.Begin)
+}
+
+// binding returns nil unless the session uses the bound statements of its template.
+func (s *session) binding() conn.Binding {
+	if s.template == nil || len(s.template.boundBegin) == 0 {
+		return nil
+	}
+	raw, _ := s.raw.(conn.Binding)
+	return raw
+}
+
+func (s *session) sendDecide(ctx context.Context, values *leasedValues) error {
+	if raw := s.binding(); raw != nil {
+		return raw.StartBound(ctx, s.template.boundDecide.fill(values))()
+	}
+	return conn.Send(ctx, s.raw, s.dialect(), s.template.decide.fill(values)...)
 }
 
 // useTemplate leaves out the server's guard against a commit for as long as no statement needs it.
 func (s *session) useTemplate(guarded *sessionTemplate, values *leasedValues, needs *atomic.Bool) {
-	s.template = guarded
+	s.template, s.values = guarded, values
 	if raw, ok := s.raw.(conn.Inspecting); ok && guarded.unguarded != nil && !needs.Load() {
 		s.template = guarded.unguarded
 		raw.BeforeOthers(func(ctx context.Context) error {
@@ -203,10 +224,9 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 	if len(others) > 0 {
 		secondLetter = b.template(1).letter
 	}
-	statements := b.template(0).decide.fill(b.values(0, b.template(0).letter, secondLetter))
 	patient, cancel := outlast(blockCtx)
 	defer cancel()
-	err := conn.Send(patient, first.raw, first.dialect(), statements...)
+	err := first.sendDecide(patient, b.values(0, b.template(0).letter, secondLetter))
 	isRefused := conn.IsRefusedCommit(err)
 	switch {
 	case err == nil:

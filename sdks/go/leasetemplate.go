@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"handfast/internal/conn"
 	"handfast/internal/wire"
 )
 
@@ -24,6 +25,9 @@ type splitStatement struct {
 
 type splitStatements []splitStatement
 
+// boundStatements has each statement's text, followed by its parameters.
+type boundStatements []splitStatements
+
 // sessionTemplate has the statements of a lease for one resource.
 type sessionTemplate struct {
 	letter, database string
@@ -34,6 +38,8 @@ type sessionTemplate struct {
 	// Unless it is nil, a session may begin with it, and go on with this one after its guard.
 	unguarded *sessionTemplate
 	guard     splitStatements
+	// Only an unguarded template has these.
+	boundBegin, boundPrepare, boundDecide boundStatements
 }
 
 // splitTemplate returns nil for a resource that the node has left out.
@@ -52,6 +58,9 @@ func splitTemplate(given wire.SessionTemplate) *sessionTemplate {
 		unguarded := *template
 		unguarded.begin, unguarded.guard = split(faster.Begin), split(faster.Guard)
 		unguarded.prepare, unguarded.decide = split(faster.Prepare), split(faster.Decide)
+		unguarded.boundBegin = splitBound(faster.Bound.Begin)
+		unguarded.boundPrepare = splitBound(faster.Bound.Prepare)
+		unguarded.boundDecide = splitBound(faster.Bound.Decide)
 		template.unguarded = &unguarded
 	}
 	return template
@@ -66,6 +75,22 @@ func split(statements []string) (all splitStatements) {
 		all = append(all, one)
 	}
 	return all
+}
+
+func splitBound(statements []wire.BoundStatement) (all boundStatements) {
+	for _, one := range statements {
+		all = append(all, split(append([]string{one.Text}, one.Params...)))
+	}
+	return all
+}
+
+func (all boundStatements) fill(values *leasedValues) []conn.Bound {
+	filled := make([]conn.Bound, len(all))
+	for at, one := range all {
+		texts, isReused := one.fill(values), len(one[0].values) == 0
+		filled[at] = conn.Bound{Text: texts[0], Params: texts[1:], IsReused: isReused}
+	}
+	return filled
 }
 
 // fill leaves out Begin, which is long, and seldom sent if there is a quickBegin.

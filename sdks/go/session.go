@@ -23,8 +23,9 @@ type session struct {
 	raw        conn.Raw
 	isPrepared bool
 	statements wire.Session
-	// It is nil unless the statements are from a lease.
+	// They are nil unless the statements are from a lease.
 	template *sessionTemplate
+	values   *leasedValues
 }
 
 // Join makes the database a branch of the transaction, under the name of the node's resource, and
@@ -150,9 +151,26 @@ func (s *session) destroy() {
 	s.raw = nil
 }
 
+// beginAll is for sessions whose begin has waited for a statement in vain, or has failed with one.
+func beginAll(ctx context.Context, sessions []*session) error {
+	for _, s := range sessions {
+		if raw := s.binding(); raw != nil {
+			if err := raw.BeginNow(ctx); err != nil {
+				return mistake("the session at `%s` has failed: %w", s.resource, err)
+			}
+		}
+	}
+	return nil
+}
+
 func prepareAll(ctx context.Context, sessions []*session, mayCommit bool) error {
-	statements := func(s *session) []string { return s.statements.Prepare }
-	return sendToAll(ctx, sessions, statements, func(s *session, err error) error {
+	start := func(s *session) sending {
+		if raw := s.binding(); raw != nil {
+			return sending{raw.StartBound(ctx, s.template.boundPrepare.fill(s.values)), true}
+		}
+		return s.start(ctx, s.statements.Prepare)
+	}
+	return sendToAll(sessions, start, func(s *session, err error) error {
 		if s.giveUpAfter(ctx, err) != nil {
 			return mistake("the session at `%s` did not prepare: %w", s.resource, err)
 		}
@@ -165,8 +183,8 @@ func prepareAll(ctx context.Context, sessions []*session, mayCommit bool) error 
 
 // commitAll is for prepared branches of a committed transaction. If one fails, the node commits it.
 func commitAll(ctx context.Context, sessions []*session) error {
-	statements := func(s *session) []string { return s.statements.Commit }
-	return sendToAll(ctx, sessions, statements, func(s *session, err error) error {
+	start := func(s *session) sending { return s.start(ctx, s.statements.Commit) }
+	return sendToAll(sessions, start, func(s *session, err error) error {
 		if err == nil {
 			s.release()
 		} else {
@@ -201,30 +219,39 @@ func (s *session) rollBack(ctx context.Context) {
 	}
 }
 
+// sending is statements whose result is to come. Unless it isStarted, wait also sends them.
+type sending struct {
+	wait      func() error
+	isStarted bool
+}
+
+func (s *session) start(ctx context.Context, statements []string) sending {
+	if raw, ok := s.raw.(conn.Starting); ok {
+		return sending{raw.Start(ctx, statements), true}
+	}
+	return sending{func() error { return conn.Send(ctx, s.raw, s.dialect(), statements...) }, false}
+}
+
 // sendToAll has the databases work at once, and passes each one's result through finish.
 // A goroutine may have to wake a thread, so it starts only those that drivers need.
 func sendToAll(
-	ctx context.Context, sessions []*session,
-	statements func(*session) []string, finish func(*session, error) error,
+	sessions []*session, start func(*session) sending, finish func(*session, error) error,
 ) error {
-	errs, waits := make([]error, len(sessions)), make([]func() error, len(sessions))
-	send := func(at int) {
-		s := sessions[at]
-		errs[at] = finish(s, conn.Send(ctx, s.raw, s.dialect(), statements(s)...))
-	}
+	errs, sendings := make([]error, len(sessions)), make([]sending, len(sessions))
+	await := func(at int) { errs[at] = finish(sessions[at], sendings[at].wait()) }
 	var others sync.WaitGroup
 	for at, s := range sessions {
-		if raw, ok := s.raw.(conn.Starting); ok {
-			waits[at] = raw.Start(ctx, statements(s))
-		} else if at == len(sessions)-1 {
-			send(at)
-		} else {
-			others.Go(func() { send(at) })
+		switch sendings[at] = start(s); {
+		case sendings[at].isStarted:
+		case at == len(sessions)-1:
+			await(at)
+		default:
+			others.Go(func() { await(at) })
 		}
 	}
-	for at, wait := range waits {
-		if wait != nil {
-			errs[at] = finish(sessions[at], wait())
+	for at, one := range sendings {
+		if one.isStarted {
+			await(at)
 		}
 	}
 	others.Wait()

@@ -215,6 +215,9 @@ func (tx *Tx) prepare(
 		return prepareAll(ctx, tx.sessions, false)
 	}
 	sessions := tx.sessions
+	if err := beginAll(ctx, sessions); err != nil {
+		return err
+	}
 	if leased := tx.opener.leased; leased.decider() != nil {
 		sessions = leased.sessions[1:]
 	}

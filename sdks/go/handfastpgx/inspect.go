@@ -37,15 +37,15 @@ func showsConnections(config *pgxpool.Config) bool {
 // inspect must be called before each statement of the application is sent.
 func (p *pinned) inspect(ctx context.Context, sql string, args []any) error {
 	if p.beforeOthers == nil || isOneQuery(sql) && !slices.ContainsFunc(args, isRewriter) {
-		return nil
+		return p.BeginNow(ctx)
 	}
 	return p.stopInspecting(ctx)
 }
 
 // stopInspecting must be called before the application can send a statement unseen.
 func (p *pinned) stopInspecting(ctx context.Context) error {
-	if p.beforeOthers == nil {
-		return nil
+	if err := p.BeginNow(ctx); err != nil || p.beforeOthers == nil {
+		return err
 	}
 	err := p.beforeOthers(ctx)
 	if err == nil {

@@ -17,14 +17,17 @@ import (
 // On its transactions, Begin makes a savepoint. Conn and LargeObjects panic, because they would
 // give out the connection itself, which outlasts the block.
 func New(pool *pgxpool.Pool) *handfast.Database[pgx.Tx] {
-	isShown := sync.OnceValue(func() bool { return showsConnections(pool.Config()) })
+	config := sync.OnceValue(pool.Config)
 	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[pgx.Tx], error) {
 		real, err := pool.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if isShown() {
+		switch {
+		case showsConnections(config()):
 			return &pinned{real: real}, nil
+		case config().ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement:
+			return binding{inspected{&pinned{real: real}}}, nil
 		}
 		return inspected{&pinned{real: real}}, nil
 	})
@@ -37,14 +40,25 @@ type pinned struct {
 	closeResult  func()
 	savepoints   int
 	beforeOthers func(context.Context) error
+	unsent       *unsentBegin
+	beginError   error
 }
 
 func (p *pinned) Exec(ctx context.Context, sql string, args ...any) (int64, error) {
+	// After a begin that has failed, the SDK must still be able to roll back.
+	if p.unsent != nil {
+		if err := p.BeginNow(ctx); err != nil {
+			return 0, err
+		}
+	}
 	tag, err := p.real.Exec(ctx, sql, args...)
 	return tag.RowsAffected(), err
 }
 
 func (p *pinned) Scan(ctx context.Context, sql string, args []any, into ...any) error {
+	if err := p.BeginNow(ctx); err != nil {
+		return err
+	}
 	return p.real.QueryRow(ctx, sql, args...).Scan(into...)
 }
 

@@ -63,8 +63,17 @@ func (t *tx) Rollback(ctx context.Context) error {
 }
 
 func (t *tx) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, _ error) {
-	err := t.run(ctx, sql, args, func() (err error) {
-		tag, err = t.pinned.real.Exec(ctx, sql, args...)
+	if t.isClosed {
+		return tag, pgx.ErrTxClosed
+	}
+	err := t.pinned.guard.Run(ctx, sql, func() (err error) {
+		var isDone bool
+		if tag, isDone, err = t.pinned.execWithBegin(ctx, sql, args); isDone {
+			return err
+		}
+		if err = t.pinned.inspect(ctx, sql, args); err == nil {
+			tag, err = t.pinned.real.Exec(ctx, sql, args...)
+		}
 		return err
 	})
 	return tag, err
@@ -129,7 +138,9 @@ func (t *tx) Prepare(
 	}
 	// Later statements have only its name, so it must be an ordinary one.
 	err := t.pinned.guard.RunAll(ctx, []string{sql}, func() (err error) {
-		description, err = t.pinned.real.Conn().Prepare(ctx, name, sql)
+		if err = t.pinned.BeginNow(ctx); err == nil {
+			description, err = t.pinned.real.Conn().Prepare(ctx, name, sql)
+		}
 		return err
 	})
 	return description, err

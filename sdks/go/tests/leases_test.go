@@ -140,6 +140,9 @@ func TestLeasedBlocks(t *testing.T) {
 			testLeasedJoinsAtOnce(t, newLeasing(t, at))
 			testLateGuard(t, newLeasing(t, at))
 			testRawConnection(t, newLeasing(t, at))
+			testFirstStatements(t, newLeasing(t, at))
+			testChangesBeforeLateBegin(t, newLeasing(t, at))
+			testLimitsOfFirstStatement(t, newLeasing(t, at))
 		})
 	}
 	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })

@@ -57,6 +57,25 @@ type Starting interface {
 	Start(ctx context.Context, statements []string) (wait func() error)
 }
 
+// Bound is a statement with the values of its parameters.
+type Bound struct {
+	Text   string
+	Params []string
+	// Whether other sessions have the same text.
+	IsReused bool
+}
+
+// Binding is a Conn that keeps prepared statements.
+type Binding interface {
+	// BeginSoon sends the statements now, unless the connection's last begin had the same template,
+	// and so has shown that they work here. Then they wait for the next statement.
+	BeginSoon(ctx context.Context, template any, statements []Bound) error
+	// BeginNow sends them if they still wait, and fails unless the transaction has begun.
+	BeginNow(ctx context.Context) error
+	// StartBound is as Starting's Start, after BeginNow.
+	StartBound(ctx context.Context, statements []Bound) (wait func() error)
+}
+
 // Pool takes a connection out of a driver's pool.
 type Pool[T any] func(ctx context.Context) (Conn[T], error)
 

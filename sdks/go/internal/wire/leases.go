@@ -29,6 +29,19 @@ type UnguardedSession struct {
 	Guard   []string `json:"guard"`
 	Prepare []string `json:"prepare"`
 	Decide  []string `json:"decide"`
+
+	Bound BoundSession `json:"bound"`
+}
+
+type BoundSession struct {
+	Begin   []BoundStatement `json:"begin"`
+	Prepare []BoundStatement `json:"prepare"`
+	Decide  []BoundStatement `json:"decide"`
+}
+
+type BoundStatement struct {
+	Text   string   `json:"text"`
+	Params []string `json:"params"`
 }
 
 type LeasedWork struct {

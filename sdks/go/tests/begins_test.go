@@ -1,0 +1,193 @@
+package tests
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"handfast"
+	"handfast/handfastpgx"
+)
+
+const openAccount = "INSERT INTO account VALUES ($1, $2)"
+
+// lateBegins runs blocks on one connection of pgx, whose begin waits for the first statement.
+type lateBegins struct {
+	*leasing
+	pool *pgxpool.Pool
+}
+
+func newLateBegins(t *testing.T, l *leasing, options string) lateBegins {
+	pool := must(pgxpool.New(t.Context(), postgres.url+"?pool_max_conns=1"+options))
+	t.Cleanup(pool.Close)
+	return lateBegins{l, pool}
+}
+
+// run calls before ahead of each try. A connection's first block under a lease begins at once.
+func (b lateBegins) run(t *testing.T, before func(*pgx.Conn), work func(pgx.Tx) error) error {
+	t.Helper()
+	for range 20 {
+		taken := must(b.pool.Acquire(t.Context()))
+		real, hasWaited := taken.Conn(), false
+		before(real)
+		taken.Release()
+		_, err := b.leasing.run(t, t.Context(), []string{"ledger"},
+			func(ctx context.Context, tx *handfast.Tx) error {
+				db := must(handfastpgx.New(b.pool).Join(ctx, tx, "ledger"))
+				if hasWaited = real.PgConn().TxStatus() == 'I'; hasWaited {
+					return work(db)
+				}
+				return nil
+			})
+		if hasWaited {
+			return err
+		}
+	}
+	t.Fatal("no begin has waited")
+	return nil
+}
+
+func unchanged(*pgx.Conn) {}
+
+// counter has another value each time that it is encoded.
+type counter struct{ calls int64 }
+
+func (c *counter) Value() (driver.Value, error) {
+	c.calls++
+	return c.calls, nil
+}
+
+type firstStatement = func(db pgx.Tx, id string) (any, error)
+
+func firstStatements(ctx context.Context) map[string]firstStatement {
+	cancelled, cancel := context.WithCancel(ctx)
+	cancel()
+	exec := func(sql string, more ...any) firstStatement {
+		return func(db pgx.Tx, id string) (any, error) {
+			return db.Exec(ctx, sql, append([]any{id}, more...)...)
+		}
+	}
+	return map[string]firstStatement{
+		"an insert":           exec(openAccount, 1),
+		"returned rows":       exec(openAccount+" RETURNING *", 1),
+		"too large a value":   exec(openAccount, 1<<40),
+		"a missing argument":  exec(openAccount),
+		"a refused value":     exec(openAccount, "one"),
+		"a missing table":     exec("DELETE FROM missing WHERE id = $1"),
+		"an error after rows": exec("SELECT $1::text, 1 / n FROM generate_series(-2, 0) n"),
+		"another name":        exec("SELECT set_config('application_name', $1, true)"),
+		"a Valuer": func(db pgx.Tx, id string) (any, error) {
+			return db.Exec(ctx, openAccount, id, &counter{})
+		},
+		"a cancelled context": func(db pgx.Tx, id string) (any, error) {
+			return db.Exec(cancelled, openAccount, id, 1)
+		},
+		"a mode": func(db pgx.Tx, id string) (any, error) {
+			return db.Exec(ctx, openAccount, pgx.QueryExecModeSimpleProtocol, id, 1)
+		},
+		"named arguments": func(db pgx.Tx, id string) (any, error) {
+			return db.Exec(ctx, "INSERT INTO account VALUES (@id, 1)", pgx.NamedArgs{"id": id})
+		},
+		"a query": func(db pgx.Tx, id string) (found any, _ error) {
+			err := db.QueryRow(ctx, openAccount+" RETURNING balance", id, 1).Scan(&found)
+			return found, err
+		},
+		"a batch": func(db pgx.Tx, id string) (any, error) {
+			batch := &pgx.Batch{}
+			batch.Queue(openAccount, id, 1)
+			return nil, db.SendBatch(ctx, batch).Close()
+		},
+		"a copy": func(db pgx.Tx, id string) (any, error) {
+			rows := pgx.CopyFromRows([][]any{{id, 1}})
+			return db.CopyFrom(ctx, pgx.Identifier{"account"}, []string{"id", "balance"}, rows)
+		},
+		"a savepoint": func(db pgx.Tx, id string) (any, error) {
+			nested := must(db.Begin(ctx))
+			return must(nested.Exec(ctx, openAccount, id, 1)), nested.Rollback(ctx)
+		},
+		"a table lock": func(db pgx.Tx, _ string) (any, error) {
+			return db.Exec(ctx, "LOCK TABLE account IN ROW SHARE MODE")
+		},
+		"a failed Prepare": func(db pgx.Tx, id string) (any, error) {
+			return db.Prepare(ctx, id, "SELECT FROM missing")
+		},
+	}
+}
+
+// Each first statement, and an insert behind it, must end as in pgx's own transaction.
+func testFirstStatements(t *testing.T, l *leasing) {
+	b := newLateBegins(t, l, "")
+	inBlock := func(work func(pgx.Tx) error) error { return b.run(t, unchanged, work) }
+	inPgx := func(work func(pgx.Tx) error) error { return pgx.BeginFunc(t.Context(), b.pool, work) }
+	for name, first := range firstStatements(t.Context()) {
+		for _, end := range []error{nil, errOwn} {
+			observe := func(transaction func(func(pgx.Tx) error) error) (seen string) {
+				id := rand.Text()
+				err := transaction(func(db pgx.Tx) error {
+					seen = fmt.Sprint(first(db, id+"a"))
+					seen += fmt.Sprint(db.Exec(t.Context(), openAccount, id+"b", 2))
+					return end
+				})
+				return fmt.Sprint(seen, err == nil, postgres.balances(id))
+			}
+			ours, theirs := observe(inBlock), observe(inPgx)
+			check(t, ours == theirs, name, ours, theirs)
+		}
+	}
+	for _, end := range []error{nil, errOwn} {
+		err := inBlock(func(pgx.Tx) error { return end })
+		check(t, errors.Is(err, end), "without a statement", err)
+	}
+	check(t, b.pool.Stat().NewConnsCount() == 1, "a block has cost the connection")
+}
+
+func testChangesBeforeLateBegin(t *testing.T, l *leasing) {
+	ctx, b := t.Context(), newLateBegins(t, l, "")
+	for _, before := range []func(*pgx.Conn){
+		unchanged,
+		func(real *pgx.Conn) { must(0, real.DeallocateAll(ctx)) },
+		func(real *pgx.Conn) { must(real.Exec(ctx, "DISCARD ALL")) },
+	} {
+		id := rand.Text()
+		err := b.run(t, before, func(db pgx.Tx) error {
+			_, err := db.Exec(ctx, openAccount, id, 1)
+			return err
+		})
+		check(t, err == nil && len(postgres.balances(id)) == 1, err)
+	}
+	// The begin fails, and the application ignores that.
+	for name, first := range firstStatements(ctx) {
+		id := rand.Text()
+		var real *pgx.Conn
+		err := b.run(t, func(taken *pgx.Conn) { real = taken }, func(db pgx.Tx) error {
+			must(real.Exec(ctx, "SET default_transaction_read_only = on"))
+			if name != "a savepoint" {
+				_, _ = first(db, id)
+			}
+			return nil
+		})
+		check(t, abortsFor(err, "read-only") && len(postgres.balances(id)) == 0, name, err)
+		must(b.pool.Exec(ctx, "RESET default_transaction_read_only"))
+	}
+}
+
+// The first statement already has the session's name, and the shorter of two timeouts.
+func testLimitsOfFirstStatement(t *testing.T, l *leasing) {
+	const noteLimit = "INSERT INTO account SELECT $1, setting::int FROM pg_settings " +
+		"WHERE name = 'statement_timeout' AND current_setting('application_name') LIKE 'hf1%'"
+	for _, own := range []string{"0", "20s", "1h"} {
+		b, id := newLateBegins(t, l, "&statement_timeout="+own), rand.Text()
+		must(0, b.run(t, unchanged, func(db pgx.Tx) error {
+			_, err := db.Exec(t.Context(), noteLimit, id)
+			return err
+		}))
+		ms := postgres.balances(id)[0]
+		check(t, ms > 0 && ms < 70_000 && (ms == 20_000) == (own == "20s"), own, ms)
+	}
+}
