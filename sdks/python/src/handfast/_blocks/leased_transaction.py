@@ -59,7 +59,7 @@ class Leasable(Open):
             leased = await self._leases.here().next(self._deadline_ms, self._declared.values())
             if leased and not self.is_gid_known:
                 self._begin()
-                self.gid = f"{leased.lease.gid_prefix}{leased.number}"
+                self._gid = f"{leased.lease.gid_prefix}{leased.number}"
                 self._leased, self._was_leased, self._is_open = leased, True, True
                 return
         await super().enter()

@@ -20,7 +20,6 @@ from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import (
     Committed,
     begin,
-    gid_or_new,
     lock_time,
     output_of,
     seen_in,
@@ -58,7 +57,7 @@ class Open(Work):
     ) -> None:
         if isinstance(sessions, str):
             raise TypeError(f"`sessions` is a list of resources: write [{sessions!r}]")
-        super().__init__(link, gid_or_new(link, gid))
+        super().__init__(link, gid)
         self._is_made = gid is None
         self.is_gid_known = False
         """Whether the application has read it, and may have stored it."""
@@ -87,7 +86,7 @@ class Open(Work):
         path = "/v1/transactions"
         try:
             opening = begin(self.link, path, body, self._is_made, headers=headers, own=own)
-            self.gid, call = await opening
+            self._gid, call = await opening
         except asyncio.CancelledError as error:
             self.link.io.spawn(self._abort_unseen(body, own, error))
             raise

@@ -20,7 +20,7 @@ from .._local.seals import Seal, unseal
 from .._local.watch import Savepoint, caller
 from ..branches import exact
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
-from ..outcome import Committed, path_of, seen_in, step_time, unknown, wait
+from ..outcome import Committed, gid_or_new, path_of, seen_in, step_time, unknown, wait
 from .added_branch import Addition, can_be_held
 from .join_headers import JOIN, JOIN_METHOD
 from .service_calls import CallNotJoined, Calls
@@ -36,9 +36,9 @@ _NOT_AWAITED = "was not awaited, or is still running: wait for each one inside t
 class Work:
     """One run of a block: its sessions, its other branches, and its calls to other services."""
 
-    def __init__(self, link: Link, gid: str) -> None:
+    def __init__(self, link: Link, gid: str | None) -> None:
         self.link = link
-        self.gid = gid
+        self._gid = gid
         self.outcome: wire.Outcome = "unknown"
         self._strings = Strings(link.literal_strings)
         self._was_entered = self._is_open = False
@@ -62,6 +62,14 @@ class Work:
         self._lock = threading.Lock()
         self.before_join: Callable[[Any], None] = lambda _: None
         """Gets each session or connection before it joins, and may refuse it."""
+
+    @property
+    def gid(self) -> str:
+        """Made when it is first needed, because most blocks get one from a lease."""
+        if self._gid is None:
+            with self._lock:
+                self._gid = gid_or_new(self.link, self._gid)
+        return self._gid
 
     @property
     def _path(self) -> str:
@@ -341,8 +349,9 @@ class Work:
                 break
         else:
             raise RuntimeError(f"a listener still adds work after {_FLUSHES_MAX} flushes")
-        with self._adding():
-            await self._send_held(is_end=True)
+        if self._held:
+            with self._adding():
+                await self._send_held(is_end=True)
         self._close()
         self._check_complete()
         if self._held:

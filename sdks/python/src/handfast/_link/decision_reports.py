@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import json
 import os
 import threading
 import time
@@ -88,7 +89,8 @@ async def _send(link: Link, gid_prefix: str, secret: str, decided: list[tuple[st
     numbers: dict[str, list[int]] = {}
     for resource, number in decided:
         numbers.setdefault(resource, []).append(number)
-    body = {"gid_prefix": gid_prefix, "secret": secret, "decided": numbers}
+    # The SDK's exact encoder would make a call for each number.
+    body = json.dumps({"gid_prefix": gid_prefix, "secret": secret, "decided": numbers}).encode()
     path = "/v1/session-leases:report"
     with contextlib.suppress(Exception):
         call = await link.call("POST", path, body, patience=0, attempt=_WITHIN, lean=True)

@@ -44,7 +44,9 @@ def guard(db: Any, step: RunningStep) -> Iterator[None]:
     step.address = address(local.database, settings["HOST"], settings["PORT"], settings["NAME"])
     db.execute_wrappers.insert(0, local._execute)
     try:
-        with step.watch.noting_rollback(connections[db.alias] if db is connection else db):
+        with contextlib.ExitStack() as stack:
+            real = connections[db.alias] if db is connection else db
+            stack.callback(step.watch.hook_rollback(real))
             yield
         # The barrier's `atomic` would roll back without a word.
         if db.needs_rollback or db.connection is not local._driver:
@@ -76,7 +78,7 @@ class _Django:
         self._driver, self._must_close = self.db.connection, bool(session and session["close"])
         # First, because `execute_wrapper` removes the last one, whoever has added it.
         self.db.execute_wrappers.insert(0, self._execute)
-        self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
+        self._rollback_hook.callback(self.watch.hook_rollback(self.db))
         is_first = not await adapt(self.db).has_sent()
         send_begin(session, self._driver, self._send_together)
         self._may_roll_back = True

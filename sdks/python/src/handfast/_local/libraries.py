@@ -2,28 +2,32 @@
 
 from __future__ import annotations
 
+import functools
 import sys
+from collections.abc import Callable
 from typing import Any
 
 from .interface import Local
 
 
+@functools.cache
+def _finder(library: str) -> Callable[[Any], tuple[Local, bool] | None]:
+    """Kept, because an import is slow even if its module is loaded."""
+    if library == "sqlalchemy":
+        from .sqlalchemy import find
+    elif library == "psycopg":
+        from .psycopg import find
+    else:
+        from .django import find
+    return find
+
+
 def local_of(db: Any, is_async: bool) -> Local:
     """Looks only at libraries that the application has imported."""
-    found: tuple[Local, bool] | None = None
-    if "sqlalchemy" in sys.modules:
-        from . import sqlalchemy
-
-        found = sqlalchemy.find(db)
-    if found is None and "psycopg" in sys.modules:
-        from . import psycopg
-
-        found = psycopg.find(db)
-    if found is None and "django.db" in sys.modules:
-        from . import django
-
-        found = django.find(db)
-    if found is None:
+    for library in ("sqlalchemy", "psycopg", "django.db"):
+        if library in sys.modules and (found := _finder(library)(db)):
+            break
+    else:
         raise TypeError(
             f"a {type(db).__name__} cannot take part: pass a session or connection of SQLAlchemy, "
             "a connection of psycopg 3, or a connection or alias of Django"

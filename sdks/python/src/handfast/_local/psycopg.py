@@ -9,7 +9,7 @@ import contextlib
 import functools
 import inspect
 import weakref
-from collections.abc import AsyncIterator, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from typing import Any
 
 import psycopg
@@ -22,6 +22,7 @@ from .running import RunningStep, address, running_step
 from .watch import ENDED, Watch
 from .writes import needs_commit
 
+_SUCCEEDED = (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK)
 _watches: weakref.WeakKeyDictionary[Any, Watch] = weakref.WeakKeyDictionary()
 
 
@@ -44,30 +45,35 @@ def _can_count_transactions(db: Any) -> bool:
 
 def _simple_query(db: Any, statements: list[str]) -> Generator[Any, Any, None]:
     """For the connection's `wait`. Unlike a cursor, it begins no transaction."""
-    db.pgconn.send_query(";".join(statements).encode(db.info.encoding))
+    text = ";".join(statements)
+    db.pgconn.send_query(text.encode() if text.isascii() else text.encode(db.info.encoding))
     results = yield from generators.execute(db.pgconn)
     for result in results:
-        if result.status not in (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK):
+        if result.status not in _SUCCEEDED:
             raise psycopg.errors.error_from_result(result, encoding=db.info.encoding)
 
 
 def _text(connection: Any, query: Any) -> str:
+    if isinstance(query, str):
+        return query
     if isinstance(query, psycopg.sql.Composable):
-        query = query.as_string(connection)
-    elif isinstance(query, bytes):
-        query = query.decode(errors="replace")
-    return query if isinstance(query, str) else ""
+        return query.as_string(connection)
+    return query.decode(errors="replace") if isinstance(query, bytes) else ""
 
 
-@contextlib.contextmanager
-def _statement(connection: Any, text: str) -> Iterator[None]:
+def _before_statement(connection: Any, text: str) -> tuple[Watch | None, RunningStep | None]:
     # A cursor can outlive its block.
     watch, step = _watches.get(connection), running_step()
     if step and connection.info.transaction_status == TransactionStatus.IDLE:
         step.uncommitted.pop(connection, None)
     if watch:
         watch.before_statement(text, connection)
-    yield
+    return watch, step
+
+
+def _after_statement(
+    connection: Any, text: str, watch: Watch | None, step: RunningStep | None
+) -> None:
     if watch:
         watch.after_statement(text)
     if step and connection is not step.connection and needs_commit(text, is_mysql=False):
@@ -98,15 +104,21 @@ def _watched_cursor(base: type, is_async: bool) -> type:
         original = getattr(base, name)
 
         def run(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
-            with _statement(self.connection, _text(self.connection, query)):
-                return original(self, query, *arguments, **options)
+            connection = self.connection
+            text = _text(connection, query)
+            watch, step = _before_statement(connection, text)
+            result = original(self, query, *arguments, **options)
+            _after_statement(connection, text, watch, step)
+            return result
 
         async def run_async(self: Any, query: Any, *arguments: Any, **options: Any) -> Any:
             text = _text(self.connection, query)
             if watch := _watches.get(self.connection):
                 await watch.lock_first(text)
-            with _statement(self.connection, text):
-                return await original(self, query, *arguments, **options)
+            watch, step = _before_statement(self.connection, text)
+            result = await original(self, query, *arguments, **options)
+            _after_statement(self.connection, text, watch, step)
+            return result
 
         return run_async if is_async else run
 
@@ -210,7 +222,7 @@ class _Psycopg:
         # The connection's own, while the hooks are in place.
         self._cursor_factory: type | None = None
         self.watch = Watch(self.database)
-        self._rollback_hook = contextlib.ExitStack()
+        self._unhook_rollback: Callable[[], None] | None = None
 
     async def check(self) -> None:
         if not self.db.closed and self.db.pgconn.transaction_status != TransactionStatus.IDLE:
@@ -229,7 +241,7 @@ class _Psycopg:
             self._block = block
         self._session = session
         self._add_hooks()
-        self._rollback_hook.enter_context(self.watch.noting_rollback(self.db))
+        self._unhook_rollback = self.watch.hook_rollback(self.db)
         await self._send_together(statements)
         self.watch.table_locks = table_locks_of(session, self.db, is_first=True)
 
@@ -335,7 +347,9 @@ class _Psycopg:
 
     async def _leave(self, error: Exception | None) -> None:
         self._remove_hooks()
-        self._rollback_hook.close()
+        unhook, self._unhook_rollback = self._unhook_rollback, None
+        if unhook:
+            unhook()
         if self._is_counted:
             self.db._num_transactions -= 1
             self._is_counted = False

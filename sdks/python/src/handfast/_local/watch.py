@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -84,23 +84,25 @@ class Watch:
         self.refusal = self.refusal or why
         return Misuse(why)
 
-    @contextlib.contextmanager
-    def noting_rollback(self, db: Any) -> Iterator[None]:
-        """For a library that refuses `rollback()`, and goes on if that error is caught."""
+    def hook_rollback(self, db: Any) -> Callable[[], None]:
+        """For a library that refuses `rollback()`, and goes on if that error is caught.
+
+        Returns the function that removes the hook.
+        """
         original, is_replaced = db.rollback, "rollback" in vars(db)
 
         def rollback() -> Any:
             self.refuse(_ROLLBACK_CALLED)
             return original()
 
-        db.rollback = rollback
-        try:
-            yield
-        finally:
+        def remove() -> None:
             if is_replaced:
                 db.rollback = original
             else:
                 del db.rollback
+
+        db.rollback = rollback
+        return remove
 
     def check(self) -> None:
         if self._are_savepoints_unknown:
