@@ -21,6 +21,7 @@ ALCHEMY = ["session", "connection", "async_session", "async_connection", "async_
 PSYCOPG = ["psycopg", "psycopg_autocommit", "async_psycopg"]
 POSTGRES = [("postgres", library) for library in [*ALCHEMY, *PSYCOPG, "django"]]
 ALL = POSTGRES + [("mysql", library) for library in [*ALCHEMY[:4], "django"]]
+OWN_CONNECTIONS = [("mysql", one) for one in ("connection", "async_connection", "django")]
 
 
 def over(pairs):
@@ -49,6 +50,14 @@ async def entered(block):
     async with contextlib.AsyncExitStack() as stack:
         is_async = hasattr(block, "__aenter__")
         yield await done((stack.enter_async_context if is_async else stack.enter_context)(block))
+
+
+async def row_of(app, sql):
+    if app.library == "django":
+        with app.db.cursor() as cursor:
+            cursor.execute(sql)
+            return cursor.fetchone()
+    return tuple((await app.run(sql)).one())
 
 
 class App:

@@ -15,7 +15,20 @@ import sqlalchemy as sa
 from databases import fresh
 from django import db as django_db
 from django.db import transaction as django_transaction
-from libraries import ALL, POSTGRES, PSYCOPG, App, Item, both, connect, done, entered, over
+from libraries import (
+    ALL,
+    OWN_CONNECTIONS,
+    POSTGRES,
+    PSYCOPG,
+    App,
+    Item,
+    both,
+    connect,
+    done,
+    entered,
+    over,
+    row_of,
+)
 from recorder import Recorder, ended
 
 from handfast import Aborted, Handfast, Unknown
@@ -25,7 +38,6 @@ from handfast.testing import Node
 pytestmark = pytest.mark.anyio
 
 WITH_PSYCOPG2 = [*ALL, ("postgres", "psycopg2_session")]
-OWN_CONNECTIONS = [("mysql", one) for one in ("connection", "async_connection", "django")]
 STATE = {
     "postgres": "SELECT concat(pg_backend_pid(), current_setting('statement_timeout'))",
     "mysql": "SELECT concat(connection_id(), ' ', @@wait_timeout, ' ', @@lock_wait_timeout)",
@@ -262,14 +274,6 @@ async def test_a_session_whose_begin_fails_joins_at_the_node(pair, is_listed):
         sa.event.listen(engine, "before_cursor_execute", fail, once=True)
         (await done(tx.join("plain", app.db))).add(Item(name=tx.gid))
     assert (pair.ended(), pair.books()) == ("committed", ["deciding", "plain"])
-
-
-async def row_of(app, sql):
-    if app.library == "django":
-        with app.db.cursor() as cursor:
-            cursor.execute(sql)
-            return cursor.fetchone()
-    return tuple((await app.run(sql)).one())
 
 
 @over(OWN_CONNECTIONS)

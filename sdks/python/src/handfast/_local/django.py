@@ -13,6 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from .. import wire
 from .._db.connection import adapt
 from .._db.driver_errors import is_mysql_disconnect
+from .connection_settings import Settings, read_settings, restore_settings
 from .interface import (
     AskOutcome,
     Local,
@@ -26,6 +27,9 @@ from .interface import (
 )
 from .running import RunningStep, address
 from .watch import ENDED, Watch
+
+# By alias: those of a new connection. While the application adds none, nothing must connect early.
+_usual_settings: dict[str, Settings | None] = {}
 
 
 def find(db: Any) -> tuple[Local, bool] | None:
@@ -191,8 +195,16 @@ class _Django:
         self._rollback_hook.close()
         # Keep the `on_commit` callbacks until Handfast has decided.
         self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
+        settings = None
         try:
             if self._must_close:
-                self.db.close()
+                with contextlib.closing(self.db):
+                    settings = read_settings(self._driver)
         finally:
             atomic.__exit__(type(error) if error else None, error, None)
+        if settings and settings != _usual_settings.get(self.db.alias):
+            _usual_settings[self.db.alias] = restore_settings(settings, self._connect)
+
+    def _connect(self) -> Any:
+        self.db.ensure_connection()
+        return self.db.connection

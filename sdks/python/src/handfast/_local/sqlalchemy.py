@@ -23,6 +23,7 @@ from .. import wire
 from .._db.connection import _IN_TRANSACTION, _in_transaction, bind_of
 from .._db.session_events import replaced
 from . import session_hooks
+from .connection_settings import Settings, read_settings, restore_settings
 from .interface import (
     AskOutcome,
     Local,
@@ -124,6 +125,7 @@ class _SqlAlchemy:
         self._connection: Connection | None = None
         self._root: RootTransaction | None = None
         self._guards: Guards | None = None
+        self._settings: Settings | None = None
         self._must_close = self._ran_before_commit = self._ran_after_commit = False
         self._has_committed = self._may_roll_back = False
         self.watch = Watch(self.database)
@@ -155,7 +157,7 @@ class _SqlAlchemy:
         target = self._target
         if self._session and isinstance(target, Session) and target.twophase:
             raise ValueError("the session prepares by itself: do not use `twophase=True`")
-        self._restore_isolation()
+        self._restore_settings()
         target.begin()
         connection = target.connection() if isinstance(target, Session) else target
         self._connection, self._root = connection, connection.get_transaction()
@@ -179,13 +181,22 @@ class _SqlAlchemy:
     def has_lost_settings(self, error: Exception) -> bool:
         return isinstance(self._bind, Connection) and self._bind.invalidated
 
-    def _restore_isolation(self) -> None:
-        """SQLAlchemy would go on with a new connection of the driver's, at the default level."""
+    def _restore_settings(self) -> None:
+        """SQLAlchemy would go on with a new connection of the driver's, as its pool gives it."""
         bind = self._bind
         if not (isinstance(bind, Connection) and bind.invalidated):
             return
         if level := bind.get_execution_options().get("isolation_level"):
             bind.execution_options(isolation_level=level)
+        settings, self._settings = self._settings, None
+        if settings:
+            restore_settings(settings, lambda: bind.connection)
+
+    def _keep_settings(self, driver: Any) -> None:
+        """A session with an engine gets any connection of the pool, and so cannot rely on them."""
+        is_own = self.database == "mysql" and isinstance(self._bind, Connection)
+        if is_own and not isinstance(driver, _Closed):
+            self._settings = read_settings(driver)
 
     def _drop_guards(self) -> None:
         if self._guards:
@@ -308,7 +319,8 @@ class _SqlAlchemy:
         pooled: Any = self._connection.connection
         pooled.detach()
         driver, pooled.dbapi_connection = pooled.dbapi_connection, _Closed()
-        driver.close()
+        with contextlib.closing(driver):
+            self._keep_settings(driver)
 
     async def commit_prepared(self) -> None:
         await self._run(self._commit_prepared)
@@ -392,11 +404,11 @@ class _SqlAlchemy:
             target = self._target
             if isinstance(target, Session) and not self._ran_after_commit:
                 await self._run(partial(run_logged, target.dispatch.after_commit, target))
-            await self._run(self._restore_isolation)
+            await self._run(self._restore_settings)
         else:
             if self._must_close:
                 await self._run(self._end_branch)
-                await self._run(self._restore_isolation)
+                await self._run(self._restore_settings)
 
     def _end_branch(self) -> None:
         """On MariaDB and MySQL: rolls it back, or else closes the driver's connection."""
@@ -406,6 +418,8 @@ class _SqlAlchemy:
         try:
             if self._session and self._may_roll_back:
                 self._must_close = not has_rolled_back(self._session, connection.connection)
+            if self._must_close:
+                self._keep_settings(connection.connection.dbapi_connection)
         finally:
             if self._must_close:
                 self._must_close = False
@@ -422,7 +436,7 @@ class _SqlAlchemy:
         except BaseException:
             self._target.invalidate()
             raise
-        self._restore_isolation()
+        self._restore_settings()
 
     async def abandon(self, ask: AskOutcome) -> None:
         self._drop_guards()
@@ -430,7 +444,7 @@ class _SqlAlchemy:
         if isinstance(target, Session) and (transaction := target.get_transaction()):
             session_hooks.postpone(target, transaction, ask)
         await self._run(self._free)
-        await self._run(self._restore_isolation)
+        await self._run(self._restore_settings)
 
     def _free(self) -> None:
         """Ends SQLAlchemy's transaction with no event that says how. Objects keep their values."""

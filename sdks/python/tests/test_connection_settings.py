@@ -1,0 +1,53 @@
+"""What the application has set outlives a connection that the SDK must close."""
+
+import pytest
+from libraries import OWN_CONNECTIONS, done, entered, over, row_of
+
+from handfast import Aborted
+
+pytestmark = pytest.mark.anyio
+
+SETTINGS = {
+    "@tenant": "'it''s 7%'",
+    "@`a b`": "1.50",
+    "@@time_zone": "'+02:00'",
+    "@@sql_mode": "'ANSI'",
+    "@@foreign_key_checks": "0",
+    "@@sql_select_limit": "1",
+    "@@lock_wait_timeout": "777",
+}
+
+
+async def state_of(app):
+    row = await row_of(app, f"SELECT @@wait_timeout, database(), {', '.join(SETTINGS)}")
+    await done(app.db.rollback())
+    return row
+
+
+@pytest.fixture
+async def before(app):
+    await app.run("SET " + ", ".join(map(" = ".join, SETTINGS.items())))
+    return await state_of(app)
+
+
+@over(OWN_CONNECTIONS)
+async def test_settings_outlive_the_blocks_of_a_called_service(app, before, caplog):
+    for _ in range(2):
+        async with entered(app.hf.transaction()) as tx:
+            async with entered(app.hf.join(tx.headers())) as called:
+                await done(called.join("db", app.db))
+                await app.insert(tx.gid)
+            tx.joined(called.response_headers)
+        assert app.has(tx.gid)
+        assert await state_of(app) == before
+    assert not caplog.text
+
+
+@over(OWN_CONNECTIONS)
+async def test_an_abort_after_the_prepare_loses_no_setting_without_a_warning(app, before, caplog):
+    with pytest.raises(Aborted):
+        async with app.joined() as tx:
+            await app.insert()
+            await done(tx.add({"name": "no", "resource": "db", "sql": [["DO missing()"]]}))
+    # The node ends the connection, perhaps before the SDK has read its settings.
+    assert (await state_of(app) == before) != ("may lack" in caplog.text)
