@@ -96,8 +96,9 @@ def _without_empty_commit(connection: Connection) -> Iterator[None]:
         if getattr(pooled.driver_connection, "server_status", _IN_TRANSACTION) & _IN_TRANSACTION:
             pooled.commit()
 
-    # A listener can send a query, after which PyMySQL does not update the status.
-    if not connection.dispatch.commit:
+    # The application's listener can send a query, after which PyMySQL does not update the status.
+    modules = (str(getattr(one, "__module__", "")) for one in connection.dispatch.commit)
+    if all(module.startswith("handfast.") for module in modules):
         overrides["commit"] = commit
     try:
         yield
