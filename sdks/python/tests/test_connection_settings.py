@@ -20,6 +20,7 @@ SETTINGS = {
 
 async def state_of(app):
     row = await row_of(app, f"SELECT @@wait_timeout, database(), {', '.join(SETTINGS)}")
+    row += await row_of(app, "SHOW VARIABLES LIKE 't%_isolation'")
     await done(app.db.rollback())
     return row
 
@@ -27,6 +28,7 @@ async def state_of(app):
 @pytest.fixture
 async def before(app):
     await app.run("SET " + ", ".join(map(" = ".join, SETTINGS.items())))
+    await app.run("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
     return await state_of(app)
 
 
@@ -49,5 +51,6 @@ async def test_an_abort_after_the_prepare_loses_no_setting_without_a_warning(app
         async with app.joined() as tx:
             await app.insert()
             await done(tx.add({"name": "no", "resource": "db", "sql": [["DO missing()"]]}))
+    assert (app.ended(), app.has()) == ("aborted", False)
     # The node ends the connection, perhaps before the SDK has read its settings.
     assert (await state_of(app) == before) != ("may lack" in caplog.text)

@@ -19,7 +19,8 @@ _LOST = "a connection had to be replaced, and the new one may lack what was `SET
 _VARIABLES = """SELECT '@@', variable_name FROM information_schema.system_variables
 WHERE variable_scope = 'SESSION' AND read_only = 'NO' AND NOT (session_value <=> global_value)
 AND variable_name NOT IN ('autocommit', 'character_set_database', 'collation_database')
-UNION ALL SELECT '@', variable_name FROM information_schema.user_variables LIMIT 100000"""
+UNION ALL SELECT '@', variable_name FROM information_schema.user_variables
+WHERE variable_value IS NOT NULL LIMIT 100000"""
 _COMMANDS = {"current_role()": "SET ROLE", "database()": "USE"}
 # A session's `begin` shortens timeouts, and keeps their values in variables with this prefix.
 _KEPT = "handfast_"
@@ -62,10 +63,11 @@ def _read(driver: Any) -> Settings:
         sources = {name: name for name in _COMMANDS}
         # In this order, a collation follows its character set.
         for sign, name in sorted(found):
+            # Without its scope, an isolation level would be set for one transaction.
+            variable = f"@@SESSION.{name}" if sign == "@@" else f"@{_quoted(name)}"
             if sign == "@@" and ("@", _KEPT + name) in found:
-                sources[sign + name] = f"nullif(@{_KEPT}{name}, @@GLOBAL.{name})"
+                sources[variable] = f"nullif(@{_KEPT}{name}, @@GLOBAL.{name})"
             elif not name.startswith(_KEPT):
-                variable = sign + (name if sign == "@@" else _quoted(name))
                 sources[variable] = variable
         cursor.execute(f"SELECT {', '.join(sources.values())} LIMIT 1")
         values = zip(sources, cursor.fetchone(), strict=True)
