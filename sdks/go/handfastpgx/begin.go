@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -12,7 +13,7 @@ import (
 	"handfast/internal/conn"
 )
 
-const noSuchStatement = "26000"
+const duplicateKey, noSuchStatement = "23505", "26000"
 
 // binding is an inspected connection on which the application keeps prepared statements, too.
 type binding struct{ inspected }
@@ -21,12 +22,6 @@ type binding struct{ inspected }
 type unsentBegin struct {
 	template   any
 	statements []conn.Bound
-}
-
-// firstStatement is the application's, with its encoded values.
-type firstStatement struct {
-	*pgconn.StatementDescription
-	*pgx.ExtendedQueryBuilder
 }
 
 func (b binding) BeginSoon(ctx context.Context, template any, statements []conn.Bound) error {
@@ -51,6 +46,9 @@ func (p *pinned) BeginNow(ctx context.Context) error {
 		return p.beginError
 	}
 	results, err := p.sendBegin(ctx, nil)
+	if err == errStatementsLost {
+		results, err = p.sendBegin(ctx, nil)
+	}
 	if err != nil {
 		return err
 	}
@@ -60,38 +58,68 @@ func (p *pinned) BeginNow(ctx context.Context) error {
 // After this error, the begin is unsent again.
 var errStatementsLost = errors.New("handfast: the connection has lost its prepared statements")
 
-// execWithBegin sends the session's first statement in one round trip with its begin. Unless that
-// isDone, the statement has not run.
-func (p *pinned) execWithBegin(
+// execInSession sends a session's first statement in one round trip with its begin, where it can.
+func (p *pinned) execInSession(
 	ctx context.Context, sql string, args []any,
-) (_ pgconn.CommandTag, isDone bool, _ error) {
-	// pgx prepares no statement without arguments.
-	if p.unsent == nil || len(args) == 0 || slices.ContainsFunc(args, isOption) {
-		return pgconn.CommandTag{}, false, nil
+) (tag pgconn.CommandTag, err error) {
+	defer func() {
+		if err != nil {
+			// As pgx does: a migration may have changed its types.
+			p.cache().outdate(sql)
+		}
+	}()
+	isFirst := p.unsent != nil && mayFollowBegin(sql, args)
+	if isFirst {
+		if add := p.bind(sql, args); add != nil {
+			if results, err := p.sendBegin(ctx, add); err == nil {
+				return lastTag(results)
+			} else if err != errStatementsLost {
+				return tag, err
+			}
+		}
 	}
-	cache := p.cache()
-	if !isOneQuery(sql) || !cache.hasRoomFor(sql) {
-		return pgconn.CommandTag{}, false, nil
+	if err := p.inspect(ctx, sql, args); err != nil {
+		return tag, err
 	}
+	// To prepare it may wait for a table, and so needs the session's name and timeouts.
+	if isFirst && p.cache().hasRoomFor(sql) {
+		if _, err := p.cache().prepare(ctx, sql); err != nil {
+			return tag, err
+		}
+		// pgx has not seen the errors of this text, so its own statement may have older types.
+		if add := p.bind(sql, args); add != nil {
+			batch := &pgconn.Batch{}
+			add(batch)
+			return lastTag(p.cache().real.ExecBatch(ctx, batch))
+		}
+	}
+	return p.real.Exec(ctx, sql, args...)
+}
+
+// mayFollowBegin is false for what pgx would not prepare, and for the name of a statement.
+func mayFollowBegin(sql string, args []any) bool {
+	return len(args) > 0 && !slices.ContainsFunc(args, isOption) &&
+		strings.Contains(sql, "$1") && isOneQuery(sql)
+}
+
+// bind returns nil unless the text is prepared, and takes these arguments.
+func (p *pinned) bind(sql string, args []any) (add func(*pgconn.Batch)) {
 	var values pgx.ExtendedQueryBuilder
-	statement, err := cache.prepare(ctx, sql, nil)
-	if err != nil || values.Build(p.real.Conn().TypeMap(), statement, args) != nil {
-		// Inside the transaction, the error has its usual effect.
-		return pgconn.CommandTag{}, p.real.Conn().IsClosed() && err != nil, err
+	statement := p.cache().byText[sql]
+	if statement == nil || values.Build(p.real.Conn().TypeMap(), statement, args) != nil {
+		p.cache().outdate(sql)
+		return nil
 	}
-	results, err := p.sendBegin(ctx, &firstStatement{statement, &values})
-	if err != nil {
-		return pgconn.CommandTag{}, true, err
+	return func(batch *pgconn.Batch) {
+		batch.ExecStatement(statement, values.ParamValues, values.ParamFormats, nil)
 	}
-	var tag pgconn.CommandTag
+}
+
+func lastTag(results *pgconn.MultiResultReader) (tag pgconn.CommandTag, _ error) {
 	if results.NextResult() {
 		tag, _ = results.ResultReader().Close()
 	}
-	if err = results.Close(); err != nil {
-		// As pgx does: a migration may have changed its types.
-		cache.outdate(sql)
-	}
-	return tag, true, err
+	return tag, results.Close()
 }
 
 func isOption(arg any) bool {
@@ -99,32 +127,17 @@ func isOption(arg any) bool {
 	return isMode || isRewriter(arg)
 }
 
-// sendBegin returns the results of first, if any, which the server skips if the begin fails.
+// sendBegin returns the results of what addMore adds, which the server skips if the begin fails.
 func (p *pinned) sendBegin(
-	ctx context.Context, first *firstStatement,
-) (*pgconn.MultiResultReader, error) {
-	results, err := p.tryBegin(ctx, first)
-	if err == errStatementsLost {
-		return p.tryBegin(ctx, first)
-	}
-	return results, err
-}
-
-func (p *pinned) tryBegin(
-	ctx context.Context, first *firstStatement,
+	ctx context.Context, addMore func(*pgconn.Batch),
 ) (*pgconn.MultiResultReader, error) {
 	cache := p.cache()
 	batch, err := cache.batchOf(ctx, p.unsent.statements)
 	if err != nil {
 		return nil, p.noteFailedBegin(ctx, err)
 	}
-	if first != nil {
-		// It has the types for which its values are encoded, even if it is prepared again.
-		statement, err := cache.prepare(ctx, first.SQL, first.ParamOIDs)
-		if err != nil {
-			return nil, p.noteFailedBegin(ctx, err)
-		}
-		batch.ExecStatement(statement, first.ParamValues, first.ParamFormats, nil)
+	if addMore != nil {
+		addMore(batch)
 	}
 	results := cache.real.ExecBatch(ctx, batch)
 	for range p.unsent.statements {
@@ -154,6 +167,10 @@ func (p *pinned) noteFailedBegin(ctx context.Context, err error) error {
 	// timeout may be that of the application's statement.
 	if err != nil && (pgconn.SafeToRetry(err) || cache.real.IsClosed()) {
 		return err
+	}
+	if isRefused && refusal.Code == duplicateKey {
+		// It is the gate's, but the application would take it for one of its own rows.
+		err = errors.New("the node has aborted its transaction")
 	}
 	p.unsent, p.beginError = nil, fmt.Errorf("handfast: the session did not begin: %w", err)
 	return p.beginError

@@ -41,7 +41,7 @@ func (c *statementCache) hasRoomFor(text string) bool {
 }
 
 func (c *statementCache) prepare(
-	ctx context.Context, text string, types []uint32,
+	ctx context.Context, text string,
 ) (*pgconn.StatementDescription, error) {
 	statement, mayExist := c.byText[text]
 	if statement != nil {
@@ -54,12 +54,16 @@ func (c *statementCache) prepare(
 			return nil, err
 		}
 	}
-	statement, err := c.real.Prepare(ctx, name, text, types)
+	statement, err := c.real.Prepare(ctx, name, text, nil)
 	c.byText[text] = statement
 	return statement, err
 }
 
-func (c *statementCache) outdate(text string) { c.byText[text] = nil }
+func (c *statementCache) outdate(text string) {
+	if c.byText[text] != nil {
+		c.byText[text] = nil
+	}
+}
 
 func (c *statementCache) outdateAll() {
 	for text := range c.byText {
@@ -78,7 +82,7 @@ func (c *statementCache) batchOf(ctx context.Context, all []conn.Bound) (*pgconn
 			batch.ExecParams(bound.Text, params, nil, nil, nil)
 			continue
 		}
-		statement, err := c.prepare(ctx, bound.Text, nil)
+		statement, err := c.prepare(ctx, bound.Text)
 		if err != nil {
 			return nil, err
 		}

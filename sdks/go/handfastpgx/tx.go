@@ -67,13 +67,7 @@ func (t *tx) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.Comm
 		return tag, pgx.ErrTxClosed
 	}
 	err := t.pinned.guard.Run(ctx, sql, func() (err error) {
-		var isDone bool
-		if tag, isDone, err = t.pinned.execWithBegin(ctx, sql, args); isDone {
-			return err
-		}
-		if err = t.pinned.inspect(ctx, sql, args); err == nil {
-			tag, err = t.pinned.real.Exec(ctx, sql, args...)
-		}
+		tag, err = t.pinned.execInSession(ctx, sql, args)
 		return err
 	})
 	return tag, err

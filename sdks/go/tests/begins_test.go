@@ -3,10 +3,13 @@ package tests
 import (
 	"context"
 	"crypto/rand"
+	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -51,6 +54,13 @@ func (b lateBegins) run(t *testing.T, before func(*pgx.Conn), work func(pgx.Tx) 
 	}
 	t.Fatal("no begin has waited")
 	return nil
+}
+
+func (b lateBegins) exec(t *testing.T, before func(*pgx.Conn), sql string, args ...any) error {
+	return b.run(t, before, func(db pgx.Tx) error {
+		_, err := db.Exec(t.Context(), sql, args...)
+		return err
+	})
 }
 
 func unchanged(*pgx.Conn) {}
@@ -126,7 +136,8 @@ func testFirstStatements(t *testing.T, l *leasing) {
 	inBlock := func(work func(pgx.Tx) error) error { return b.run(t, unchanged, work) }
 	inPgx := func(work func(pgx.Tx) error) error { return pgx.BeginFunc(t.Context(), b.pool, work) }
 	for name, first := range firstStatements(t.Context()) {
-		for _, end := range []error{nil, errOwn} {
+		// Only a text that the connection knows travels with the begin.
+		for _, end := range []error{nil, errOwn, nil} {
 			observe := func(transaction func(func(pgx.Tx) error) error) (seen string) {
 				id := rand.Text()
 				err := transaction(func(db pgx.Tx) error {
@@ -149,17 +160,25 @@ func testFirstStatements(t *testing.T, l *leasing) {
 
 func testChangesBeforeLateBegin(t *testing.T, l *leasing) {
 	ctx, b := t.Context(), newLateBegins(t, l, "")
-	for _, before := range []func(*pgx.Conn){
-		unchanged,
-		func(real *pgx.Conn) { must(0, real.DeallocateAll(ctx)) },
-		func(real *pgx.Conn) { must(real.Exec(ctx, "DISCARD ALL")) },
+	// After a migration, pgx learns the new types from DeallocateAll, or from an error.
+	for at, refresh := range []func(add string){
+		func(add string) {
+			must(0, b.exec(t, func(real *pgx.Conn) { must(0, real.DeallocateAll(ctx)) }, add, 0))
+		},
+		func(add string) { check(t, b.exec(t, unchanged, add, struct{}{}) != nil) },
+		func(add string) { check(t, b.exec(t, unchanged, add, "one") != nil) },
 	} {
-		id := rand.Text()
-		err := b.run(t, before, func(db pgx.Tx) error {
-			_, err := db.Exec(ctx, openAccount, id, 1)
-			return err
-		})
-		check(t, err == nil && len(postgres.balances(id)) == 1, err)
+		table, sum := "amount_"+rand.Text(), ""
+		add := "INSERT INTO " + table + " VALUES ($1)"
+		must(postgres.pool.Exec("CREATE TABLE " + table + " (n int)"))
+		must(0, b.exec(t, unchanged, add, 1))
+		must(postgres.pool.Exec("ALTER TABLE " + table + " ALTER n TYPE numeric"))
+		refresh(add)
+		for range 3 {
+			must(0, b.exec(t, unchanged, add, 0.25))
+		}
+		must(0, postgres.pool.QueryRow("SELECT sum(n) FROM "+table).Scan(&sum))
+		check(t, sum == "1.75", at, sum)
 	}
 	// The begin fails, and the application ignores that.
 	for name, first := range firstStatements(ctx) {
@@ -183,11 +202,30 @@ func testLimitsOfFirstStatement(t *testing.T, l *leasing) {
 		"WHERE name = 'statement_timeout' AND current_setting('application_name') LIKE 'hf1%'"
 	for _, own := range []string{"0", "20s", "1h"} {
 		b, id := newLateBegins(t, l, "&statement_timeout="+own), rand.Text()
-		must(0, b.run(t, unchanged, func(db pgx.Tx) error {
-			_, err := db.Exec(t.Context(), noteLimit, id)
-			return err
-		}))
+		must(0, b.exec(t, unchanged, noteLimit, rand.Text()))
+		must(0, b.exec(t, unchanged, noteLimit, id))
 		ms := postgres.balances(id)[0]
 		check(t, ms > 0 && ms < 70_000 && (ms == 20_000) == (own == "20s"), own, ms)
 	}
+}
+
+// A new text waits for its table when it is prepared, which must be inside the session.
+func testFirstStatementBehindLock(t *testing.T, l *leasing) {
+	b, table := newLateBegins(t, l, ""), "locked_"+rand.Text()
+	must(postgres.pool.Exec("CREATE TABLE " + table + " (n int)"))
+	rival, names := must(postgres.pool.Begin()), make(chan string, 1)
+	must(rival.Exec("LOCK TABLE " + table))
+	go func() {
+		const cancel = "SELECT application_name, pg_cancel_backend(pid) FROM pg_stat_activity " +
+			"WHERE wait_event = 'relation' AND strpos(query, $1) > 0"
+		var name string
+		for postgres.pool.QueryRow(cancel, table).Scan(&name, new(bool)) == sql.ErrNoRows {
+			time.Sleep(time.Millisecond)
+		}
+		must(0, rival.Rollback())
+		names <- name
+	}()
+	err := b.exec(t, unchanged, "INSERT INTO "+table+" VALUES ($1)", 1)
+	name := <-names
+	check(t, abortsFor(err, "57014") && strings.HasPrefix(name, "hf1"), err, name)
 }

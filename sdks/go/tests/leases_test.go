@@ -142,6 +142,7 @@ func TestLeasedBlocks(t *testing.T) {
 			testRawConnection(t, newLeasing(t, at))
 			testFirstStatements(t, newLeasing(t, at))
 			testChangesBeforeLateBegin(t, newLeasing(t, at))
+			testFirstStatementBehindLock(t, newLeasing(t, at))
 			testLimitsOfFirstStatement(t, newLeasing(t, at))
 		})
 	}
