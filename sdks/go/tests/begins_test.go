@@ -7,11 +7,13 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"handfast"
@@ -24,12 +26,14 @@ const openAccount = "INSERT INTO account VALUES ($1, $2)"
 type lateBegins struct {
 	*leasing
 	pool *pgxpool.Pool
+	// That of the running block.
+	gid *string
 }
 
 func newLateBegins(t *testing.T, l *leasing, options string) lateBegins {
 	pool := must(pgxpool.New(t.Context(), postgres.url+"?pool_max_conns=1"+options))
 	t.Cleanup(pool.Close)
-	return lateBegins{l, pool}
+	return lateBegins{l, pool, new(string)}
 }
 
 // run calls before ahead of each try. A connection's first block under a lease begins at once.
@@ -44,6 +48,7 @@ func (b lateBegins) run(t *testing.T, before func(*pgx.Conn), work func(pgx.Tx) 
 			func(ctx context.Context, tx *handfast.Tx) error {
 				db := must(handfastpgx.New(b.pool).Join(ctx, tx, "ledger"))
 				if hasWaited = real.PgConn().TxStatus() == 'I'; hasWaited {
+					*b.gid = tx.GID()
 					return work(db)
 				}
 				return nil
@@ -228,4 +233,20 @@ func testFirstStatementBehindLock(t *testing.T, l *leasing) {
 	err := b.exec(t, unchanged, "INSERT INTO "+table+" VALUES ($1)", 1)
 	name := <-names
 	check(t, abortsFor(err, "57014") && strings.HasPrefix(name, "hf1"), err, name)
+}
+
+// The gate's duplicate key must not look like one of the application's rows.
+func testAbortBeforeLateBegin(t *testing.T, l *leasing) {
+	b := newLateBegins(t, l, "")
+	must(0, b.exec(t, unchanged, openAccount, rand.Text(), 1))
+	err := b.run(t, unchanged, func(db pgx.Tx) error {
+		url, body := l.node.URL+"/v1/transactions/"+*b.gid+":abort", strings.NewReader("{}")
+		must(0, must(http.Post(url, "application/json", body)).Body.Close())
+		l.expect(t, postgres, *b.gid, "aborted")
+		_, err := db.Exec(t.Context(), openAccount, *b.gid, 1)
+		check(t, err != nil && !is[*pgconn.PgError](err), err)
+		return nil
+	})
+	check(t, is[*handfast.AbortedError](err), err)
+	l.expect(t, postgres, *b.gid, "aborted")
 }

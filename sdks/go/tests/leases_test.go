@@ -146,6 +146,7 @@ func TestLeasedBlocks(t *testing.T) {
 			testLimitsOfFirstStatement(t, newLeasing(t, at))
 		})
 	}
+	t.Run("an abort", func(t *testing.T) { testAbortBeforeLateBegin(t, newLeasing(t, deciding)) })
 	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })
 	t.Run("a cancellation", func(t *testing.T) { testCancelledDecision(t, deciding) })
 	t.Run("a table lock", func(t *testing.T) { testLeasedTableLock(t, deciding) })
