@@ -22,11 +22,14 @@ type binding struct{ inspected }
 type unsentBegin struct {
 	template   any
 	statements []conn.Bound
+	// The join has not tried the connection, and so could not fall back to another.
+	mayChangeConnection bool
 }
 
 func (b binding) BeginSoon(ctx context.Context, template any, statements []conn.Bound) error {
-	b.unsent = &unsentBegin{template, statements}
+	b.unsent = &unsentBegin{template: template, statements: statements}
 	if b.cache().begunTemplate == template && ctx.Err() == nil {
+		b.unsent.mayChangeConnection = true
 		return nil
 	}
 	return b.BeginNow(ctx)
@@ -37,7 +40,7 @@ func (b binding) StartBound(ctx context.Context, statements []conn.Bound) func()
 	if err != nil {
 		return func() error { return err }
 	}
-	return b.real.Conn().PgConn().ExecBatch(ctx, batch).Close
+	return b.real.PgConn().ExecBatch(ctx, batch).Close
 }
 
 // BeginNow must succeed before a statement of the application is sent alone.
@@ -106,7 +109,7 @@ func mayFollowBegin(sql string, args []any) bool {
 func (p *pinned) bind(sql string, args []any) (add func(*pgconn.Batch)) {
 	var values pgx.ExtendedQueryBuilder
 	statement := p.cache().byText[sql]
-	if statement == nil || values.Build(p.real.Conn().TypeMap(), statement, args) != nil {
+	if statement == nil || values.Build(p.real.TypeMap(), statement, args) != nil {
 		p.cache().outdate(sql)
 		return nil
 	}
@@ -161,6 +164,14 @@ func (p *pinned) noteFailedBegin(ctx context.Context, err error) error {
 		cache.outdateAll()
 		if cache.real.TxStatus() == 'I' || cache.real.Exec(ctx, "ROLLBACK").Close() == nil {
 			return errStatementsLost
+		}
+	}
+	// Whatever has arrived cannot commit, and the next begin waits at its gate.
+	if p.unsent.mayChangeConnection && cache.real.IsClosed() {
+		if p.unsent.mayChangeConnection = false; ctx.Err() == nil && !pgconn.Timeout(err) {
+			if p.Release(); p.acquire(ctx) == nil {
+				return errStatementsLost
+			}
 		}
 	}
 	// Either nothing was sent, or nothing can be. The results of a batch arrive together, so a

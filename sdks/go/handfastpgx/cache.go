@@ -26,7 +26,7 @@ type statementCache struct {
 }
 
 func (p *pinned) cache() *statementCache {
-	real := p.real.Conn().PgConn()
+	real := p.real.PgConn()
 	cache, ok := real.CustomData()[cacheKey].(*statementCache)
 	if !ok {
 		cache = &statementCache{real: real, byText: map[string]*pgconn.StatementDescription{}}

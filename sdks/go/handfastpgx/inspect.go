@@ -21,7 +21,7 @@ func (i inspected) BeforeOthers(hook func(context.Context) error) { i.beforeOthe
 
 // Start goes past pgx's tracer, which such a connection lacks.
 func (i inspected) Start(ctx context.Context, statements []string) func() error {
-	return i.real.Conn().PgConn().Exec(ctx, strings.Join(statements, "; ")).Close
+	return i.real.PgConn().Exec(ctx, strings.Join(statements, "; ")).Close
 }
 
 // showsConnections reports whether the pool gives the application a connection that it can keep for

@@ -19,22 +19,24 @@ import (
 func New(pool *pgxpool.Pool) *handfast.Database[pgx.Tx] {
 	config := sync.OnceValue(pool.Config)
 	return handfast.NewDatabase(func(ctx context.Context) (conn.Conn[pgx.Tx], error) {
-		real, err := pool.Acquire(ctx)
-		if err != nil {
+		p := &pinned{pool: pool}
+		if err := p.acquire(ctx); err != nil {
 			return nil, err
 		}
 		switch {
 		case showsConnections(config()):
-			return &pinned{real: real}, nil
+			return p, nil
 		case config().ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement:
-			return binding{inspected{&pinned{real: real}}}, nil
+			return binding{inspected{p}}, nil
 		}
-		return inspected{&pinned{real: real}}, nil
+		return inspected{p}, nil
 	})
 }
 
 type pinned struct {
-	real  *pgxpool.Conn
+	pool  *pgxpool.Pool
+	taken *pgxpool.Conn
+	real  *pgx.Conn
 	guard *conn.Guard
 	// These are used only inside the guard, or once that is sealed.
 	closeResult  func()
@@ -42,6 +44,14 @@ type pinned struct {
 	beforeOthers func(context.Context) error
 	unsent       *unsentBegin
 	beginError   error
+}
+
+func (p *pinned) acquire(ctx context.Context) error {
+	taken, err := p.pool.Acquire(ctx)
+	if err == nil {
+		p.taken, p.real = taken, taken.Conn()
+	}
+	return err
 }
 
 func (p *pinned) Exec(ctx context.Context, sql string, args ...any) (int64, error) {
@@ -76,18 +86,18 @@ func (p *pinned) EndHandle() {
 
 // track notes the result that holds the connection. While one does, pgx refuses other queries.
 func (p *pinned) track(send func() (closeResult func())) {
-	wasBusy := p.real.Conn().PgConn().IsBusy()
+	wasBusy := p.real.PgConn().IsBusy()
 	if closeResult := send(); !wasBusy {
 		p.closeResult = closeResult
 	}
 }
 
-func (p *pinned) Release() { p.real.Release() }
+func (p *pinned) Release() { p.taken.Release() }
 
 func (p *pinned) Destroy() {
 	ctx, cancel := conn.Detach(context.Background())
 	defer cancel()
 	// The pool drops a connection that is closed.
-	_ = p.real.Conn().Close(ctx)
-	p.real.Release()
+	_ = p.real.Close(ctx)
+	p.taken.Release()
 }

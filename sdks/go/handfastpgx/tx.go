@@ -78,7 +78,7 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 	result.stopInspecting = func() error { return t.pinned.stopInspecting(ctx) }
 	result.err = t.run(ctx, sql, args, func() (err error) {
 		t.pinned.track(func() func() {
-			result.real, err = t.pinned.real.Conn().Query(ctx, sql, args...)
+			result.real, err = t.pinned.real.Query(ctx, sql, args...)
 			return result.real.Close
 		})
 		return err
@@ -133,7 +133,7 @@ func (t *tx) Prepare(
 	// Later statements have only its name, so it must be an ordinary one.
 	err := t.pinned.guard.RunAll(ctx, []string{sql}, func() (err error) {
 		if err = t.pinned.BeginNow(ctx); err == nil {
-			description, err = t.pinned.real.Conn().Prepare(ctx, name, sql)
+			description, err = t.pinned.real.Prepare(ctx, name, sql)
 		}
 		return err
 	})

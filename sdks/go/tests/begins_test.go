@@ -250,3 +250,37 @@ func testAbortBeforeLateBegin(t *testing.T, l *leasing) {
 	check(t, is[*handfast.AbortedError](err), err)
 	l.expect(t, postgres, *b.gid, "aborted")
 }
+
+func testDeadConnectionAtLateBegin(t *testing.T, l *leasing) {
+	const end = "SELECT pg_terminate_backend(pg_backend_pid()) WHERE $1"
+	b, id := newLateBegins(t, l, ""), rand.Text()
+	must(0, b.exec(t, unchanged, openAccount, rand.Text(), 1))
+	var pid uint32
+	err := b.run(t, func(real *pgx.Conn) { pid = real.PgConn().PID() }, func(db pgx.Tx) error {
+		must(postgres.pool.Exec("SELECT pg_terminate_backend($1, 60000)", pid))
+		_, err := db.Exec(t.Context(), openAccount, id, 1)
+		return err
+	})
+	check(t, err == nil && len(postgres.balances(id)) == 1, err)
+	// A statement that the server has ended is not repeated.
+	must(0, b.exec(t, unchanged, end, false))
+	before := b.pool.Stat().NewConnsCount()
+	err = b.exec(t, unchanged, end, true)
+	check(t, abortsFor(err, "57P01") && b.pool.Stat().NewConnsCount() == before, err)
+	// Nor does a block go on whose own cancellation has cost it the connection.
+	must(0, b.exec(t, unchanged, "SELECT pg_sleep($1)", 0))
+	err = b.run(t, unchanged, func(db pgx.Tx) error {
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			defer cancel()
+			const sleeps = "SELECT 1 FROM pg_stat_activity " +
+				"WHERE wait_event = 'PgSleep' AND datname = current_database()"
+			for postgres.pool.QueryRow(sleeps).Scan(new(int)) == sql.ErrNoRows {
+				time.Sleep(time.Millisecond)
+			}
+		}()
+		_, _ = db.Exec(ctx, "SELECT pg_sleep($1)", 600)
+		return nil
+	})
+	check(t, is[*handfast.AbortedError](err), err)
+}

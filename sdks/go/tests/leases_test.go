@@ -143,6 +143,7 @@ func TestLeasedBlocks(t *testing.T) {
 			testFirstStatements(t, newLeasing(t, at))
 			testChangesBeforeLateBegin(t, newLeasing(t, at))
 			testFirstStatementBehindLock(t, newLeasing(t, at))
+			testDeadConnectionAtLateBegin(t, newLeasing(t, at))
 			testLimitsOfFirstStatement(t, newLeasing(t, at))
 		})
 	}
