@@ -1,9 +1,14 @@
 """Stands between a program and its database, and breaks a connection at a chosen statement."""
 
+import re
 import socket
 import threading
 from contextlib import suppress
 from urllib.parse import urlsplit
+
+# PostgreSQL's messages that prepare a statement under a name, and that bind one to run it.
+_PARSE = re.compile(rb"P\0...(\w+)\0([^\0]*)\0", re.DOTALL)
+_BIND = re.compile(rb"B\0...\0(\w+)\0", re.DOTALL)
 
 
 class DatabaseRelay:
@@ -39,9 +44,12 @@ class DatabaseRelay:
             is_muted = threading.Event()
             back = threading.Thread(target=_respond, args=[server, client, is_muted], daemon=True)
             back.start()
+            prepared: dict[bytes, bytes] = {}
             with suppress(OSError):
                 while data := client.recv(65536):
-                    if self._what and self._text in data:
+                    prepared.update(_PARSE.findall(data))
+                    bound = (prepared.get(name, b"") for name in _BIND.findall(data))
+                    if self._what and self._text in b" ".join([_PARSE.sub(b"", data), *bound]):
                         what, self._what, self.has_lost = self._what, None, True
                         if what == "request":
                             break

@@ -185,7 +185,9 @@ def test_a_database_without_a_lease_joins_too(caller):
     assert caller.requests()[0] == "open"
 
 
-@pytest.mark.parametrize(("resources", "text"), [("ledger shop", b"XA"), ("shop ledger", b"CALL")])
+@pytest.mark.parametrize(
+    ("resources", "text"), [("ledger shop", b"XA"), ("shop ledger", b"handfast_begin_")]
+)
 def test_a_leased_begin_that_fails_is_made_anew(caller, resources, text):
     first, second = resources.split()
     caller.begin([first, second], stop=f"joined:{first}")
