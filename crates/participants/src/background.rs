@@ -1,15 +1,22 @@
 //! The background tasks of an adapter or a node, and their end.
 
-use std::time::Duration;
+use std::{any::Any, time::Duration};
 
 use futures_util::FutureExt as _;
-use tokio::{runtime::Handle, task::AbortHandle, time::timeout};
+use tokio::{
+    runtime::Handle,
+    task::{AbortHandle, JoinHandle},
+    time::timeout,
+};
 use tokio_util::{future::FutureExt as _, sync::CancellationToken, task::TaskTracker};
 
 /// Most time of one step of closing that needs the other side. An adapter has at most two.
 pub(crate) const CLOSE_STEP: Duration = Duration::from_secs(1);
 /// Why nothing is sent any more.
 pub(crate) const CLOSED: &str = "the resource is closed";
+
+/// The result of blocking work, without its type.
+type AnyResult = Box<dyn Any + Send>;
 
 /// Owns tasks, so that all of them can be ended and joined. If it is dropped and not closed, they
 /// run to their own end.
@@ -50,10 +57,16 @@ impl TaskGroup {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if self.is_closed() {
-            return None;
-        }
-        self.tracker.spawn_blocking(work).await.ok()
+        let result = self.spawn_boxed(Box::new(|| Box::new(work())))?.await.ok()?;
+        result.downcast().ok().map(|result| *result)
+    }
+
+    /// Has no type parameter, so tokio's task is compiled once, and not for each caller.
+    fn spawn_boxed(
+        &self,
+        work: Box<dyn FnOnce() -> AnyResult + Send>,
+    ) -> Option<JoinHandle<AnyResult>> {
+        (!self.is_closed()).then(|| self.tracker.spawn_blocking(work))
     }
 
     pub(crate) fn is_closed(&self) -> bool {

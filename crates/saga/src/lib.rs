@@ -53,7 +53,8 @@ pub use lint::{call_limits, only_reads};
 pub use messages::{messages_of, reply_within_ms};
 pub use order::{BRANCHES_MAX, Misplaced, Order, kind_word};
 pub use parse::{
-    Format, Unreadable, is_kept, json, parse, parse_as, request, text, texts_by_schema, why_not,
+    Format, Unreadable, is_kept, json, parse, parse_as, parse_definition, request, text,
+    texts_by_schema, why_not,
 };
 pub use schema::{Schema, parts};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};

@@ -27,7 +27,7 @@ pub async fn run(node: &Handfast, gid: String, input: Value) -> Result<Outcome, 
 }
 
 fn definition() -> Result<SagaDefinition, String> {
-    handfast_saga::parse(DEFINITION).map_err(|e| e.to_string())
+    handfast_saga::parse_definition(DEFINITION).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]
