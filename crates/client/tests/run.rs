@@ -28,7 +28,7 @@ async fn the_builder_says_what_the_wire_describes() {
         .keys("credit", "bank-a", vec![KeyOp::Get { key: "k".into() }])
         .sql("debit", "checking", "SELECT b", params![])
         .returning()
-        .timeout(Duration::from_millis(700))
+        .timeout(Duration::from_secs(70))
         .hold()
         .no_wait()
         .run()
@@ -38,7 +38,7 @@ async fn the_builder_says_what_the_wire_describes() {
     let heard = node.heard();
     assert_eq!(heard[0].line, "POST /v1/transactions HTTP/1.1");
     let expected = json!({
-        "gid": "t-1", "timeout_ms": 700, "wait": Wait::None, "hold": true,
+        "gid": "t-1", "timeout_ms": 70_000, "wait": Wait::None, "hold": true,
         "branches": [
             { "name": "credit", "resource": "bank-a", "keys": [{ "op": "get", "key": "k" }] },
             { "name": "debit", "resource": "checking", "sql": [

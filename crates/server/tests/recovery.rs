@@ -75,7 +75,7 @@ async fn leaves_the_unclear_one(is_open: bool) {
     for number in 1..=ORPHANS {
         let key = format!("k{number}");
         let work = json!({ "keys": [{ "op": "add", "key": key, "by": 1 }] });
-        let body = json!({ "work": work, "within_ms": 1_000 }).to_string();
+        let body = json!({ "work": work, "within_ms": 30_000 }).to_string();
         let path = format!("/v1/branches/{}/prepare", branch(number));
         let (status, answer) = bank.call(Method::POST, &path, &body).await;
         assert!(status == StatusCode::OK && answer.contains("yes"), "{answer}");
