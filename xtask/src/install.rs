@@ -17,6 +17,12 @@ pub struct Needs {
     pub packages: &'static [&'static str],
 }
 
+/// What the commands of the manual's pages call.
+pub const MANUAL_TOOLS: Needs = Needs {
+    programs: &["bash", "curl", "openssl", "python3", "sqlite3"],
+    packages: &["bash", "curl", "openssl", "python3", "sqlite3"],
+};
+
 /// Installs the packages in its arguments, as root, on Debian and its derivatives. The packages
 /// must not start services of their own, so a policy forbids that during the installation.
 const APT: &str = r#"
@@ -33,7 +39,7 @@ install() { apt-get install -y --no-install-recommends "$@"; }
 install "$@" || { apt-get update; install "$@"; }
 "#;
 
-/// Installs what is missing.
+/// Installs what is missing, as root or through sudo. Tests never call this.
 pub fn install(needs: &[Needs]) -> Result<()> {
     let missing: Vec<_> = needs.iter().filter(|needs| !needs.are_met()).collect();
     if missing.is_empty() {
@@ -57,7 +63,20 @@ pub fn install(needs: &[Needs]) -> Result<()> {
 
 impl Needs {
     fn are_met(&self) -> bool {
-        self.programs.iter().all(|name| find_in_path(name).is_some())
+        self.check().is_ok()
+    }
+
+    /// Fails with the name of the first program that is missing.
+    pub fn check(&self) -> Result<()> {
+        match self.programs.iter().find(|name| find_in_path(name).is_none()) {
+            Some(name) => Err(format!("`{name}` is not installed").into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether all programs are there. If not, the calling test is reported as not run.
+    pub fn are_met_for_test(&self) -> bool {
+        self.check().map_err(|why| handfast_testkit::skip::<()>(&why.to_string())).is_ok()
     }
 }
 
@@ -91,7 +110,8 @@ pub fn find_in_path(name: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let mut directories = postgres_directories();
     directories.extend(env::split_paths(&path));
-    directories.extend(["/usr/sbin", "/usr/local/sbin", "/sbin"].map(PathBuf::from));
+    directories
+        .extend(["/usr/sbin", "/usr/local/sbin", "/sbin", "/usr/libexec"].map(PathBuf::from));
     directories.iter().map(|directory| directory.join(name)).find(|path: &PathBuf| is_file(path))
 }
 

@@ -23,9 +23,9 @@ use xtask::{Result, install, process, servers};
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Tasks of Handfast's developers")]
 enum Task {
-    /// Start private database servers, run every test against them, stop them.
+    /// Run the main tests, with private servers of the databases that are installed.
     Test(test::Options),
-    /// Install all servers that the tests need, and a browser; needs micromamba.
+    /// Install all servers that the tests need, and a browser; needs root or sudo, and micromamba.
     Prepare,
     /// Start private database servers, print their addresses, wait for Ctrl-C.
     Servers {

@@ -1,16 +1,15 @@
-//! The task `prepare`: the installations of the task `test`, so that CI can have them done while it
-//! compiles.
+//! The task `prepare`: installs the programs of all tests, as CI does while it compiles.
 
 use xtask::{
     Result,
-    install::{Needs, install},
+    install::{MANUAL_TOOLS, Needs, install},
     process::Interrupt,
-    servers::{self, NEWEST, OPTIONAL, Patroni, Servers},
+    servers::{self, NEWEST, OPTIONAL, POOLER, Patroni, Servers},
 };
 
 use crate::soak;
 
-/// It is large, so `test` installs it only in CI, and elsewhere leaves its suite out.
+/// For the console's tests.
 pub const BROWSER: Needs = Needs {
     programs: &["chromium", "chromium-headless-shell"],
     packages: &["chromium", "chromium-headless-shell"],
@@ -20,7 +19,8 @@ pub const BROWSER: Needs = Needs {
 pub fn run() -> Result<()> {
     let mut kinds = servers::Options::default().kinds;
     kinds.extend(OPTIONAL.into_iter().chain(NEWEST));
-    let needs = kinds.iter().map(|kind| kind.needs).chain([Patroni::NEEDS, BROWSER, soak::NEEDS]);
+    let tools = [POOLER.needs, Patroni::NEEDS, MANUAL_TOOLS, BROWSER, soak::NEEDS];
+    let needs = kinds.iter().map(|kind| kind.needs).chain(tools);
     install(&needs.collect::<Vec<_>>())?;
     for conda in kinds.iter().filter_map(|kind| kind.conda) {
         conda.install()?;

@@ -31,10 +31,15 @@ pub fn cargo() -> Command {
     command
 }
 
+/// What cargo knows about the workspace's own packages.
+pub fn metadata() -> Result<Value> {
+    let metadata = process::output(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
+    Ok(serde_json::from_str(&metadata)?)
+}
+
 /// Cargo's target directory.
 pub fn target_directory() -> Result<PathBuf> {
-    let metadata = process::output(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
+    let metadata = metadata()?;
     let directory = metadata["target_directory"].as_str();
     Ok(directory.ok_or("cargo names no target directory")?.into())
 }

@@ -27,19 +27,24 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
 use self::{
-    kinds::{DATABASES, NEWEST_VARIABLE, Recipe, SHARED, Site},
+    kinds::{NEWEST_VARIABLE, Recipe, SHARED, Site},
     user::User,
 };
 use crate::{
-    Result, install,
+    Result,
     process::{Interrupt, output},
 };
 
 pub use self::{
+    collector::COLLECTOR,
     kafka::{KAFKA, jars as kafka_jars},
-    kinds::{BROKERS, ETCD, Kind, MARIADB, MYSQL, NEWEST, OPTIONAL, POSTGRES, REDIS, ZOOKEEPER},
+    kinds::{
+        BROKERS, DATABASES, ETCD, HANDFAST, Kind, MARIADB, MYSQL, NEWEST, OPTIONAL, POSTGRES,
+        REDIS, ZOOKEEPER,
+    },
     nats::NATS,
     patroni::Patroni,
+    pooler::POOLER,
     rabbitmq::RABBITMQ,
 };
 
@@ -72,22 +77,13 @@ impl Default for Options {
 }
 
 impl Options {
-    /// PostgreSQL and MariaDB, of which each worker of the tests has its own.
-    pub fn databases() -> Self {
-        Self::for_tests(&DATABASES)
-    }
-
-    /// What takes their place in the round on the newest databases.
+    /// MySQL and the newest PostgreSQL.
     pub fn newest() -> Self {
         Self::for_tests(&NEWEST)
     }
 
-    /// What all workers of the tests share, but the brokers.
-    pub fn shared() -> Self {
-        Self::for_tests(&SHARED)
-    }
-
-    fn for_tests(kinds: &[&'static Kind]) -> Self {
+    /// As many servers of each kind as the tests need.
+    pub fn for_tests(kinds: &[&'static Kind]) -> Self {
         Self::of(kinds.iter().flat_map(|kind| vec![*kind; kind.count]))
     }
 
@@ -115,8 +111,7 @@ pub struct Server {
 }
 
 impl Servers {
-    /// Installs the servers if they are missing, starts them side by side, and returns when all of
-    /// them answer.
+    /// Starts the servers side by side, and returns when all of them answer.
     ///
     /// Must be called on a thread that lives as long as the servers. The kernel kills them when
     /// that thread ends, so that they end even if this process is killed.
@@ -127,11 +122,11 @@ impl Servers {
     /// As [`Self::start`], with a result for each server: one that fails does not stop the others.
     pub fn start_each(options: &Options, interrupt: &Interrupt) -> Result<Vec<Result<Server>>> {
         let Options { kinds, .. } = options;
-        // One call of the package manager is quicker. If it fails, each server says what it lacks.
-        let _ = install::install(&kinds.iter().map(|kind| kind.needs).collect::<Vec<_>>());
         let user = User::choose()?;
         let begin = |kind: &&'static Kind| {
-            install::install(&[kind.needs])?;
+            kind.needs
+                .check()
+                .map_err(|why| format!("{why}; `cargo xtask prepare` installs it"))?;
             Beginning::new(kind, &user, options)
         };
         let beginnings: Vec<_> = kinds.iter().map(begin).collect();
@@ -140,6 +135,9 @@ impl Servers {
             let mut server = started.and_then(|server| server.answering(interrupt));
             for _ in 1..TRIES {
                 let Err(error) = &server else { break };
+                if kind.needs.check().is_err() {
+                    break;
+                }
                 interrupt.check()?;
                 eprintln!("{error}\ntrying again");
                 let again = begin(kind).and_then(|new| new.serve(interrupt));
@@ -150,17 +148,18 @@ impl Servers {
         Ok(answering.collect())
     }
 
-    /// Adds a pooler in front of the first PostgreSQL.
+    /// Adds a pooler in front of the first PostgreSQL, if there is one and PgBouncer is installed.
     pub fn add_pooler(&mut self) -> Result<()> {
         let postgres = self.0.iter().find(|server| server.kind.name == POSTGRES.name);
-        let pooler = postgres.ok_or("there is no PostgreSQL")?.pooler("")?;
-        self.0.push(pooler);
+        if let Some(postgres) = postgres.filter(|_| POOLER.needs.check().is_ok()) {
+            self.0.push(postgres.pooler("")?);
+        }
         Ok(())
     }
 
     /// The environment variables from which tests read the addresses.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
-        let mut variables = vec![("HANDFAST_TEST_REQUIRED", "1".to_owned())];
+        let mut variables = Vec::new();
         let is_newest = |kind: &Kind| NEWEST.iter().any(|newest| newest.name == kind.name);
         if self.0.iter().any(|server| server.kind.conda.is_some() && is_newest(server.kind)) {
             variables.push((NEWEST_VARIABLE, "1".to_owned()));
@@ -328,7 +327,7 @@ impl Server {
 
     fn copy(&self, from: &str, to: &str) -> Result<()> {
         let directory = self.directory.path();
-        let mut copy = Command::new("cp");
+        let mut copy = handfast_testkit::system_command("cp");
         output(copy.arg("-a").arg(directory.join(from)).arg(directory.join(to))).map(drop)
     }
 

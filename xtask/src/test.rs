@@ -1,10 +1,13 @@
-//! The task `test`: every suite of the workspace, against real servers.
+//! The task `test`: the suites of the workspace, against real servers.
 //!
-//! Cargo builds the [`suites`]. The [`plan`] divides their tests into jobs, and repeats some on
-//! other servers and on clusters. The [`queue`] runs the jobs side by side.
+//! It first says which of their [`needs`] the machine lacks. Cargo then builds the chosen
+//! [`suites`]. The [`plan`] divides their tests into jobs, and repeats some on other servers and on
+//! clusters. The [`queue`] runs the jobs side by side.
 
 mod cluster;
+mod identifiers;
 pub mod job;
+mod needs;
 pub mod plan;
 pub mod queue;
 mod scratch;
@@ -12,20 +15,36 @@ pub mod scripts;
 pub mod suites;
 pub mod summary;
 mod tally;
+mod times;
 
-use std::{num::NonZeroUsize, thread, time::Instant};
-
-use crate::{
-    Result,
-    install::install,
-    process::Interrupt,
-    repo,
-    servers::{self, Kind, NEWEST, OPTIONAL, Patroni, Servers},
+use std::{
+    fs,
+    num::NonZeroUsize,
+    thread,
+    time::{Duration, Instant},
 };
-use job::{Job, Round};
-use plan::{Filter, Scope};
-use summary::Summary;
 
+use handfast_testkit::all_tests_are_required;
+
+use crate::{Result, process::Interrupt, repo, servers::NEWEST};
+use job::{Job, Round};
+use needs::MissingServers;
+use plan::{Filter, Scope};
+use scripts::Script;
+use summary::Summary;
+use times::SlowTests;
+
+/// What a run of the main tests says before its build and after its summary.
+const ABOUT_MAIN: &str = "\
+These are the main tests: the state machines, the storage, the API on a directory, and both demos.
+They leave out the SDKs, the console, the command line, the databases' adapters, brokers, clusters,
+unit tests, examples, the manual, the kills at every stop, and the model checker.
+To run everything: cargo xtask test --before-release --install";
+
+/// The most failed jobs that run again alone. If more fail, load is hardly the cause.
+const RERUNS_MAX: usize = 3;
+/// A longer job does not run again, so that CI still reports within its time.
+const RERUN_BELOW: Duration = Duration::from_secs(5 * 60);
 /// Jobs at once for each core. Most tests wait for timers and disks as long as they compute.
 const WORKERS_PER_CORE: usize = 2;
 /// Each worker has database servers of its own, so their number is limited.
@@ -34,13 +53,24 @@ const WORKERS_MAX: usize = 8;
 /// Options of the task.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Also repeat tests on other servers, on clusters and in the other languages, and run the
-    /// long explorations.
+    /// Run every test once, and a chosen set again on clusters and on the newest databases.
     #[arg(long)]
     all: bool,
     /// Run only what --all adds.
-    #[arg(long, conflicts_with = "all")]
+    #[arg(long, conflicts_with_all = ["all", "before_release"])]
     rest: bool,
+    /// Run every test in every round.
+    #[arg(long)]
+    before_release: bool,
+    /// Install missing servers with apt-get, as root or through sudo.
+    #[arg(long)]
+    install: bool,
+    /// Run each test so many times. Every run must pass.
+    #[arg(long, default_value = "1", value_name = "N")]
+    repeat: NonZeroUsize,
+    /// Write the times of the slow tests to xtask/slow-tests.tsv, which orders later runs.
+    #[arg(long, requires = "all", conflicts_with_all = ["filter", "skip"])]
+    record_times: bool,
     /// Run only the tests whose suite and path contain this, such as `locks::` or `sdks/python`, in
     /// every round that has them. Repeat it to run more.
     #[arg(long)]
@@ -66,8 +96,10 @@ impl Options {
     fn scope(&self) -> Scope {
         match self {
             Self { rest: true, .. } => Scope::Rest,
-            Self { all: false, long: false, filter, .. } if filter.is_empty() => Scope::Quick,
-            _ => Scope::All,
+            Self { before_release: true, .. } => Scope::EveryRound,
+            Self { all: true, .. } | Self { long: true, .. } => Scope::All,
+            Self { filter, .. } if filter.is_empty() => Scope::Main,
+            _ => Scope::EveryRound,
         }
     }
 }
@@ -78,53 +110,120 @@ pub fn workers(chosen: Option<NonZeroUsize>) -> usize {
     chosen.map_or((cores * WORKERS_PER_CORE).min(WORKERS_MAX), usize::from)
 }
 
-/// Runs the tests, and fails if any failed or did not run.
+/// Runs the tests. Fails if one has failed, and in CI also if one did not run.
 pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
-    let suites = suites::build(&interrupt)?;
-    plan::check_selections(&suites)?;
-    let filter = Filter { any_of: &options.filter, none_of: &options.skip };
-    let mut jobs = plan::jobs(&suites, options.scope(), filter)?;
+    let mut variables = variables()?;
+    let mut summary = Summary::default();
+    let (mut jobs, mut missing) = prepare_jobs(options, &interrupt, &mut summary)?;
     if options.list {
         jobs.iter().flat_map(Job::test_names).for_each(|name| println!("{name}"));
         return Ok(());
     }
-    if jobs.is_empty() {
-        return Err("no test matches the filter".into());
-    }
-    let mut summary = Summary::default();
-    summary.left_out.extend(options.skip.iter().map(|part| format!("the tests with `{part}`")));
-    summary.left_out.extend(scripts::install_libraries(&mut jobs, &interrupt)?);
-    summary.left_out.extend(install_newest(&mut jobs));
-    // One test starts it, and must not wait for an installation or ask for a password.
-    install(&[Patroni::NEEDS])?;
+    missing.remove_their_tests(&mut jobs);
+    suites::build_programs(&jobs.iter().flat_map(needs::programs).copied().collect(), &interrupt)?;
+    summary.leave_out(scripts::install_libraries(&mut jobs, &interrupt)?);
+    summary.leave_out(install_newest(&mut jobs));
 
     let started = Instant::now();
-    let binary = repo::target_directory()?.join("debug/handfast");
-    let mut variables = vec![("HANDFAST_BINARY", binary.display().to_string())];
+    let shared = missing.start_shared(&jobs, options.keep, &interrupt)?;
+    summary.servers.extend(shared.0.iter().map(|server| server.version.clone()));
+    summary.leave_out(missing.left_out());
+    missing.remove_their_tests(&mut jobs);
+    if jobs.is_empty() {
+        return Err("no test matches the filter and can run on this machine".into());
+    }
+    let target = repo::target_directory()?;
+    variables.push(("HANDFAST_BINARY", target.join("debug/handfast").display().to_string()));
     variables.extend(options.long.then(|| ("HANDFAST_TEST_LONG", "1".into())));
-    let settings =
-        queue::Settings { workers: workers(options.jobs), keep: options.keep, variables };
-    run_on_servers(jobs, settings, &interrupt, &mut summary)?;
-    let verdict = summary.print(started.elapsed(), std::env::var_os("CI").is_some());
-    if options.scope() == Scope::Quick {
-        println!("{}", plan::NOT_IN_QUICK);
+    variables.extend(shared.variables());
+    let settings = queue::Settings {
+        workers: workers(options.jobs),
+        keep: options.keep,
+        databases: missing.usable_databases(),
+        variables,
+    };
+    let repeated = vec![jobs.clone(); options.repeat.get()].concat();
+    queue::run(repeated, &settings, &interrupt, &mut summary)?;
+    if all_tests_are_required() {
+        rerun_failed_jobs(jobs, &settings, &interrupt, &mut summary)?;
+    }
+    fs::write(target.join("test-times.tsv"), times::table(&summary.results, 0))?;
+    if options.record_times {
+        SlowTests::record(&summary.results)?;
+    }
+    let verdict = summary.print(started.elapsed(), all_tests_are_required());
+    if options.scope() == Scope::Main {
+        println!("\n{ABOUT_MAIN}");
     }
     verdict
 }
 
-/// Starts the shared servers, runs the jobs, and adds their results to the summary.
-pub fn run_on_servers(
+/// Says what this machine must leave out, builds the rest, and returns the jobs in their order.
+fn prepare_jobs(
+    options: &Options,
+    interrupt: &Interrupt,
+    summary: &mut Summary,
+) -> Result<(Vec<Job>, MissingServers)> {
+    let scope = options.scope();
+    let filter = Filter { any_of: &options.filter, none_of: &options.skip };
+    let (targets, not_built): (Vec<_>, Vec<_>) = suites::targets()?
+        .into_iter()
+        .partition(|target| scope.has_suite(&target.suite) && filter.may_admit(target));
+    let mut jobs = plan::other_jobs(scope, filter)?;
+    let mut missing = MissingServers::default();
+    if !options.list {
+        let rust_suites = targets.iter().map(|target| target.suite.as_str());
+        let names: Vec<_> = rust_suites.chain(jobs.iter().map(|job| job.suite.as_str())).collect();
+        let is_main = scope == Scope::Main;
+        if is_main {
+            println!("{ABOUT_MAIN}\n");
+        }
+        if options.install {
+            needs::install_for(&names, is_main)?;
+        }
+        missing = MissingServers::among(&needs::servers(&names, is_main), interrupt)?;
+        summary.leave_out(missing.left_out());
+        summary.leave_out(options.skip.iter().map(|part| format!("the tests with `{part}`")));
+        jobs.retain(|job| {
+            let why = Script::find(&job.suite).and_then(|script| script.check_programs().err());
+            summary.leave_out(why.iter().map(|why| format!("{}: {why}", job.suite)));
+            why.is_none()
+        });
+        missing.remove_their_tests(&mut jobs);
+    }
+    let suites = suites::build(&targets, interrupt)?;
+    plan::check_selections(&suites, &not_built)?;
+    let slow = SlowTests::read()?;
+    jobs.extend(plan::rust_jobs(&suites, scope, filter, &slow));
+    plan::sort(&mut jobs, &slow);
+    Ok((jobs, missing))
+}
+
+/// Runs failed jobs once more, one at a time, to tell whether load may explain their failure.
+fn rerun_failed_jobs(
     mut jobs: Vec<Job>,
-    mut settings: queue::Settings,
+    settings: &queue::Settings,
     interrupt: &Interrupt,
     summary: &mut Summary,
 ) -> Result<()> {
-    settings.variables.extend(scratch::use_memory());
-    let shared = start_shared_servers(&mut jobs, settings.keep, interrupt, summary)?;
-    settings.variables.extend(shared.variables());
-    settings.variables.extend(caches()?);
-    queue::run(jobs, &settings, interrupt, summary)
+    let failed: Vec<_> = summary.results.iter().filter(|it| !it.tally.is_clean()).collect();
+    jobs.retain(|job| failed.iter().any(|it| it.title == job.title() && it.took < RERUN_BELOW));
+    for job in jobs.into_iter().take(RERUNS_MAX) {
+        println!("once more, alone, which does not change its verdict: {}", job.title());
+        let mut alone = Summary::default();
+        queue::run(vec![job], settings, interrupt, &mut alone)?;
+        summary.reruns.extend(alone.results);
+    }
+    Ok(())
+}
+
+/// The environment variables of every job. Also moves this process's temporary files into memory.
+pub fn variables() -> Result<Vec<(&'static str, String)>> {
+    let mut variables = scratch::use_memory();
+    variables.extend(caches()?);
+    variables.extend(all_tests_are_required().then(|| ("HANDFAST_TEST_REQUIRED", "1".into())));
+    Ok(variables)
 }
 
 /// Lets Python and Node.js keep what they compile. Each file of tests is a process, and many tests
@@ -146,36 +245,4 @@ fn install_newest(jobs: &mut Vec<Job>) -> Option<String> {
     let why = packages.try_for_each(|conda| conda.install().map(drop)).err()?;
     jobs.retain(|job| job.round != Round::Newest);
     Some(format!("the tests on MySQL and on the newest PostgreSQL: {why}"))
-}
-
-/// Starts the servers that all workers share. Removes the tests of an optional server that does not
-/// start.
-fn start_shared_servers(
-    jobs: &mut Vec<Job>,
-    keep: bool,
-    interrupt: &Interrupt,
-    summary: &mut Summary,
-) -> Result<Servers> {
-    let word = |kind: &Kind| kind.name.to_lowercase();
-    let mut wanted = servers::Options { keep, ..servers::Options::shared() };
-    let is_needed = |kind: &&Kind| jobs.iter().any(|job| job.needs(&word(kind)));
-    let required = wanted.kinds.len();
-    wanted.kinds.extend(OPTIONAL.into_iter().filter(is_needed));
-    // One call of the package manager, before the workers start their databases side by side.
-    install(&servers::Options::default().kinds.iter().map(|kind| kind.needs).collect::<Vec<_>>())?;
-    let mut servers = Servers(Vec::new());
-    for (index, started) in Servers::start_each(&wanted, interrupt)?.into_iter().enumerate() {
-        match started {
-            Ok(server) => servers.0.push(server),
-            Err(why) if index < required => return Err(why),
-            Err(why) => {
-                let word = word(wanted.kinds[index]);
-                jobs.retain_mut(|job| job.leave_out(&word));
-                summary.left_out.push(format!("the tests with `{word}` in their path: {why}"));
-            }
-        }
-    }
-    interrupt.check()?;
-    summary.servers.extend(servers.0.iter().map(|server| server.version.clone()));
-    Ok(servers)
 }

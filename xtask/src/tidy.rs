@@ -4,6 +4,7 @@
 
 mod crates;
 mod docs;
+mod features;
 mod figures;
 mod modules;
 mod parts;
@@ -24,6 +25,7 @@ pub fn run() -> Result<()> {
     modules::check(&files, &mut findings);
     parts::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;
+    features::check(&mut findings)?;
     crates::check_lints(&files, &mut findings);
     crates::check_unit_tests(&files, &mut findings);
     for finding in &findings {

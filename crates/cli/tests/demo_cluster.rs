@@ -74,7 +74,7 @@ fn an_interrupt_leaves_nothing_here_or_in_given_databases() {
     let contents = || {
         let sql = "SELECT (SELECT count(*) FROM pg_namespace), (SELECT count(*) FROM pg_class),
                    (SELECT count(*) FROM pg_prepared_xacts)";
-        output(Command::new("psql").args(["-XAtc", sql, url])).unwrap()
+        output(handfast_testkit::system_command("psql").args(["-XAtc", sql, url])).unwrap()
     };
     let before = contents();
     let (a, b) = (format!("a={url}"), format!("b={url}"));

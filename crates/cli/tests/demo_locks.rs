@@ -28,6 +28,7 @@ fn no_increment_is_lost_while_holders_are_late() {
 
 #[test]
 fn an_interrupted_demo_leaves_nothing() {
+    let Some(()) = crate::linux() else { return };
     let dir = tempfile::tempdir().unwrap();
     let mut command = handfast(&["demo", "locks", "--increments", "1000", "--pauses", "1000"]);
     command.env("TMPDIR", dir.path()).stderr(Stdio::piped()).process_group(0);

@@ -16,7 +16,8 @@ mod import;
 mod import_files;
 mod init;
 mod key;
-#[cfg(feature = "kill-points")]
+// They read the states of processes in `/proc`.
+#[cfg(all(feature = "kill-points", target_os = "linux"))]
 mod kill;
 mod limits;
 mod live;
@@ -56,7 +57,7 @@ fn handfast(args: &[&str]) -> Command {
 
 /// Another program, in the same way.
 fn program(path: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(path);
+    let mut command = handfast_testkit::system_command(path);
     command.args(args);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("HANDFAST_") {
@@ -64,6 +65,18 @@ fn program(path: &str, args: &[&str]) -> Command {
         }
     }
     command
+}
+
+/// Whether a test can start PostgreSQL and MariaDB, as the addresses of the test servers show.
+fn has_databases() -> bool {
+    ["HANDFAST_TEST_POSTGRES", "HANDFAST_TEST_MYSQL"]
+        .iter()
+        .all(|name| handfast_testkit::server_url(name).is_some())
+}
+
+/// Skips a test that reads `/proc`, on a system that has none.
+fn linux() -> Option<()> {
+    if cfg!(target_os = "linux") { Some(()) } else { handfast_testkit::skip("it needs Linux") }
 }
 
 /// Its exit code, stdout and stderr.

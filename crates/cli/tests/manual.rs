@@ -26,10 +26,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_testkit::{free_port, server_url};
+use handfast_testkit::{free_port, skip};
 use rustix::process::{Pid, Signal, kill_process_group};
 use xtask::{
-    install::{Needs, find_in_path, install},
+    install::{MANUAL_TOOLS, find_in_path},
     process::Interrupt,
     servers::{MARIADB, Options, POSTGRES, Servers},
 };
@@ -39,10 +39,6 @@ use crate::{HANDFAST, program};
 /// The ports that pages listen on. Each is replaced by a free one.
 const PORTS: [&str; 5] = ["7400", "7600", "8001", "8080", "8081"];
 const TIMEOUT: Duration = Duration::from_secs(300);
-const TOOLS: Needs = Needs {
-    programs: &["curl", "openssl", "python3", "sqlite3"],
-    packages: &["curl", "openssl", "python3", "sqlite3"],
-};
 const SDKS: &str = "<!-- test: sdks -->";
 const IN_EACH_LANGUAGE: &str = "<!-- in each language -->";
 const LANGUAGES: [&str; 4] = ["Python", "TypeScript", "Java", "Go"];
@@ -83,8 +79,9 @@ sdks() {
 
 #[test]
 fn tutorials_and_guides_work() {
-    let Some(_) = server_url("HANDFAST_TEST_POSTGRES") else { return };
-    install(&[TOOLS]).unwrap();
+    if !crate::has_databases() || !MANUAL_TOOLS.are_met_for_test() {
+        return;
+    }
     // The pages create users and change settings, so they get servers of their own.
     let servers = Servers::start(&Options::of([&POSTGRES, &MARIADB]), &Interrupt::default());
     let servers = servers.unwrap().0;
@@ -111,7 +108,7 @@ fn tutorials_and_guides_work() {
         let directory = root.path().join(&page);
         let missing = ["npm", "mvn", "go"].into_iter().find(|name| find_in_path(name).is_none());
         if let Some((end, name)) = text.find(SDKS).zip(missing) {
-            eprintln!("LEFT OUT: the programs in {page}: `{name}` is not installed");
+            skip::<()>(&format!("`{name}` is not installed, for the programs in {page}"));
             text.truncate(end);
         }
         let script = Script::of(&text);

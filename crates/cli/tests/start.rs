@@ -86,6 +86,9 @@ impl Node {
 
 #[tokio::test]
 async fn the_transfer_commits_with_the_documented_rights() {
+    if !crate::has_databases() {
+        return;
+    }
     let kinds = [POSTGRES.in_this_round(), MARIADB.in_this_round()];
     let servers = Servers::start(&Options::of(kinds), &Interrupt::default()).unwrap();
     let (checking, mut savings) = prepare_databases(&servers).await;

@@ -11,7 +11,7 @@ const SECRET: &str = "4111-1111";
 
 fn has_secret(dir: &Path) -> bool {
     // Closing a file of the database would give up this process's locks on it.
-    let mut grep = std::process::Command::new("grep");
+    let mut grep = handfast_testkit::system_command("grep");
     grep.args(["-rqF", SECRET]).arg(dir).status().unwrap().success()
 }
 

@@ -86,7 +86,7 @@ fn a_log_whose_database_fails_takes_nothing_more() {
         return;
     }
     let scratch = Scratch::new();
-    let mut child = Command::new("sh");
+    let mut child = handfast_testkit::system_command("sh");
     child.args(["-c", "trap '' XFSZ; ulimit -f 90000; exec \"$@\"", "sh"]);
     child.arg(std::env::current_exe().unwrap());
     child.args(["--exact", "running::a_log_whose_database_fails_takes_nothing_more"]);
@@ -158,7 +158,7 @@ fn a_removed_record_is_erased_from_the_database_of_an_idle_log() {
     log.close().unwrap();
     // Another process reads it: closing a file here would release the locks of SQLite.
     let has_secret = || {
-        let mut search = Command::new("grep");
+        let mut search = handfast_testkit::system_command("grep");
         search.args(["-q", "secret[s\"]"]).arg(scratch.path("log.db")).status().unwrap().success()
     };
     assert!(has_secret());

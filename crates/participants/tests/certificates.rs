@@ -4,14 +4,13 @@ use std::{
     fs,
     os::unix::fs::{MetadataExt as _, chown},
     path::Path,
-    process::Command,
 };
 
 /// Makes `NAME.crt` and `NAME.key` for a common name, signed by the certificate `issuer` or by
 /// itself. They belong to the owner of the directory.
 pub fn make(directory: &Path, name: &str, common_name: &str, issuer: Option<&str>, more: &str) {
     let openssl = |line: String| {
-        let mut command = Command::new("openssl");
+        let mut command = handfast_testkit::system_command("openssl");
         let done = command.current_dir(directory).args(line.split_whitespace()).output().unwrap();
         assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
     };

@@ -1,6 +1,6 @@
 //! A deleted event leaves the data directory, whichever way it came.
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
@@ -12,7 +12,7 @@ use crate::{
 
 /// Another process reads the files: closing one here would give up the node's locks on it.
 fn is_on_disk(world: &World, text: &str) -> bool {
-    let mut grep = Command::new("grep");
+    let mut grep = handfast_testkit::system_command("grep");
     grep.args(["-rqF", text]).arg(&world.config.data_dir).status().unwrap().code() != Some(1)
 }
 

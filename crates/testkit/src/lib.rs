@@ -14,10 +14,10 @@ mod wait;
 pub use rustix::process::Signal;
 
 pub use self::{
-    environment::{server_url, server_urls, skip},
+    environment::{NOT_RUN, all_tests_are_required, server_url, server_urls, skip},
     node::Node,
     ports::{free_address, free_port},
-    process::Process,
+    process::{Process, system_command},
     relay::{Fault, Flow, Relay, host_and_port},
     wait::{PATIENCE, until, within},
 };

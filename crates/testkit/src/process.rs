@@ -1,6 +1,8 @@
 //! A child process that does not outlive its handle.
 
 use std::{
+    env,
+    ffi::OsStr,
     io,
     os::unix::process::CommandExt as _,
     process::{Child, Command, ExitStatus},
@@ -13,6 +15,16 @@ use crate::within;
 
 /// How long the leader of a group may take to stop.
 const GRACE: Duration = Duration::from_secs(5);
+
+/// A command that finds the system's standard tools, such as `sh` and `cp`, with any `PATH`. So do
+/// the programs that it starts.
+pub fn system_command(program: impl AsRef<OsStr>) -> Command {
+    let mut path = env::var_os("PATH").unwrap_or_default();
+    path.push(if path.is_empty() { "/usr/bin:/bin" } else { ":/usr/bin:/bin" });
+    let mut command = Command::new(program);
+    command.env("PATH", path);
+    command
+}
 
 /// A running program. Dropping it kills the program, and waits for its end.
 #[derive(Debug)]

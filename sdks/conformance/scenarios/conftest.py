@@ -12,7 +12,7 @@ from harness.relay import Relay
 
 
 def is_in_this_round(item):
-    """`cargo xtask test` runs the first language, and leaves the others to `--all`."""
+    """`cargo xtask test` runs the first language and the others as separate jobs."""
     first = next(iter(LANGUAGES))
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
     is_first = parameters.get("language", first) == first

@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use super::{Checkout, Options, corrections::Corrections};
@@ -12,13 +12,14 @@ use crate::{
     Result,
     process::Interrupt,
     repo,
+    servers::DATABASES,
     test::{
         self,
         job::{Job, JobResult, Program, Round},
         plan::Filter,
-        queue::Settings,
-        scripts::{SCRIPTS, Script},
-        suites::WORKSPACE,
+        queue::{self, Settings},
+        scripts::Script,
+        suites::build_programs,
         summary::Summary,
     },
 };
@@ -75,24 +76,31 @@ pub fn check(filter: Filter<'_>, options: &Options, list: &mut Corrections) -> R
         checks.iter().for_each(|check| println!("{}", check.name()));
         return Ok(checks.len());
     }
+    let interrupt = Interrupt::listen()?;
     let binary = match &options.binary {
         Some(binary) => fs::canonicalize(binary)?,
-        None => build_node(&target)?,
+        None => {
+            build_programs(&["handfast"].into(), &interrupt)?;
+            target.join("debug/handfast")
+        }
     };
-    let interrupt = Interrupt::listen()?;
     for suite in checks.chunk_by(|one, other| one.suite == other.suite) {
         suite[0].script.install(&interrupt)?;
     }
-    let variables = vec![
+    let mut variables = vec![
+        ("HANDFAST_TEST_REQUIRED", "1".into()),
         ("HANDFAST_BINARY", binary.display().to_string()),
         ("HANDFAST_TEST_LANGUAGES", LANGUAGES.into()),
     ];
-    let settings = Settings { workers: test::workers(options.jobs), keep: false, variables };
+    variables.extend(test::variables()?);
+    let settings = Settings {
+        workers: test::workers(options.jobs),
+        keep: false,
+        databases: DATABASES.into(),
+        variables,
+    };
     let (jobs, mut summary) = (checks.iter().flat_map(Check::jobs).collect(), Summary::default());
-    test::run_on_servers(jobs, settings, &interrupt, &mut summary)?;
-    if let Some(what) = summary.left_out.first() {
-        return Err(format!("left out: {what}").into());
-    }
+    queue::run(jobs, &settings, &interrupt, &mut summary)?;
     for check in &checks {
         let titles: Vec<_> = check.jobs().flat_map(|job| job.test_names()).collect();
         let results = summary.results.iter().filter(|result| titles.contains(&result.title));
@@ -110,7 +118,7 @@ fn all_checks(target: &Path) -> Result<Vec<Check>> {
         roots.insert(checkout.name(), checkout.write(target)?);
     }
     for (checkout, path) in SUITES {
-        let script = SCRIPTS.iter().find(|script| script.path == path);
+        let script = Script::find(path);
         let script = script.ok_or(format!("`{path}` is not a suite"))?;
         let script = script.below(&roots[checkout.name()]);
         for file in script.test_files()? {
@@ -118,15 +126,6 @@ fn all_checks(target: &Path) -> Result<Vec<Check>> {
         }
     }
     Ok(checks)
-}
-
-fn build_node(target: &Path) -> Result<PathBuf> {
-    // `--examples` keeps the features of dependencies as the tests have them.
-    let arguments = ["build", "--bin", "handfast", "--examples"];
-    if !repo::cargo().args(arguments).args(WORKSPACE).status()?.success() {
-        return Err("the program does not build".into());
-    }
-    Ok(target.join("debug/handfast"))
 }
 
 /// The failed tests of a job, each with a description.
@@ -137,7 +136,7 @@ fn differences(result: &JobResult) -> Vec<(String, String)> {
     let failed: Vec<_> = report.lines().filter_map(failed_test).collect();
     let mut names: BTreeSet<_> = failed.iter().copied().collect();
     // A crash or a skipped test must not hide behind a listed failure.
-    if tally.failed > failed.len() as u64 || tally.ignored + tally.not_run > 0 {
+    if tally.failed > failed.len() as u64 || tally.ignored > 0 || !tally.not_run.is_empty() {
         names.insert("(a test without a name in the output)");
     }
     names.into_iter().map(|name| (name.into(), "does not pass".into())).collect()

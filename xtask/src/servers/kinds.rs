@@ -22,13 +22,13 @@ use crate::{
 /// The kinds of which each worker of the tests has its own servers.
 pub const DATABASES: [&Kind; 2] = [&POSTGRES, &MARIADB];
 
-/// The other kinds that tests use, but the [`OPTIONAL`]. A new kind needs only an entry here.
+/// The other kinds that tests use, but the [`OPTIONAL`].
 pub const SHARED: [&Kind; 4] = [&REDIS, &ZOOKEEPER, &ETCD, &HANDFAST];
 
 /// The message brokers.
 pub const BROKERS: [&Kind; 3] = [&KAFKA, &RABBITMQ, &NATS];
 
-/// Kinds that only CI must have. A test that needs one has its name, in lower case, in its path.
+/// Kinds that are slow to start. A test that needs one has its name, in lower case, in its path.
 pub const OPTIONAL: [&Kind; 4] = [&KAFKA, &RABBITMQ, &NATS, &COLLECTOR];
 
 /// The kinds that take the places of [`POSTGRES`] and [`MARIADB`] in the second round of the tests.
@@ -90,15 +90,12 @@ pub struct Recipe {
 /// A question that is repeated until there is an answer.
 pub type Ask = Box<dyn FnMut() -> Result<String> + Send + Sync>;
 
-/// PostgreSQL. Tests also start PgBouncer in front of it.
+/// PostgreSQL.
 pub const POSTGRES: Kind = Kind {
     name: "PostgreSQL",
     variable: "HANDFAST_TEST_POSTGRES",
     count: 2,
-    needs: Needs {
-        programs: &["initdb", "postgres", "psql", "pgbouncer"],
-        packages: &["postgresql", "pgbouncer"],
-    },
+    needs: Needs { programs: &["initdb", "postgres", "psql"], packages: &["postgresql"] },
     conda: None,
     recipe: |site| {
         let Site { directory, port, .. } = site;

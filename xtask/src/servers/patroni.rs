@@ -15,12 +15,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{ETCD, Options, POSTGRES, Servers, kinds::Site, spawn, tail, user::User};
-use crate::{
-    Result,
-    install::{Needs, install},
-    process::Interrupt,
-};
+use super::{ETCD, Options, Servers, kinds::Site, spawn, tail, user::User};
+use crate::{Result, install::Needs, process::Interrupt};
 
 /// The longest time until there is a primary with a synchronous standby.
 const FORMED_WITHIN: Duration = Duration::from_secs(180);
@@ -53,8 +49,8 @@ struct Warden(Child);
 impl Patroni {
     /// What must be installed. Debian lets the user choose the library for etcd or another one.
     pub const NEEDS: Needs = Needs {
-        programs: &["patroni", "/usr/lib/python3/dist-packages/etcd/__init__.py"],
-        packages: &["patroni", "python3-etcd"],
+        programs: &["patroni", "etcd", "/usr/lib/python3/dist-packages/etcd/__init__.py"],
+        packages: &["patroni", "etcd-server", "python3-etcd"],
     };
 
     /// Returns when a primary has two standbys, one of them synchronous. The ports are bound only
@@ -62,7 +58,7 @@ impl Patroni {
     ///
     /// Must be called on a thread that lives as long as the members.
     pub fn start() -> Result<Self> {
-        install(&[Self::NEEDS, POSTGRES.needs])?;
+        Self::NEEDS.check()?;
         let etcd = Servers::start(&Options::of([&ETCD]), &Interrupt::default())?;
         let (user, host) = (User::choose()?, etcd.0[0].url.trim_start_matches("http://"));
         let members = (0..3).map(|_| Member::start(&user, host, [free_port()?, free_port()?]));

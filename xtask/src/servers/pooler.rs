@@ -4,9 +4,10 @@ use std::{fs, process::Command};
 
 use rustix::process::Signal;
 
-use super::{Kind, Options, POSTGRES, Server, Servers, kinds::Recipe};
+use super::{Kind, Options, Server, Servers, kinds::Recipe};
 use crate::{
     Result,
+    install::Needs,
     process::{Interrupt, output},
 };
 
@@ -16,11 +17,12 @@ const SERVER_PORT: &str = "server-port";
 /// all of them whenever a table is made or dropped.
 const BACKEND_SECONDS: u32 = 5;
 
-const POOLER: Kind = Kind {
+/// PgBouncer, which only [`Server::pooler`] can start.
+pub const POOLER: Kind = Kind {
     name: "PgBouncer",
     variable: "HANDFAST_TEST_POOLER",
     count: 1,
-    needs: POSTGRES.needs,
+    needs: Needs { programs: &["pgbouncer"], packages: &["pgbouncer"] },
     conda: None,
     recipe: |site| {
         let (port, server) = (site.port, fs::read_to_string(site.directory.join(SERVER_PORT))?);

@@ -30,7 +30,9 @@ impl User {
             return Err("PostgreSQL refuses to run as root, and `setpriv` is missing".into());
         }
         let id = |flag| -> Result<u32> {
-            Ok(output(Command::new("id").args([flag, "nobody"]))?.trim().parse()?)
+            Ok(output(handfast_testkit::system_command("id").args([flag, "nobody"]))?
+                .trim()
+                .parse()?)
         };
         Ok(Self { other: Some((id("-u")?, id("-g")?)), setpriv })
     }

@@ -35,6 +35,18 @@ pub enum Round {
 }
 
 impl Round {
+    /// The name of a suite in this round.
+    pub fn group(self, suite: &str) -> String {
+        let round = match self {
+            Self::First => "",
+            Self::OtherLanguages => ", in the other languages",
+            Self::Newest => ", on the newest databases",
+            Self::Standby => ", through a standby",
+            Self::Spread => ", on a spread cluster",
+        };
+        format!("{suite}{round}")
+    }
+
     /// The environment variable that tells the tests' harness about the round.
     fn variable(self) -> Option<(&'static str, &'static str)> {
         match self {
@@ -48,6 +60,7 @@ impl Round {
 }
 
 /// What a job starts.
+#[derive(Clone)]
 pub enum Program {
     /// These tests of a test binary, in the directory of its package.
     Rust { executable: PathBuf, directory: PathBuf, tests: Vec<String> },
@@ -58,6 +71,7 @@ pub enum Program {
 }
 
 /// One entry of the queue.
+#[derive(Clone)]
 pub struct Job {
     pub suite: String,
     pub round: Round,
@@ -79,14 +93,7 @@ pub struct JobResult {
 
 impl Job {
     fn group(&self) -> String {
-        let round = match self.round {
-            Round::First => "",
-            Round::OtherLanguages => ", in the other languages",
-            Round::Newest => ", on the newest databases",
-            Round::Standby => ", through a standby",
-            Round::Spread => ", on a spread cluster",
-        };
-        format!("{}{round}", self.suite)
+        self.round.group(&self.suite)
     }
 
     /// The paths of its tests, or its file. Empty if it runs a whole suite.
@@ -106,7 +113,7 @@ impl Job {
         }
     }
 
-    fn title(&self) -> String {
+    pub fn title(&self) -> String {
         let first = self.test_names().swap_remove(0);
         match self.parts().len() {
             0 | 1 => first,
@@ -114,15 +121,12 @@ impl Job {
         }
     }
 
-    /// Whether it needs the optional server that has this word in the paths of its tests.
-    pub fn needs(&self, word: &str) -> bool {
-        self.parts().iter().any(|test| test.contains(word))
-    }
-
-    /// Removes the tests with this word in their path, and returns whether any work is left.
-    pub fn leave_out(&mut self, word: &str) -> bool {
-        let Program::Rust { tests, .. } = &mut self.program else { return !self.needs(word) };
-        tests.retain(|test| !test.contains(word));
+    /// Keeps only the wanted tests, and returns whether any work is left.
+    pub fn retain_tests(&mut self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let Program::Rust { tests, .. } = &mut self.program else {
+            return self.parts().iter().all(|file| is_wanted(file));
+        };
+        tests.retain(|test| is_wanted(test));
         !tests.is_empty()
     }
 
@@ -175,6 +179,8 @@ impl Job {
             tally.problems.push(format!("{}: {why}", self.title()));
             tally.failed += 1;
         }
+        // The test harness counts a test that has skipped itself as passed.
+        tally.passed = tally.passed.saturating_sub(tally.not_run.len() as u64);
         let (group, title, took) = (self.group(), self.title(), started.elapsed());
         if !matches!(self.program, Program::Rust { .. }) {
             tally.times = vec![(took, self.parts().join(" "))];
@@ -189,7 +195,7 @@ fn at_lowest_priority(executable: &Path) -> Command {
         Some(_) => ("chrt", ["--idle", "0"]),
         None => ("nice", ["-n", "19"]),
     };
-    let mut command = Command::new(program);
+    let mut command = handfast_testkit::system_command(program);
     command.args(options).arg(executable);
     command
 }
@@ -210,13 +216,5 @@ mod tests {
             let result = job(executable, &["a"]).run(&[], &Interrupt::default());
             assert_eq!((result.tally.passed, result.tally.failed), (0, 1), "{executable}");
         }
-    }
-
-    #[test]
-    fn the_tests_of_a_missing_broker_are_left_out() {
-        let mut job = job("true", &["nats::reads", "kafka::reads"]);
-        assert!(job.needs("nats") && job.leave_out("nats"));
-        assert_eq!(job.parts(), ["kafka::reads"]);
-        assert!(!job.needs("nats") && !job.leave_out("kafka"));
     }
 }

@@ -1,10 +1,13 @@
 //! Which tests run in which round, how they are divided into jobs, and in which order.
 
+use std::{cmp::Reverse, collections::BTreeSet};
+
 use super::{
     cluster,
     job::{Job, Program, Round},
     scripts::{SCRIPTS, Script},
-    suites::Suite,
+    suites::{Suite, TestTarget},
+    times::SlowTests,
 };
 use crate::Result;
 
@@ -27,46 +30,27 @@ const ON_NEWEST: Selection = &[
 /// The suite whose scenarios run again in the other languages.
 const IN_OTHER_LANGUAGES: &str = "sdks/conformance/check";
 
-/// The tests of the first round that only `--all` runs.
-const ONLY_IN_ALL: Selection = &[
-    // Kills on a cluster, at every stop, or for minutes.
-    ("cli-tests", "kill::cluster::"),
-    ("cli-tests", "kill::copied::"),
-    ("cli-tests", "kill::lost::"),
-    ("cli-tests", "kill::matrix::"),
-    ("cli-tests", "kill::services::"),
-    ("cli-tests", "kill::sessions::"),
-    ("cli-tests", "kill::waits::order::"),
-    ("cli-tests", "kill::waits::transfer::"),
-    ("crates/brokers/clients/check", "tests/test_crashes.py"),
-    // The same kills as on the event store and NATS, and as in the Python shop.
-    ("example-choreography-tests", "kills::on_kafka"),
-    ("example-choreography-tests", "kills::on_rabbitmq"),
-    ("examples/shop/go/start", "python/test_kills.py"),
-    ("examples/shop/java/start", "python/test_kills.py"),
-    ("examples/shop/typescript/start", "test/kills.test.ts"),
-    // Packaging.
-    ("sdks/python/check", "tests/test_package.py"),
-    ("sdks/typescript/check", "test/package.test.ts"),
-    // Explorations.
-    ("schema-tests", "random::"),
-    ("sim-tests", ""),
+/// The README's tests: the machines, the storage, the API on a directory, and both demos.
+const MAIN: Selection = &[
+    ("core-tests", ""),
+    ("runtime-tests", ""),
+    ("saga-tests", ""),
+    ("flow-tests", ""),
+    ("schema-tests", ""),
+    ("log-tests", ""),
+    ("events-tests", ""),
+    ("storage-tests", ""),
+    ("server-tests", ""),
+    ("cli-tests", "demo::"),
+    ("cli-tests", "demo_saga::"),
 ];
 
-/// What the summary says about the tests that only `--all` runs.
-pub const NOT_IN_QUICK: &str = "`cargo xtask test --all` also repeats tests on clusters, on other \
-    databases and brokers and in the other languages, kills processes at every stop, installs the \
-    SDKs' packages, and runs the model checker.";
+/// The exceptions from [`MAIN`].
+const NOT_MAIN: Selection = &[("schema-tests", "random::"), ("server-tests", "cluster::")];
 
-/// Tests that take long. Each is a job of its own, and they start first, in this order, so that the
-/// run does not end with one of them alone.
-const SLOW: Selection = &[
-    ("cli-tests", "manual::"),
-    ("cli-tests", "kill::matrix::"),
-    ("cli-tests", "kill::"),
-    ("histories-tests", "random::"),
-    ("example-choreography-tests", ""),
-];
+/// The repeats that are never cut to a chosen set. MySQL is another product than MariaDB, and the
+/// node sends it other statements.
+const ALWAYS_REPEATED: Selection = &[("participants-tests", "mysql::")];
 
 /// The suite that only computes.
 const IDLE_WORK: &str = "sim-tests";
@@ -74,18 +58,30 @@ const IDLE_WORK: &str = "sim-tests";
 /// Which part of all tests runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Every feature once.
-    Quick,
-    /// The tests of [`Self::All`] that are not in [`Self::Quick`].
+    /// The tests of the product's main job.
+    Main,
+    /// The tests of [`Self::All`] that are not in [`Self::Main`].
     Rest,
-    /// Every test in every round.
+    /// Every test once, and a chosen set again on clusters and on the newest databases.
     All,
+    /// Every test in every round.
+    EveryRound,
 }
 
 impl Scope {
     fn has(self, round: Round, suite: &str, test: &str) -> bool {
-        let is_quick = round == Round::First && position(ONLY_IN_ALL, suite, test).is_none();
-        self == Self::All || is_quick == (self == Self::Quick)
+        let is_main =
+            round == Round::First && selects(MAIN, suite, test) && !selects(NOT_MAIN, suite, test);
+        match self {
+            Self::Main => is_main,
+            Self::Rest => !is_main,
+            Self::All | Self::EveryRound => true,
+        }
+    }
+
+    /// Whether it may have tests of this suite.
+    pub fn has_suite(self, suite: &str) -> bool {
+        self != Self::Main || MAIN.iter().any(|(name, _)| *name == suite)
     }
 }
 
@@ -103,77 +99,114 @@ impl Filter<'_> {
         let has_one = |parts: &[String]| parts.iter().any(|part| name.contains(part));
         (self.any_of.is_empty() || has_one(self.any_of)) && !has_one(self.none_of)
     }
+
+    /// Whether it may admit a test of a suite that is not built yet.
+    pub fn may_admit(self, target: &TestTarget) -> bool {
+        let prefix = format!("{} ", target.suite);
+        let may_match = |part: &String| match part.rsplit_once(' ') {
+            _ if prefix.contains(part) => true,
+            Some((suite, path)) => {
+                target.suite.ends_with(suite) && target.identifiers.may_form(path)
+            }
+            None => target.identifiers.may_form(part),
+        };
+        (self.any_of.is_empty() || self.any_of.iter().any(may_match))
+            && !self.none_of.iter().any(|part| prefix.contains(part))
+    }
 }
 
-/// The jobs for the tests that the filter admits, in the order of their start.
-pub fn jobs(suites: &[Suite], scope: Scope, filter: Filter<'_>) -> Result<Vec<Job>> {
-    let is_wanted = |round, suite: &str, test: &str| {
-        scope.has(round, suite, test) && filter.admits(&format!("{suite} {test}"))
-    };
-    let job = |suite: &str, round, program| Job {
-        suite: suite.into(),
-        round,
-        program,
-        is_idle_work: suite == IDLE_WORK,
-    };
+fn job(suite: &str, round: Round, program: Program) -> Job {
+    Job { suite: suite.into(), round, program, is_idle_work: suite == IDLE_WORK }
+}
+
+/// The jobs that are known without a build: the scripts, and the examples in Rust's documentation.
+pub fn other_jobs(scope: Scope, filter: Filter<'_>) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
-    for round in [Round::First, Round::OtherLanguages] {
-        for script in SCRIPTS.iter().filter(|script| runs_in(round, script.path, "")) {
-            let mut files = script.test_files()?;
-            files.retain(|file| is_wanted(round, script.path, file));
-            let programs = files.into_iter().map(|file| Program::Script { script, file });
-            jobs.extend(programs.map(|program| job(script.path, round, program)));
+    for script in SCRIPTS.iter().filter(|script| scope.has_suite(script.path)) {
+        let Script { path, .. } = script;
+        let mut files = script.test_files()?;
+        files.retain(|file| filter.admits(&format!("{path} {file}")));
+        let rounds = [Round::First, Round::OtherLanguages].into_iter();
+        for round in rounds.filter(|round| runs_in(*round, path, "")) {
+            let programs = files.iter().cloned().map(|file| Program::Script { script, file });
+            jobs.extend(programs.map(|program| job(path, round, program)));
         }
     }
-    if is_wanted(Round::First, "documentation", "") {
+    if scope.has_suite("documentation") && filter.admits("documentation") {
         jobs.push(job("documentation", Round::First, Program::Documentation));
     }
+    Ok(jobs)
+}
+
+/// The jobs for those tests of the built suites that the filter admits.
+pub fn rust_jobs(suites: &[Suite], scope: Scope, filter: Filter<'_>, slow: &SlowTests) -> Vec<Job> {
+    let mut jobs = Vec::new();
     for round in [Round::First, Round::Spread, Round::Standby, Round::Newest] {
-        for suite in suites {
-            let Suite { name, executable, directory, tests } = suite;
-            let is_due =
-                |test: &&String| runs_in(round, name, test) && is_wanted(round, name, test);
-            for tests in batches(name, tests.iter().filter(is_due).cloned().collect()) {
-                let (executable, directory) = (executable.clone(), directory.clone());
-                jobs.push(job(name, round, Program::Rust { executable, directory, tests }));
+        for Suite { name, executable, directory, tests } in suites {
+            let mut tests = tests.clone();
+            tests.retain(|test| runs_in(round, name, test));
+            if round != Round::First && scope != Scope::EveryRound {
+                tests = chosen_set(round, name, &tests);
+            }
+            tests.retain(|it| scope.has(round, name, it) && filter.admits(&format!("{name} {it}")));
+            let group = round.group(name);
+            let is_slow =
+                |test: &String| name == IDLE_WORK || slow.seconds(&format!("{group}: {test}")) > 0;
+            let (alone, together): (Vec<_>, Vec<_>) = tests.into_iter().partition(is_slow);
+            for batch in alone.chunks(1).chain(together.chunks(TESTS_PER_JOB)) {
+                let program = Program::Rust {
+                    executable: executable.clone(),
+                    directory: directory.clone(),
+                    tests: batch.into(),
+                };
+                jobs.push(job(name, round, program));
             }
         }
     }
-    jobs.sort_by_key(|job| {
-        let first = job.parts().first().map_or("", String::as_str);
-        position(SLOW, &job.suite, first).unwrap_or(SLOW.len())
+    jobs
+}
+
+/// Puts the longest jobs first.
+pub fn sort(jobs: &mut [Job], slow: &SlowTests) {
+    jobs.sort_by_cached_key(|job| Reverse(slow.seconds(&job.title())));
+}
+
+/// One test of each module, so that every feature meets every topology and database. The two kinds
+/// of cluster get different tests.
+fn chosen_set(round: Round, suite: &str, tests: &[String]) -> Vec<String> {
+    let mut tests = tests.to_vec();
+    if round == Round::Standby {
+        tests.reverse();
+    }
+    let mut modules = BTreeSet::new();
+    tests.retain(|test| {
+        let module = test.rsplit_once("::").map(|(module, _)| module.to_owned());
+        modules.insert(module) || selects(ALWAYS_REPEATED, suite, test)
     });
-    Ok(jobs)
+    tests
 }
 
 fn runs_in(round: Round, suite: &str, test: &str) -> bool {
     match round {
         Round::First => true,
         Round::OtherLanguages => suite == IN_OTHER_LANGUAGES,
-        Round::Newest => position(ON_NEWEST, suite, test).is_some(),
+        Round::Newest => selects(ON_NEWEST, suite, test),
         Round::Standby | Round::Spread => suite == cluster::SUITE && cluster::runs_in(round, test),
     }
 }
 
-fn batches(suite: &str, tests: Vec<String>) -> Vec<Vec<String>> {
-    let is_slow = |test: &String| suite == IDLE_WORK || position(SLOW, suite, test).is_some();
-    let (slow, quick): (Vec<_>, Vec<_>) = tests.into_iter().partition(is_slow);
-    slow.chunks(1).chain(quick.chunks(TESTS_PER_JOB)).map(Into::into).collect()
-}
-
-/// The first entry that selects this test.
-fn position(selection: Selection, suite: &str, test: &str) -> Option<usize> {
-    selection.iter().position(|(name, start)| *name == suite && test.starts_with(start))
+fn selects(selection: Selection, suite: &str, test: &str) -> bool {
+    selection.iter().any(|(name, start)| *name == suite && test.starts_with(start))
 }
 
 /// Fails if an entry selects no test, as after a rename, which would silently empty a round.
-pub fn check_selections(suites: &[Suite]) -> Result<()> {
+pub fn check_selections(suites: &[Suite], not_built: &[TestTarget]) -> Result<()> {
     let cluster = cluster::MODULES.iter().map(|module| (cluster::SUITE, *module));
-    for (name, start) in [ON_NEWEST, ONLY_IN_ALL, SLOW].concat().into_iter().chain(cluster) {
+    let listed = [ON_NEWEST, MAIN, NOT_MAIN, ALWAYS_REPEATED].concat();
+    for (name, start) in listed.into_iter().chain(cluster) {
         let mut tests = suites.iter().filter(|it| it.name == name).flat_map(|it| &it.tests);
-        let files = SCRIPTS.iter().find(|script| script.path == name).map(Script::test_files);
-        let files = files.transpose()?.unwrap_or_default();
-        if !tests.any(|test| test.starts_with(start)) && !files.iter().any(|file| file == start) {
+        let is_unknown = not_built.iter().any(|target| target.suite == name);
+        if !is_unknown && !tests.any(|test| test.starts_with(start)) {
             return Err(format!("the plan names `{name} {start}`, which has no tests").into());
         }
     }
@@ -192,19 +225,20 @@ mod tests {
     fn names(scope: Scope, filter: Option<&str>) -> Vec<String> {
         let suites = [
             suite("cli-tests", &["kill::cluster::a", "kill::locks::a", "start::a"]),
-            suite("server-tests", &["config::a", "sagas::a"]),
+            suite("server-tests", &["config::a", "sagas::a", "sagas::b", "sagas::c"]),
         ];
         let any_of = Vec::from_iter(filter.map(String::from));
         let filter = Filter { any_of: &any_of, none_of: &[] };
-        let mut names: Vec<_> =
-            jobs(&suites, scope, filter).unwrap().iter().flat_map(Job::test_names).collect();
+        let mut jobs = other_jobs(scope, filter).unwrap();
+        jobs.extend(rust_jobs(&suites, scope, filter, &SlowTests::default()));
+        let mut names: Vec<_> = jobs.iter().flat_map(Job::test_names).collect();
         names.sort();
         names
     }
 
     #[test]
-    fn the_quick_tests_and_the_rest_are_all_tests_once() {
-        let mut both = [names(Scope::Quick, None), names(Scope::Rest, None)].concat();
+    fn the_main_tests_and_the_rest_are_all_tests_once() {
+        let mut both = [names(Scope::Main, None), names(Scope::Rest, None)].concat();
         both.sort();
         assert_eq!(both, names(Scope::All, None));
         assert!(both.windows(2).all(|pair| pair[0] != pair[1]));
@@ -214,7 +248,31 @@ mod tests {
     fn a_filter_keeps_every_round_of_its_tests() {
         let rounds = [", on a spread cluster", ", through a standby", ""];
         let wanted = rounds.map(|round| format!("server-tests{round}: sagas::a"));
-        assert_eq!(names(Scope::All, Some("server-tests sagas::")), wanted);
+        assert_eq!(names(Scope::EveryRound, Some("server-tests sagas::a")), wanted);
+    }
+
+    #[test]
+    fn only_repeats_are_left_to_a_release_and_each_module_keeps_one() {
+        let all = names(Scope::All, None);
+        let mut cut = names(Scope::EveryRound, None);
+        cut.retain(|name| !all.contains(name));
+        let wanted = [
+            "server-tests, on a spread cluster: sagas::b",
+            "server-tests, on a spread cluster: sagas::c",
+            "server-tests, through a standby: sagas::a",
+            "server-tests, through a standby: sagas::b",
+        ];
+        assert_eq!(cut, wanted);
+    }
+
+    #[test]
+    fn a_slow_test_runs_alone_and_first() {
+        let slow = SlowTests([("log-tests: b".into(), 20), ("log-tests: d".into(), 30)].into());
+        let filter = Filter { any_of: &[], none_of: &[] };
+        let suites = [suite("log-tests", &["a", "b", "c", "d"])];
+        let mut jobs = rust_jobs(&suites, Scope::All, filter, &slow);
+        sort(&mut jobs, &slow);
+        assert_eq!(Vec::from_iter(jobs.iter().map(|job| job.parts().concat())), ["d", "b", "ac"]);
     }
 
     #[test]
@@ -226,16 +284,15 @@ mod tests {
     }
 
     #[test]
-    fn the_other_languages_are_left_to_the_rest() {
+    fn the_rest_has_the_scenarios_in_every_language() {
         let file = Some("conformance/check scenarios/test_locks.py");
         let name = |round| format!("sdks/conformance/check{round}: scenarios/test_locks.py");
-        assert_eq!(names(Scope::Quick, file), [name("")]);
-        assert_eq!(names(Scope::Rest, file), [name(", in the other languages")]);
+        assert_eq!(names(Scope::Rest, file), [name(", in the other languages"), name("")]);
     }
 
     #[test]
     fn a_selection_without_tests_is_refused() {
-        let error = check_selections(&[suite("participants-tests", &["postgres::a"])]);
+        let error = check_selections(&[suite("participants-tests", &["postgres::a"])], &[]);
         assert!(error.unwrap_err().to_string().contains("`participants-tests mysql::`"));
     }
 }

@@ -4,7 +4,7 @@
 //! connections and prepared transactions, as if it ran alone.
 
 use std::{
-    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     sync::mpsc::{self, Sender},
     thread,
     time::Instant,
@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 
 use super::{
     job::{Job, JobResult, Round},
+    needs,
     summary::{Summary, minutes},
 };
 use crate::{
     Result,
     process::Interrupt,
-    servers::{Options, Servers},
+    servers::{Kind, NEWEST, Options, Servers},
 };
 
 /// How jobs are run.
@@ -28,6 +29,8 @@ pub struct Settings {
     pub workers: usize,
     /// Keep the servers' directories and logs.
     pub keep: bool,
+    /// The databases of each worker, in all rounds but that on the newest ones.
+    pub databases: Vec<&'static Kind>,
     /// Environment variables of every job.
     pub variables: Vec<(&'static str, String)>,
 }
@@ -92,13 +95,13 @@ fn work(
     let next = || queue.lock().pop_front();
     while let Some(job) = next() {
         let mut variables = settings.variables.clone();
-        if !job.is_idle_work {
-            let is_newest = job.round == Round::Newest;
+        let is_newest = job.round == Round::Newest;
+        let kinds = if is_newest { &NEWEST[..] } else { &settings.databases };
+        if needs::uses_databases(&job.suite) && !kinds.is_empty() {
             let servers = match databases.entry(is_newest) {
                 Entry::Occupied(running) => running.into_mut(),
                 Entry::Vacant(free) => {
-                    let kinds = if is_newest { Options::newest() } else { Options::databases() };
-                    let wanted = Options { keep: settings.keep, ..kinds };
+                    let wanted = Options { keep: settings.keep, ..Options::for_tests(kinds) };
                     let mut servers = Servers::start(&wanted, interrupt)?;
                     if !is_newest {
                         servers.add_pooler()?;
@@ -128,5 +131,8 @@ fn print_result(progress: &str, result: &JobResult) {
     println!("{progress} {word} {:>5.1} s  {title}", took.as_secs_f64());
     if !tally.is_clean() {
         println!("{output}");
+    } else {
+        let skipped = output.lines().filter(|line| line.starts_with(handfast_testkit::NOT_RUN));
+        skipped.collect::<BTreeSet<_>>().iter().for_each(|line| println!("    {line}"));
     }
 }

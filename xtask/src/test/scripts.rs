@@ -5,8 +5,7 @@ use std::{path::Path, process::Command, time::Duration};
 use super::job::Job;
 use crate::{
     Result,
-    install::{find_in_path, install},
-    prepare::BROWSER,
+    install::Needs,
     process::{Interrupt, follow, output},
     repo,
 };
@@ -56,9 +55,19 @@ impl Script {
         Self { path, directory, pattern, needs }
     }
 
+    /// The script that is this suite.
+    pub fn find(suite: &str) -> Option<&'static Self> {
+        SCRIPTS.iter().find(|script| script.path == suite)
+    }
+
+    /// Fails if a program that it needs is missing.
+    pub fn check_programs(&self) -> Result<()> {
+        Needs { programs: self.needs, packages: &[] }.check()
+    }
+
     /// Its files of tests, relative to the script, in order.
     pub fn test_files(&self) -> Result<Vec<String>> {
-        let mut find = Command::new("find");
+        let mut find = handfast_testkit::system_command("find");
         find.current_dir(repo::root().join(self.path).with_file_name(""));
         find.arg(format!("./{}", self.directory));
         find.args(["(", "-name", "node_modules", "-o", "-name", "dist", ")", "-prune"]);
@@ -97,23 +106,18 @@ impl Script {
 }
 
 /// Installs and builds what the jobs' scripts need, one script at a time, because they share files.
-/// Removes the jobs of a script that lacks a program, and returns the reasons.
+/// Removes the jobs of a script whose installation fails, and returns the reasons.
 pub fn install_libraries(jobs: &mut Vec<Job>, interrupt: &Interrupt) -> Result<Vec<String>> {
     let mut left_out = Vec::new();
     for script in &SCRIPTS {
         let is_its = |job: &Job| job.suite == script.path;
-        if !jobs.iter().any(is_its) {
-            continue;
-        }
-        if std::env::var_os("CI").is_some() {
-            install(&[BROWSER])?;
-        }
-        if let Some(missing) = script.needs.iter().find(|name| find_in_path(name).is_none()) {
-            left_out.push(format!("{}: `{missing}` is not installed", script.path));
+        if jobs.iter().any(is_its)
+            && let Err(why) = script.install(interrupt)
+        {
+            interrupt.check()?;
+            left_out.push(format!("{}: {why}", script.path));
             jobs.retain(|job| !is_its(job));
-            continue;
         }
-        script.install(interrupt)?;
     }
     Ok(left_out)
 }

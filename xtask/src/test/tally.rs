@@ -1,6 +1,8 @@
 //! Counts the results in the output of a job.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
+
+use handfast_testkit::NOT_RUN;
 
 use super::scripts;
 
@@ -10,8 +12,9 @@ pub struct Tally {
     pub passed: u64,
     pub failed: u64,
     pub ignored: u64,
-    pub not_run: u64,
-    /// Lines in which a test says that it did not run, or that it failed.
+    /// The tests that have skipped themselves or a part, because they lack a server or a program.
+    pub not_run: BTreeSet<String>,
+    /// The lines that name a failed test.
     pub problems: Vec<String>,
     /// How long each test took.
     pub times: Vec<(Duration, String)>,
@@ -20,11 +23,11 @@ pub struct Tally {
 impl Tally {
     /// Reads a line that came so long after the job's start.
     pub fn read(&mut self, line: &str, since_start: Duration) {
-        let not_run = line.contains("NOT RUN");
+        let skipped = line.strip_prefix(NOT_RUN).and_then(|report| report.split_once(": "));
+        self.not_run.extend(skipped.map(|(test, _)| test.into()));
         let result = line.strip_prefix("test ").and_then(|test| test.split_once(" ... "));
-        if not_run || result.is_some_and(|(_, word)| word == "FAILED") {
+        if result.is_some_and(|(_, word)| word == "FAILED") {
             self.problems.push(line.trim().into());
-            self.not_run += u64::from(not_run);
         }
         if let Some(counts) = line.strip_prefix("test result: ") {
             self.add(counts);
@@ -37,9 +40,9 @@ impl Tally {
         }
     }
 
-    /// Whether every test ran and passed.
+    /// Whether no test has failed or was ignored.
     pub fn is_clean(&self) -> bool {
-        self.failed + self.ignored + self.not_run == 0
+        self.failed + self.ignored == 0
     }
 
     /// Adds `ok. 3 passed; 0 failed; 0 ignored; …`.
@@ -70,17 +73,15 @@ mod tests {
             "test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 2 filtered out; \
              finished in 0.10s",
             "test result: ok. 4 passed; 0 failed; 3 ignored; 0 measured; 0 filtered out",
-            "postgres: NOT RUN, no server",
+            "NOT RUN: mysql::prepares: no server",
+            "NOT RUN: mysql::prepares: no second server",
         ]) {
             tally.read(line, Duration::from_secs(second * second));
         }
         assert_eq!((tally.passed, tally.failed, tally.ignored), (5, 1, 3));
         let times = [(1, "postgres::prepares"), (3, "postgres::refuses")];
         assert_eq!(tally.times, times.map(|(took, test)| (Duration::from_secs(took), test.into())));
-        assert_eq!(tally.not_run, 1);
-        assert_eq!(
-            tally.problems,
-            ["test postgres::refuses ... FAILED", "postgres: NOT RUN, no server"]
-        );
+        assert_eq!(Vec::from_iter(tally.not_run), ["mysql::prepares"]);
+        assert_eq!(tally.problems, ["test postgres::refuses ... FAILED"]);
     }
 }

@@ -12,6 +12,7 @@ use super::world::{Server, World};
 
 #[test]
 fn a_node_moves_into_a_store_and_back() {
+    let Some(_) = handfast_testkit::server_url(POSTGRES.variable) else { return };
     let options = Options::of([POSTGRES.in_this_round()]);
     let (world, servers) = (World::new(), Servers::start(&options, &Interrupt::default()).unwrap());
     fs::write(world.path("key"), "k".repeat(32)).unwrap();

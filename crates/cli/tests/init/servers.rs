@@ -156,6 +156,9 @@ fn transaction(gid: &str, branches: &[Value]) -> Value {
 
 #[tokio::test]
 async fn a_cluster_works_with_the_printed_rights_and_no_others() {
+    if !crate::has_databases() {
+        return;
+    }
     let kinds = [POSTGRES.in_this_round(), MARIADB.in_this_round()];
     let servers = Servers::start(&Options::of(kinds), &Interrupt::default()).unwrap();
     let [first, second] = &servers.0[..] else { panic!("two were started") };

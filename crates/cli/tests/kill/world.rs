@@ -7,6 +7,8 @@ use xtask::{
     servers::{Kind as Product, MARIADB, Options, POSTGRES, Servers},
 };
 
+pub(super) use crate::has_databases;
+
 use super::{
     Result,
     bank::{Bank, EventBank, Mysql, Postgres, ShardBank},
@@ -120,11 +122,4 @@ impl std::ops::DerefMut for Banks<'_> {
 /// The pairs of the table that can be had here.
 pub fn available() -> Vec<Kind> {
     if has_databases() { Kind::ALL.into() } else { vec![Kind::Shards] }
-}
-
-/// Whether their programs are there, which whoever runs the tests says by the addresses of others.
-pub fn has_databases() -> bool {
-    ["HANDFAST_TEST_POSTGRES", "HANDFAST_TEST_MYSQL"]
-        .iter()
-        .all(|name| handfast_testkit::server_url(name).is_some())
 }

@@ -40,7 +40,14 @@ pub fn until(is_true: impl FnMut() -> bool) {
 }
 
 pub fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-R").args([from, to]).status().unwrap().success());
+    assert!(
+        handfast_testkit::system_command("cp")
+            .arg("-R")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// A saga of two steps.

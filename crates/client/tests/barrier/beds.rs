@@ -96,10 +96,7 @@ impl Bed {
 /// The variable's value; without it the case does not run, which is no success where it must.
 pub fn server(variable: &str, driver: &str, case: &str) -> Option<String> {
     let Ok(urls) = std::env::var(variable) else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "{variable} is not set; use `cargo xtask test`");
-        eprintln!("NOT RUN: {driver} {case}: {variable} is not set");
-        return None;
+        return handfast_testkit::skip(&format!("{variable} names no server for {driver} {case}"));
     };
     Some(urls.split(',').next().expect("the first of at least one").into())
 }

@@ -36,10 +36,7 @@ pub struct Mysql {
 /// A bed on the server; `None` if there is none.
 pub async fn bed(case: &str) -> Option<Mysql> {
     let Ok(url) = std::env::var("HANDFAST_TEST_MYSQL") else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "HANDFAST_TEST_MYSQL is not set; use `cargo xtask test`");
-        eprintln!("NOT RUN: mysql {case}: HANDFAST_TEST_MYSQL is not set");
-        return None;
+        return handfast_testkit::skip(&format!("HANDFAST_TEST_MYSQL names no server for {case}"));
     };
     let url = url.split(',').next().expect("the first of at least one");
     Some(Mysql::new(url.replacen("mariadb://", "mysql://", 1)).await)

@@ -1,7 +1,7 @@
 //! What marks prove: on the server that ran a branch, on a replica, after a restart, and after a
 //! restore.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, time::Duration};
 
 use handfast_core::{
     id::BranchId,
@@ -108,7 +108,14 @@ async fn restored_data_are_found_to_be_older() {
 }
 
 fn copy_all(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    assert!(
+        handfast_testkit::system_command("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// The address moves to a replica that is behind: what it lacks is unknown there, and found once it

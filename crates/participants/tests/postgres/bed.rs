@@ -53,10 +53,9 @@ pub async fn alone() -> MutexGuard<'static, ()> {
 
 fn servers(case: &str) -> Option<Vec<String>> {
     let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-        eprintln!("NOT RUN: postgres {case}: HANDFAST_TEST_POSTGRES is not set");
-        return None;
+        return handfast_testkit::skip(&format!(
+            "HANDFAST_TEST_POSTGRES names no server for {case}"
+        ));
     };
     let urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
     assert_eq!(urls.len(), 2, "HANDFAST_TEST_POSTGRES must name two servers");

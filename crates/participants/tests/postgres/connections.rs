@@ -44,7 +44,7 @@ async fn fewer_connections_than_allowed_are_enough() {
 async fn pooler(server: &Server, mode: &str) -> (Process, String) {
     let places = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer", "/usr/local/bin/pgbouncer"];
     let program = places.iter().map(Path::new).find(|place| place.exists());
-    let program = program.expect("pgbouncer is installed; `cargo xtask test` does that");
+    let program = program.expect("pgbouncer is installed; `cargo xtask prepare` does that");
     let (port, file) = (free_port().unwrap(), server.directory().join(format!("{mode}.ini")));
     let config = format!(
         "[databases]\npostgres = host=127.0.0.1 port={} dbname=postgres user=postgres\n\

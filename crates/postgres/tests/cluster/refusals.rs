@@ -130,7 +130,8 @@ fn warnings_at_the_login_and_in_a_write_are_no_lost_answers() {
              AS $$ BEGIN RAISE WARNING 'must be vacuumed'; RETURN NULL; END $$; \
          CREATE TRIGGER warn AFTER INSERT ON {s}.batch EXECUTE FUNCTION {s}.warn()",
     );
-    let login = std::process::Command::new("psql").args(["-Xc", "", &role.1]).output().unwrap();
+    let login =
+        handfast_testkit::system_command("psql").args(["-Xc", "", &role.1]).output().unwrap();
     assert!(String::from_utf8_lossy(&login.stderr).contains("WARNING"), "{login:?}");
     let node = bed.node_at("a", &role.1);
     let written = super::meanwhile(move || super::put(&node.take_now().unwrap(), "written"));

@@ -1,10 +1,6 @@
 //! The change from format 1 to format 2, and commands on a spread store.
 
-use std::{
-    io::Write as _,
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{io::Write as _, process::Stdio, time::Duration};
 
 use handfast_core::share::Blocks;
 use handfast_log::LogError;
@@ -85,7 +81,7 @@ fn a_living_node_of_format_1_holds_the_store_back() {
 fn a_lock_that_stops_the_migration_is_named() {
     let bed = Bed::new();
     let node = bed.node("a");
-    let mut psql = Command::new("psql");
+    let mut psql = handfast_testkit::system_command("psql");
     let mut psql = psql.args(["-Xq", &bed.settings.url]).stdin(Stdio::piped()).spawn().unwrap();
     // As `VACUUM` and `CREATE INDEX CONCURRENTLY` do.
     let (session, schema) = (psql.stdin.as_mut().unwrap(), &bed.settings.schema);

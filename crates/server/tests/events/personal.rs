@@ -1,6 +1,6 @@
 //! Personal data: sealed on disk, and unreadable once its subject is forgotten.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use futures_util::future::join_all;
 use handfast_events::{Engine, Store as _, store::From};
@@ -96,7 +96,14 @@ async fn a_lost_key_does_not_pass_for_a_forgotten_one() {
     // The subject comes back, and its second key is lost with a restore.
     let copy = |from: &Path, to: &Path| {
         drop(fs::remove_dir_all(to));
-        assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
+        assert!(
+            handfast_testkit::system_command("cp")
+                .arg("-r")
+                .args([from, to])
+                .status()
+                .unwrap()
+                .success()
+        );
     };
     let world = world.restart_after(|data| copy(&data.join("subjects"), &data.join("old"))).await;
     world.appended(of(json!({ "c": ada() }))).await;

@@ -22,7 +22,7 @@ use crate::kill::{
 
 #[test]
 fn nodes_go_on_when_patroni_replaces_a_killed_primary() {
-    if !world::has_databases() {
+    if !world::has_databases() || !Patroni::NEEDS.are_met_for_test() {
         return;
     }
     let mut patroni = Patroni::start().unwrap();

@@ -10,10 +10,9 @@ use crate::{
 
 async fn session(case: &str) -> Option<Lease> {
     let Ok(urls) = std::env::var("HANDFAST_TEST_POSTGRES") else {
-        let required = ["CI", "HANDFAST_TEST_REQUIRED"].iter().any(|v| std::env::var(v).is_ok());
-        assert!(!required, "HANDFAST_TEST_POSTGRES is not set; use `cargo xtask test`");
-        eprintln!("NOT RUN: {case}: HANDFAST_TEST_POSTGRES is not set");
-        return None;
+        return handfast_testkit::skip(&format!(
+            "HANDFAST_TEST_POSTGRES names no server for {case}"
+        ));
     };
     let settings = Settings {
         name: "test".into(),
