@@ -29,14 +29,13 @@ record CodecValues(JsonCodec codec) {
   /**
    * Returns the JSON of a value, in the codec's usual form if that loses nothing.
    *
-   * @param isRead whether a function gets it. Otherwise only its JSON counts
    * @throws IllegalArgumentException if it cannot be read again, or would arrive as another value
    */
-  String write(Object value, Type type, String name, boolean isRead) {
+  private String write(Object value, Type type, String name) {
     String usual = writeWith(codec, value, name);
     try {
       Object arriving = read(usual, type);
-      if (!isRead || Difference.find(value, arriving, name) == null) {
+      if (Difference.find(value, arriving, name) == null) {
         return usual;
       }
     } catch (IllegalArgumentException e) {
@@ -49,9 +48,7 @@ record CodecValues(JsonCodec codec) {
     } catch (RuntimeException e) {
       throw new IllegalArgumentException("`" + name + "` cannot be read from its own JSON", e);
     }
-    if (isRead) {
-      Difference.refuse(value, arriving, name);
-    }
+    Difference.refuse(value, arriving, name);
     return whole;
   }
 
@@ -68,7 +65,7 @@ record CodecValues(JsonCodec codec) {
    * numbers, so they are sent as text if the type reads that, unless the node needs the numbers.
    */
   Object writeInput(Object value, Type type, String name, BooleanSupplier isReadByNode) {
-    Object tree = Json.parse(write(value, type, name, true));
+    Object tree = Json.parse(write(value, type, name));
     Object quoted = withNumbersAsText(tree);
     if (tree == null || tree.equals(quoted) || isReadByNode.getAsBoolean()) {
       return tree;

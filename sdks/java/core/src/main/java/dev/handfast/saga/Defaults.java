@@ -1,9 +1,7 @@
 package dev.handfast.saga;
 
-import java.math.BigDecimal;
 import java.time.Instant;
 import java.time.Year;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -17,30 +15,33 @@ import java.util.stream.DoubleStream;
 final class Defaults {
   private static final Pattern DATE = Pattern.compile("(\\d{4})-\\d\\d-\\d\\d");
   private static final long YEAR_SECONDS = 366 * 86_400;
-  // After so many years, weekdays and leap days repeat.
-  private static final int CALENDAR_YEARS = 28;
 
   private Defaults() {}
 
   /**
-   * Reads a tree.
+   * Reads a tree, and warns of a default that may come from the clock.
    *
-   * @throws IllegalArgumentException if another function could read it as another value
+   * @throws IllegalArgumentException if two readings differ
    */
   static <T> T readFixed(
-      Object tree, Function<Object, T> read, UnaryOperator<Object> write, String name) {
+      Object tree,
+      Function<Object, T> read,
+      UnaryOperator<Object> write,
+      String name,
+      Definition definition) {
     T value = read.apply(tree);
     String path = Difference.find(value, read.apply(tree), name);
-    if (path == null) {
-      Object rewritten = writeOrNull(value, write);
-      if (addedTime(tree, rewritten, null, name) != null) {
-        path = addedTime(tree, rewritten, rewrittenYearsLater(tree, read, write), name);
-      }
-    }
     if (path != null) {
       throw new IllegalArgumentException(
           "`%s` is made by a function, so each step and undo would get another value: send it"
               .formatted(path));
+    }
+    String time = addedTime(tree, writeOrNull(value, write), name);
+    if (time != null) {
+      definition.warnOnce(
+          "default of " + name,
+          "the default of `%s` is a time near today: if it comes from the clock,".formatted(time)
+              + " send it, or later steps and undos may get another value");
     }
     return value;
   }
@@ -48,45 +49,14 @@ final class Defaults {
   private static Object writeOrNull(Object value, UnaryOperator<Object> write) {
     try {
       return write.apply(value);
-    } catch (IllegalArgumentException e) {
+    } catch (RuntimeException e) {
       // A type that is only read need not be writable.
       return null;
     }
   }
 
-  private static Object rewrittenYearsLater(
-      Object tree, Function<Object, ?> read, UnaryOperator<Object> write) {
-    try {
-      return write.apply(read.apply(yearsLater(tree)));
-    } catch (RuntimeException e) {
-      // The type refuses such times, so the origin of its defaults stays unknown.
-      return null;
-    }
-  }
-
-  private static Object yearsLater(Object tree) {
-    if (tree instanceof Map<?, ?> fields) {
-      Map<Object, Object> moved = new HashMap<>();
-      fields.forEach((key, item) -> moved.put(key, yearsLater(item)));
-      return moved;
-    } else if (tree instanceof List<?> items) {
-      return items.stream().map(Defaults::yearsLater).toList();
-    } else if (tree instanceof String text && DATE.matcher(text).lookingAt()) {
-      return (Integer.parseInt(text.substring(0, 4)) + CALENDAR_YEARS) + text.substring(4);
-    } else if (tree instanceof Number && isNearNow(tree)) {
-      BigDecimal number = new BigDecimal(tree.toString());
-      return number.add(number);
-    }
-    return tree;
-  }
-
-  /**
-   * Two readings of a clock can be equal, so such a default is known only by its value.
-   *
-   * @param later is {@code rewritten} for the given times moved far ahead, or null. A default that
-   *     has moved with them does not come from the clock
-   */
-  private static String addedTime(Object given, Object rewritten, Object later, String path) {
+  /** Two readings of a clock can be equal, so only its value hints at such a default. */
+  private static String addedTime(Object given, Object rewritten, String path) {
     String found = null;
     if (rewritten instanceof Map<?, ?> fields) {
       Map<?, ?> own = given instanceof Map<?, ?> map ? map : Map.of();
@@ -94,17 +64,15 @@ final class Defaults {
         // Under another name, the sender may have given the value itself.
         if (found == null && !own.containsValue(Objects.requireNonNullElse(field.getValue(), ""))) {
           Object key = field.getKey();
-          Object moved = later instanceof Map<?, ?> map ? map.get(key) : null;
-          found = addedTime(own.get(key), field.getValue(), moved, path + "." + key);
+          found = addedTime(own.get(key), field.getValue(), path + "." + key);
         }
       }
     } else if (rewritten instanceof List<?> items && given instanceof List<?> own) {
       for (int at = 0; found == null && at < Math.min(items.size(), own.size()); at++) {
-        Object moved = later instanceof List<?> list && at < list.size() ? list.get(at) : null;
-        found = addedTime(own.get(at), items.get(at), moved, path + "." + at);
+        found = addedTime(own.get(at), items.get(at), path + "." + at);
       }
     } else if ((given == null || given.equals(0L)) && isNearNow(rewritten)) {
-      return later == null || isNearNow(later) ? path : null;
+      return path;
     }
     return found;
   }

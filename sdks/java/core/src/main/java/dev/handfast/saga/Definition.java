@@ -2,7 +2,9 @@ package dev.handfast.saga;
 
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
+import dev.handfast.internal.frozen.Nothing;
 import dev.handfast.service.Database;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -19,6 +21,8 @@ import java.util.stream.Stream;
 
 /** The checked definition of a saga in code, with the branches that all SDKs build. */
 final class Definition {
+  private static final System.Logger LOG = System.getLogger("dev.handfast");
+
   // Long enough for a restart or a rolling deployment, which the node's 30 s are not.
   private static final long STEP_ATTEMPTS = 10;
   private static final long STEP_WITHIN_MS = 900_000;
@@ -32,6 +36,7 @@ final class Definition {
   private final Set<Output<?>> readOutputs = new HashSet<>();
   private final Set<Output<?>> firstFunctions = new HashSet<>();
   private final Map<Output<?>, String> outputsForNothing = new ConcurrentHashMap<>();
+  private final Set<String> warnedSubjects = ConcurrentHashMap.newKeySet();
 
   /** Throws IllegalArgumentException if the declaration has a mistake. */
   Definition(Saga<?> saga, JsonCodec codec) {
@@ -67,7 +72,38 @@ final class Definition {
         throw new IllegalArgumentException("saga " + saga + " is declared twice");
       }
     }
+    for (Definition definition : definitions.values()) {
+      definition.functions.values().forEach(definition::warnOfNullTest);
+    }
     return definitions;
+  }
+
+  /** A function with an output type may return null too, and then looks as if it had not run. */
+  private void warnOfNullTest(SagaFunction<?, ?> step) {
+    if (step instanceof Delivery || listExpressionOf(step) != null) {
+      return;
+    }
+    boolean isGuessed = step.type == Void.class && !outputForNothing(step).equals("null");
+    if (isGuessed || Nothing.isComparedWithNull(step.name, branches.values())) {
+      warn(
+          "a condition tests the output of `%s`, which may return nothing: ".formatted(step.name)
+              + "to test the step, write `refused(%1$s)` or `ran(%1$s)`".formatted(step.name));
+    }
+  }
+
+  void warn(String message) {
+    LOG.log(Level.WARNING, "saga " + saga + ": " + message);
+  }
+
+  /** Logs only the first warning about a subject, which each run would otherwise repeat. */
+  void warnOnce(String subject, String message) {
+    if (warnedSubjects.add(subject)) {
+      warn(message);
+    }
+  }
+
+  boolean hasWarnedOf(String subject) {
+    return warnedSubjects.contains(subject);
   }
 
   private void checkTypes() {

@@ -4,6 +4,7 @@ import dev.handfast.Branch;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.ExternalAttempt;
 import dev.handfast.internal.barrier.Settled;
+import dev.handfast.internal.frozen.DroppedResult;
 import dev.handfast.service.Database;
 import dev.handfast.service.ServiceCall;
 import java.io.Serializable;

@@ -144,6 +144,17 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     NodeRequest request =
         NodeRequest.of("PUT", pathOf(definition), definition.toTree())
             .headers(definition.saga().markedRoute());
-    Internals.get().decode(Internals.get().transport(client).send(request), "PUT");
+    Response response = Internals.get().transport(client).send(request);
+    for (JsonObject finding : Internals.get().decode(response, "PUT").objects("findings")) {
+      definition.warn(describe(finding));
+    }
+  }
+
+  private static String describe(JsonObject finding) {
+    String branch = finding.text("branch");
+    String cure = finding.text("better");
+    return (branch.isEmpty() ? "" : "branch `" + branch + "`: ")
+        + "%s (%s)".formatted(finding.text("message"), finding.text("code"))
+        + (cure.isEmpty() ? "" : "; " + cure);
   }
 }

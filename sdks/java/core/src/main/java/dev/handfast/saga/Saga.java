@@ -13,6 +13,7 @@ import dev.handfast.internal.Internals;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Transport;
+import dev.handfast.internal.frozen.DroppedResult;
 import dev.handfast.service.Database;
 import java.time.Duration;
 import java.util.ArrayList;

@@ -58,7 +58,8 @@ public final class SagaCall<I> {
         tree,
         json -> readInput(json, type),
         value -> new InputMapping(codec).write(value, new InputType(type), "input"),
-        "input");
+        "input",
+        definition);
   }
 
   public I input() {
@@ -182,7 +183,8 @@ public final class SagaCall<I> {
     // A refused undo or delivery is stuck, so only a step refuses the default in an output.
     boolean isStep = call.kind().equals("do") && !(function instanceof Delivery);
     if (isStep && branch instanceof Output.OfBranch) {
-      return refusingMisfit(name, () -> Defaults.readFixed(tree, read, values::treeOf, name));
+      return refusingMisfit(
+          name, () -> Defaults.readFixed(tree, read, values::treeOf, name, definition));
     }
     return refusingMisfit(name, () -> read.apply(tree));
   }

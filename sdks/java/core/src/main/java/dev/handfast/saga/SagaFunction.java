@@ -12,11 +12,10 @@ import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.barrier.Settled.Verdict;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
+import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Arrays;
-import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -130,32 +129,21 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
     if (type == Void.class) {
       return new Settled(Verdict.DONE, definition.outputForNothing(this).getBytes(UTF_8));
     }
-    checkIsOutput(output);
-    itemsOf(output).forEach(this::checkIsOutput);
-    // Once the step is done, an output that cannot be read would make its undo stuck.
-    String json =
-        new CodecValues(definition.codec()).write(output, type, name, definition.isRead(this));
-    return new Settled(Verdict.DONE, json.getBytes(UTF_8));
-  }
-
-  /** As in {@code lines.stream().map(provider::chargeAsync).toList()}. */
-  private static Collection<?> itemsOf(Object output) {
-    if (output instanceof Map<?, ?> fields) {
-      return fields.values();
+    ReturnedWork.check(output, name);
+    EncodedOutput encoded = EncodedOutput.of(output, this, definition);
+    if (encoded.loss() != null) {
+      if (!encoded.isReadable() || definition.isRead(this)) {
+        ReturnedWork.checkParts(output, name);
+      }
+      String message =
+          "the output " + encoded.loss() + ": if it is needed, return an id or a plain record";
+      definition.warnOnce(name, message);
+      if (!encoded.isReadable() && this instanceof TransactionStep && hasUndo()) {
+        // The step can still roll back, and after its commit its undo could never run.
+        throw new Refused(Map.of("code", "bad_output", "detail", message));
+      }
     }
-    if (output instanceof Object[] items) {
-      return Arrays.asList(items);
-    }
-    return output instanceof Collection<?> items ? items : List.of();
-  }
-
-  private void checkIsOutput(Object output) {
-    if (Outputs.showsNoSuccess(output) || output instanceof Handler.Response) {
-      throw new IllegalStateException(
-          "`%s` has returned a %s, which is no output: wait for the work and return its result, or"
-                  .formatted(name, output.getClass().getSimpleName())
-              + " throw Refused. To answer later, add a wait for a signal after the step");
-    }
+    return new Settled(Verdict.DONE, encoded.json().getBytes(UTF_8));
   }
 
   /** Reads the step's own output for its undo. */

@@ -1,5 +1,7 @@
 package dev.handfast.internal.jdbc;
 
+import dev.handfast.internal.frozen.Reads;
+import dev.handfast.internal.frozen.StaleReads;
 import java.lang.reflect.Proxy;
 import java.sql.Array;
 import java.sql.Connection;
@@ -105,7 +107,7 @@ public final class Guard {
   }
 
   /** Whether the application holds nothing that needs this transaction, apart from its work. */
-  boolean canBeginAgain(Statement next) throws SQLException {
+  public boolean canBeginAgain(Statement next) throws SQLException {
     for (Statement open : statements) {
       // It may be streaming a result.
       if (open != next && !open.isClosed() && open.getFetchSize() != 0) {
@@ -115,7 +117,7 @@ public final class Guard {
     return restart != null && !mayHaveFailed && !hasSavepoint();
   }
 
-  void beginAgain() throws SQLException {
+  public void beginAgain() throws SQLException {
     prelude = new LockPrelude(this, connection);
     try {
       restart.take();
@@ -411,7 +413,7 @@ public final class Guard {
     }
   }
 
-  SQLException fail(String why, Exception cause) {
+  public SQLException fail(String why, Exception cause) {
     SQLException error = new SQLException(why, INVALID_TRANSACTION_STATE, cause);
     failure = Objects.requireNonNullElse(failure, error);
     return error;

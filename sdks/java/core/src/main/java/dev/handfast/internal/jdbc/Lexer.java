@@ -4,7 +4,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /** Splits SQL into tokens as the database does, as far as that decides where statements end. */
-final class Lexer {
+public final class Lexer {
   // PostgreSQL continues a string, with its escapes, at a quote that follows a line break.
   private static final Pattern CONTINUATION =
       Pattern.compile("[ \\t\\f\\x0B]*(?:--[^\\n\\r]*+)?[\\n\\r](?:\\s|--[^\\n\\r]*+)*+'");
@@ -14,7 +14,7 @@ final class Lexer {
   private final boolean isInverted;
   private int at;
 
-  Lexer(String sql, Dialect dialect) {
+  public Lexer(String sql, Dialect dialect) {
     this(sql, dialect, false);
   }
 
@@ -29,12 +29,12 @@ final class Lexer {
     return at;
   }
 
-  boolean hasMore() {
+  public boolean hasMore() {
     return at < sql.length();
   }
 
   /** Returns a word, a quoted text with its quotes, or a sign. It returns "" at the end. */
-  String next() {
+  public String next() {
     while (hasMore()) {
       int start = at;
       at = isPostgres ? endOfPostgresBlank() : endOfMysqlBlank();

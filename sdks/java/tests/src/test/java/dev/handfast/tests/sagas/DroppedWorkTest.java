@@ -66,8 +66,6 @@ class DroppedWorkTest extends WorkerTestBase {
     assertEquals(2, seen.stream().distinct().count());
   }
 
-  private interface Mailer extends Function<String, CompletableFuture<Void>> {}
-
   private static <T> T retry(Callable<? extends T> work, int times) throws Exception {
     return work.call();
   }
@@ -77,29 +75,16 @@ class DroppedWorkTest extends WorkerTestBase {
   }
 
   @Test
-  void aTypeVariableDoesNotHideAFuture() {
-    Mailer mailer = key -> new CompletableFuture<>();
-    Function<SagaCall<Job>, CompletableFuture<Boolean>> send = this::sendAsync;
-    List<Executable> declarations =
-        List.of(
-            () -> saga.external("a", call -> retry(() -> sendAsync(call), 3)),
-            () -> saga.afterCommit("a", unused, (db, call) -> retry(() -> sendAsync(call), 3)),
-            () -> saga.afterCommit("a", unused, (db, call) -> mailer.apply(call.key())),
-            () -> saga.external("a", call -> send.apply(call)),
-            () -> saga.external("a", send::apply));
-    for (Executable declare : declarations) {
-      assertHas(assertThrows(IllegalArgumentException.class, declare), "wait for it");
-    }
-  }
-
-  @Test
-  void otherGenericResultsMayBeDropped() {
+  void genericResultsMayBeDropped() {
     Map<String, CompletableFuture<Void>> pending = new HashMap<>();
     Function<String, Boolean> note = seen::add;
     saga.external("a", call -> retry(() -> sendAsync(call).join(), 3));
     saga.external("b", call -> await(() -> sendAsync(call)));
     saga.external("c", call -> pending.remove(call.key()));
     saga.afterCommit("d", unused, (db, call) -> note.apply(call.key()));
+    saga.external("e", call -> note.apply(call.key()));
+    Callable<Boolean> work = () -> true;
+    saga.external("f", call -> retry(work, 3));
   }
 
   /** As in Netty. */

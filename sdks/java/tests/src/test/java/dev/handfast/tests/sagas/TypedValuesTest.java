@@ -43,7 +43,7 @@ import org.junit.jupiter.api.function.Executable;
 import tools.jackson.databind.PropertyNamingStrategies;
 import tools.jackson.databind.json.JsonMapper;
 
-/** Typed values arrive at a saga's functions as they were given, or are refused with their name. */
+/** Typed values arrive at a saga's functions as they were given, or the input is refused. */
 class TypedValuesTest {
   /** With settings that Spring applications often have. */
   private static final JsonCodec CODEC =
@@ -157,7 +157,6 @@ class TypedValuesTest {
     Map<String, Object> guest = Map.of("token", new UUID(1, 2));
     Map.<String, Object>of(
             "id", Map.of("day", "2030-01-02", "guest", guest, "rate", 1),
-            "day", Map.of("id", "a", "guest", guest, "rate", 1),
             "guest.token", Map.of("id", "a", "day", "2030-01-02", "guest", Map.of(), "rate", 1))
         .forEach(
             (missing, input) -> {
@@ -299,12 +298,6 @@ class TypedValuesTest {
     assertRefused("input.guest.pin", () -> saga.run(client, name, new Booking(withPin, 1)));
     assertRefused("input.guest", () -> saga.run(client, name, new Booking(new Regular(), 1)));
     assertRefused("input.rate", () -> saga.run(client, name, new Booking(null, Double.NaN)));
-
-    saga.transaction("a", Guest.class, database, (db, call) -> withPin)
-        .undo((db, call, output) -> seen.add(output))
-        .with(branch -> branch.retry(Retry.create().attempts(1)));
-    deploy(saga);
-    assertThrows(AbortedException.class, () -> saga.run(client, name, new Booking(null, 1)));
 
     Saga<Booking> untold = saga(Booking.class);
     untold.external("pay", Untold.class, database, call -> new Approved(BigDecimal.ONE));

@@ -1,5 +1,7 @@
-package dev.handfast.internal.jdbc;
+package dev.handfast.internal.frozen;
 
+import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Dialect;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;

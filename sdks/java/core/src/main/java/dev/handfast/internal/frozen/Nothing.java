@@ -1,4 +1,4 @@
-package dev.handfast.saga;
+package dev.handfast.internal.frozen;
 
 import dev.handfast.internal.Json;
 import dev.handfast.internal.barrier.Outputs;
@@ -9,17 +9,18 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** The output of a step of the type {@code Void}. It depends on the saga's conditions. */
-final class Nothing {
+public final class Nothing {
   private static final Pattern NULL = Pattern.compile("\\bnull\\b");
   private static final Pattern ABOUT_STEP =
-      Pattern.compile("\\b(?:refused|refusal|response)\\([^)]*\\)");
+      Pattern.compile("\\b(?:ran|refused|refusal|response)\\([^)]*\\)");
   private static final Pattern IN_OUTPUTS =
       Pattern.compile("\\boutputs(?:\\.(\\w+)|\\[\\s*[\"']([^\"']+)[\"']\\s*\\])");
 
   private Nothing() {}
 
   /** Returns JSON: null, unless a condition would then take the step for one that has not run. */
-  static String outputFor(Map<String, Object> step, Collection<Map<String, Object>> branches) {
+  public static String outputFor(
+      Map<String, Object> step, Collection<Map<String, Object>> branches) {
     if (step.containsKey("for_each")) {
       return "null";
     }
@@ -42,6 +43,14 @@ final class Nothing {
     boolean mayBeLeftOut =
         isOptional || askers.stream().allMatch(branch -> "aborted".equals(branch.get("when")));
     return !askers.isEmpty() && mayBeLeftOut ? Json.write(Outputs.NOTHING) : "null";
+  }
+
+  /** Whether an expression compares the step's whole output with null. This is for a warning. */
+  public static boolean isComparedWithNull(String step, Collection<Map<String, Object>> branches) {
+    String output = "(?<![\\w.'\"])" + Pattern.quote(step) + "(?![\\w.\\[])";
+    Pattern comparison =
+        Pattern.compile(output + "\\s*[!=]=\\s*null\\b|\\bnull\\s*[!=]=\\s*" + output);
+    return textsOf(branches).anyMatch(comparison.asPredicate());
   }
 
   /** All strings, with each output under its plain name. */

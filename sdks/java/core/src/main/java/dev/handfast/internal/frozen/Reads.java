@@ -1,12 +1,14 @@
-package dev.handfast.internal.jdbc;
+package dev.handfast.internal.frozen;
 
+import dev.handfast.internal.jdbc.Dialect;
+import dev.handfast.internal.jdbc.Lexer;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 
 /** Tells reads from writes by their text. It cannot see what a function in a query does. */
-final class Reads {
+public final class Reads {
   private static final Set<String> PLAIN_VERBS =
       Set.of(
           "select values table show describe desc set fetch move close savepoint release rollback"
@@ -105,7 +107,7 @@ final class Reads {
     return names;
   }
 
-  static boolean onlyReads(String sql, Dialect dialect) {
+  public static boolean onlyReads(String sql, Dialect dialect) {
     String verb = null;
     String previous = "";
     for (Lexer tokens = new Lexer(sql, dialect); tokens.hasMore(); ) {

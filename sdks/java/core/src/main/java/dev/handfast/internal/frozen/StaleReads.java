@@ -1,5 +1,8 @@
-package dev.handfast.internal.jdbc;
+package dev.handfast.internal.frozen;
 
+import dev.handfast.internal.jdbc.BorrowedConnection;
+import dev.handfast.internal.jdbc.Dialect;
+import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -18,7 +21,7 @@ import java.util.regex.Pattern;
  * refuses it. Other reads keep the snapshot: their locks would last until the caller decides, and
  * block the request's own REQUIRES_NEW methods.
  */
-final class StaleReads {
+public final class StaleReads {
   // A query of the SDK before these functions would change their result.
   private static final Pattern ABOUT_LAST_STATEMENT =
       Pattern.compile("(?i)\\b(row_count|found_rows)\\s*\\(");
@@ -36,12 +39,12 @@ final class StaleReads {
   // The names in the transaction's queries, or null if it cannot begin again.
   private Set<String> namesRead = new HashSet<>();
 
-  StaleReads(Guard guard, BorrowedConnection connection) {
+  public StaleReads(Guard guard, BorrowedConnection connection) {
     this.guard = guard;
     this.connection = connection;
   }
 
-  void noteMethod(boolean isRunning) {
+  public void noteMethod(boolean isRunning) {
     isSnapshotTooOld = isRunning && hasSnapshot;
     wantsNewSnapshot = hasSnapshot;
     hasRead = false;
@@ -49,7 +52,7 @@ final class StaleReads {
   }
 
   /** Returns the text to send in the place of this one. */
-  String withLatestRows(String sql) throws SQLException {
+  public String withLatestRows(String sql) throws SQLException {
     if (!isSnapshotTooOld || !hasLocked || connection.dialect() != Dialect.MYSQL) {
       return sql;
     }
@@ -64,7 +67,7 @@ final class StaleReads {
   }
 
   /** Takes null for a call that writes. */
-  void check(String sql, Statement statement) throws SQLException {
+  public void check(String sql, Statement statement) throws SQLException {
     if (wantsNewSnapshot && namesRead != null) {
       renewSnapshot(statement);
     }
