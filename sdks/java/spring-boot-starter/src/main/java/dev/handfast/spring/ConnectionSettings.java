@@ -11,11 +11,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
-import java.util.concurrent.ConcurrentHashMap;
+import java.util.TreeSet;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.sql.DataSource;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.support.JdbcUtils;
@@ -31,19 +30,16 @@ final class ConnectionSettings {
       Pattern.compile(
           "(?i)\\s*(?:set_config\\s*\\(\\s*|set\\s+(?:session\\s+|local\\s+)?)?([@\\w.'\"`]+)");
 
-  /** Any other variable may change from one call to the next, as a time or a request's id does. */
-  private static final Pattern KEY =
-      Pattern.compile(
-          "(?i)^use$|search_path|schema|role|authorization|tenant|company|customer|account"
-              + "|workspace|shard|organi[sz]ation|(?<![a-z])org");
-
-  private static final Set<Class<?>> WARNED = ConcurrentHashMap.newKeySet();
-
+  private final TenantVariables tenantVariables;
   private final List<String> calls = new ArrayList<>();
   private boolean hasRead;
 
-  /** One of the application's own variables that is no key, or null. */
-  private String ignored;
+  /** The names of the application's own variables that the wrapper has set. */
+  private final Set<String> ownVariables = new TreeSet<>();
+
+  ConnectionSettings(TenantVariables tenantVariables) {
+    this.tenantVariables = tenantVariables;
+  }
 
   Connection record(DataSource wrapper) throws SQLException {
     ConnectionSettings outer = RECORDING.get();
@@ -59,16 +55,7 @@ final class ConnectionSettings {
           throw e;
         }
       }
-      if (ignored != null && WARNED.add(wrapper.getClass())) {
-        LogFactory.getLog(ConnectionSettings.class)
-            .warn(
-                "`"
-                    + wrapper.getClass().getName()
-                    + "` sets "
-                    + ignored
-                    + ", whose change in a transaction is not refused: if it chooses a tenant, "
-                    + "put `tenant` in its name");
-      }
+      tenantVariables.warnIfUndeclared(wrapper.getClass(), ownVariables);
       return connection;
     } finally {
       RECORDING.set(outer);
@@ -94,10 +81,11 @@ final class ConnectionSettings {
               .replaceAll(mark -> values.hasNext() ? Matcher.quoteReplacement(values.next()) : "?");
       Matcher start = NAME.matcher(filled);
       String name = start.lookingAt() ? start.group(1) : "";
-      if (KEY.matcher(name).find()) {
+      if (tenantVariables.includes(name)) {
         calls.add(filled);
-      } else if (name.contains(".") || name.startsWith("@")) {
-        ignored = name;
+      }
+      if (name.contains(".") || name.startsWith("@")) {
+        ownVariables.add(name);
       }
     }
   }

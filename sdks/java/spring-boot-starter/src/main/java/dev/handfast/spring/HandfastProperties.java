@@ -30,6 +30,8 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  *     refuse a participant that comes after them
  * @param rootPath the start of the path that a proxy removes from the node's calls to this service
  * @param worker the worker for the sagas without a resource
+ * @param tenantVariables the session variables by which a DelegatingDataSource chooses a tenant;
+ *     without this property, their names decide
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -46,7 +48,8 @@ public record HandfastProperties(
     @DefaultValue List<String> installTables,
     @DefaultValue List<String> localFirst,
     @DefaultValue("") String rootPath,
-    @DefaultValue Worker worker) {
+    @DefaultValue Worker worker,
+    @Nullable List<String> tenantVariables) {
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
@@ -59,7 +62,39 @@ public record HandfastProperties(
     requireResolved("old-signing-secret", oldSigningSecret);
   }
 
-  /** Leaves {@code rootPath} and {@code worker} at their defaults. */
+  /** Leaves {@code tenantVariables} unset. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables,
+      List<String> localFirst,
+      String rootPath,
+      Worker worker) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        localFirst,
+        rootPath,
+        worker,
+        null);
+  }
+
+  /** Also leaves {@code rootPath} and {@code worker} at their defaults. */
   public HandfastProperties(
       boolean enabled,
       @Nullable String url,

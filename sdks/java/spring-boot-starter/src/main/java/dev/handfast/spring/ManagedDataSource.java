@@ -22,6 +22,7 @@ final class ManagedDataSource extends DelegatingDataSource
   private final String beanName;
   private final String resource;
   private final boolean isLocalFirst;
+  private final TenantVariables tenantVariables;
   private final Router router;
   private final Set<DataSource> lateWrappers = ConcurrentHashMap.newKeySet();
 
@@ -35,6 +36,7 @@ final class ManagedDataSource extends DelegatingDataSource
     this.beanName = beanName;
     this.resource = properties.resources().get(beanName);
     this.isLocalFirst = properties.localFirst().contains(beanName);
+    this.tenantVariables = new TenantVariables(properties.tenantVariables());
     this.router = Router.behind(manager, this);
   }
 
@@ -109,6 +111,10 @@ final class ManagedDataSource extends DelegatingDataSource
   /** The wrappers that choose at the first statement, without the check of {@link WrapperKey}. */
   Set<DataSource> lateWrappers() {
     return lateWrappers;
+  }
+
+  TenantVariables tenantVariables() {
+    return tenantVariables;
   }
 
   boolean isInDryRun() {

@@ -5,6 +5,7 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
+import org.apache.commons.logging.LogFactory;
 import org.hibernate.FlushMode;
 import org.hibernate.Hibernate;
 import org.hibernate.action.internal.DelayedPostInsertIdentifier;
@@ -40,10 +41,17 @@ final class UnjoinedSession implements CompletionListener {
   private final Map<Object, SavedState> detached = new IdentityHashMap<>();
   private final Map<Object, Object[]> merged = new IdentityHashMap<>();
 
-  /** The changes that a joined session would have sent by now, so that `clear` would keep them. */
+  /** The inserts that a joined session would have sent by now, so that `clear` would keep them. */
   private final Map<Object, SavedState> due = new IdentityHashMap<>();
 
   private final Map<Object, SavedState> cleared = new IdentityHashMap<>();
+
+  /**
+   * The changes before a query. Only a stack frame's name shows a query, so they refuse nothing.
+   */
+  private final Map<Object, SavedState> dueAtQuery = new IdentityHashMap<>();
+
+  private final Map<Object, SavedState> clearedAfterQuery = new IdentityHashMap<>();
   private boolean isClosed;
   private boolean hasJoined;
   private boolean hasOwnTransaction;
@@ -69,6 +77,7 @@ final class UnjoinedSession implements CompletionListener {
   void noteOwnTransaction(boolean isRunning) {
     hasOwnTransaction = isRunning;
     due.clear();
+    dueAtQuery.clear();
   }
 
   /** Without a transaction, Hibernate has no event for the flush that it skips before a query. */
@@ -86,7 +95,7 @@ final class UnjoinedSession implements CompletionListener {
           .forEach(
               (entity, state) -> {
                 if (isUnsaved(entity, state)) {
-                  due.put(entity, state);
+                  dueAtQuery.put(entity, state);
                 }
               });
     }
@@ -163,8 +172,27 @@ final class UnjoinedSession implements CompletionListener {
     return false;
   }
 
+  private void noteClear() {
+    cleared.putAll(due);
+    clearedAfterQuery.putAll(dueAtQuery);
+  }
+
+  private void warnOfClearedChanges() {
+    for (var entity : clearedAfterQuery.entrySet()) {
+      if (isUnsaved(entity.getKey(), entity.getValue())) {
+        LogFactory.getLog(UnjoinedSession.class)
+            .warn(
+                "An EntityManager that has not joined this transaction has cleared changes to `"
+                    + entity.getValue().persister.getEntityName()
+                    + "`: to save them, call its `joinTransaction()` first");
+        return;
+      }
+    }
+  }
+
   @Override
   public void beforeCommit() {
+    warnOfClearedChanges();
     for (var entity : cleared.entrySet()) {
       if (isUnsaved(entity.getKey(), entity.getValue())) {
         refuse(
@@ -208,7 +236,7 @@ final class UnjoinedSession implements CompletionListener {
 
     @Override
     public void onClear(ClearEvent event) {
-      watching(event.getSession()).forEach(watched -> watched.cleared.putAll(watched.due));
+      watching(event.getSession()).forEach(UnjoinedSession::noteClear);
     }
 
     @Override

@@ -46,7 +46,7 @@ final class WrapperConnection implements ThreadResource, ConnectionHandle {
     // The settings of Hibernate's provider of tenants are not the wrapper's.
     transaction.resources().forEach(resource -> resource.beforeJdbc(custom.managed()));
     isStale = true;
-    var settings = new ConnectionSettings();
+    var settings = new ConnectionSettings(custom.managed().tenantVariables());
     Connection connection = settings.record(custom.wrapper());
     if (first == null) {
       first = settings;

@@ -158,7 +158,7 @@ final class WrapperKey implements ThreadResource {
     if (DryRun.current() != null || managed.lateWrappers().contains(wrapper)) {
       return null;
     }
-    var settings = new ConnectionSettings();
+    var settings = new ConnectionSettings(managed.tenantVariables());
     try (var run = new DryRun()) {
       managed.borrow(
           () -> {

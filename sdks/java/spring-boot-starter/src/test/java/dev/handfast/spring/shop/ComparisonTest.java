@@ -40,7 +40,6 @@ class ComparisonTest {
           "anUnjoinedSessionChangesACollection", "unsaved changes",
           "anUnjoinedSessionOutlastsItsChange", "unsaved changes",
           "anUnjoinedSessionClearsAnInsert", "cleared unsaved changes",
-          "anUnjoinedSessionClearsAfterAQuery", "cleared unsaved changes",
           "aCalledServiceRunsNever", "use NOT_SUPPORTED",
           "aCalledServiceRunsNeverInsideSupports", "propagation 'never'");
 

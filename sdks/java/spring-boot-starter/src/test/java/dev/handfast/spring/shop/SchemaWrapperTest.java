@@ -11,6 +11,7 @@ import dev.handfast.spring.stock.Entry;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
@@ -32,6 +33,7 @@ import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 class SchemaWrapperTest extends ShopTestBase {
   private static final String QUERY = "SELECT current_setting('search_path')";
 
+  private final Map<String, Object> properties = new HashMap<>();
   private String tenant = "one";
   private String variable = "search_path";
   private boolean usesSql;
@@ -71,10 +73,9 @@ class SchemaWrapperTest extends ShopTestBase {
 
   private void start(String shape) {
     String bean = shape.equals("only bean") ? "front" : "pool";
-    context =
-        LocalTransactionsTest.start(
-            Map.of("handfast.url", shop.proxy.url(), "handfast.resources." + bean, "ledger"),
-            own -> addBeans(own, shape));
+    properties.put("handfast.url", shop.proxy.url());
+    properties.put("handfast.resources." + bean, "ledger");
+    context = LocalTransactionsTest.start(properties, own -> addBeans(own, shape));
   }
 
   private DataSource front(DataSource pool, String shape) {
@@ -196,6 +197,35 @@ class SchemaWrapperTest extends ShopTestBase {
     variable = "app.tenant_id";
     assertSays(
         "before the method", assertThrows(RuntimeException.class, () -> withLateKey(this::byJdbc)));
+  }
+
+  @Test
+  void onlyTheDeclaredVariablesAndTheSchemaAreKeys() throws Exception {
+    properties.put("handfast.tenant-variables", "app.region, App.Shop_id");
+    start("plain");
+    usesSql = true;
+    for (String key : List.of("app.shop_id", "search_path")) {
+      variable = key;
+      assertSays(
+          "before the method",
+          assertThrows(RuntimeException.class, () -> withLateKey(this::byJdbc)));
+      tenant = "one";
+      assertSays(
+          "keep one key",
+          assertThrows(RuntimeException.class, () -> write(() -> withTwoKeys(this::byJpa))));
+    }
+    variable = "app.audit_account";
+    withLateKey(this::byJdbc);
+    write(() -> withTwoKeys(this::byJpa));
+  }
+
+  @Test
+  void anEmptyPropertyDeclaresThatNoVariableIsAKey() throws Exception {
+    properties.put("handfast.tenant-variables", "");
+    start("plain");
+    usesSql = true;
+    variable = "app.audit_account";
+    withLateKey(this::byJdbc);
   }
 
   @Test
