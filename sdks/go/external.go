@@ -3,7 +3,6 @@ package handfast
 import (
 	"cmp"
 	"errors"
-	"log/slog"
 	"time"
 )
 
@@ -16,7 +15,6 @@ var lateUndoPauses = []time.Duration{100 * time.Millisecond, time.Second, 5 * ti
 // externalCall answers a do or an undo of an external step.
 type externalCall[T any] struct {
 	*attempt[T]
-	logger *slog.Logger
 	// invoke runs the function of this kind. An undo gets the do's answer, if it has returned.
 	invoke func(kind string, doAnswer []byte) (answer []byte, err error)
 	// isFirst is whether this call's do is the first that may have run.
@@ -82,7 +80,7 @@ func (e externalCall[T]) do() (settled, error) {
 		return settled{}, errors.Join(failure, err)
 	}
 	if failure != nil {
-		logFailure(e.logger, e.call, failure)
+		logFailure(e.call.logger, e.call, failure)
 	}
 	switch {
 	case row.begun == "refused" && e.holds(row):
@@ -112,7 +110,7 @@ func (e externalCall[T]) repair(output []byte) (settled, error) {
 		return settled{done, row.begunAnswer}, err
 	}
 	const warning = "handfast: an attempt has outlasted its lease, so the step is undone again"
-	e.logger.Warn(warning, e.call.logAttributes()...)
+	e.call.logger.Warn(warning, e.call.logAttributes()...)
 	if err != nil {
 		return settled{}, err
 	}
@@ -123,7 +121,7 @@ func (e externalCall[T]) repair(output []byte) (settled, error) {
 		if err == nil {
 			break
 		}
-		logFailure(e.logger, e.call, err)
+		logFailure(e.call.logger, e.call, err)
 		time.Sleep(pause)
 		if row, err = reopen(); err == nil {
 			err = e.undoOrFail(row, output)

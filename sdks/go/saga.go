@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/http"
 	"reflect"
@@ -14,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -78,15 +78,18 @@ type declaration struct {
 	mistakes  []error
 	// It is set once the saga is served, since a later branch would be missing at the node.
 	isSealed atomic.Bool
+	// It has a warningKey for each warning that has been logged.
+	warnings sync.Map
 }
 
 // function answers the calls of one branch.
 type function struct {
-	answerOnRoute  func(*ServiceCall, *slog.Logger) (settled, error)
+	answerOnRoute  func(*ServiceCall) (settled, error)
 	answerInWorker func(context.Context, *ServiceCall) (workerAnswer, error)
 	// The application's functions, whose place in the source a failure shows.
 	do, undo            any
 	hasUndo, isExternal bool
+	output              *reference
 	// The database in which a worker keeps the barrier, or nil.
 	database interface{ installIfMissing(context.Context) error }
 }
@@ -337,7 +340,7 @@ func (s *Saga[In]) begin(
 	}
 	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
 	written, err := values.Write(&input, "input", s.lists())
-	if err == nil {
+	if err = cmp.Or(err, written.Loss); err == nil {
 		run.Input, err = written.Tree, validate(&input)
 	}
 	if err == nil {

@@ -55,6 +55,7 @@ func (s *sagaSet) seal(sagas []AnySaga) error {
 			return mistake("saga %s is declared twice: give one another version", d.label())
 		}
 		d.isSealed.Store(true)
+		d.warnOfNullTests(s.logger())
 		s.all = append(s.all, d)
 	}
 	slices.SortStableFunc(s.all, func(a, b *declaration) int {
@@ -87,7 +88,8 @@ func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 	}
 	label, step := parts[1]+"@"+parts[2], parts[3]
 	if served, ok := s.function(label, step, call.Kind); ok {
-		return served.answerOnRoute(call, s.logger())
+		call.logger = s.logger()
+		return served.answerOnRoute(call)
 	}
 	detail := fmt.Sprintf("it does not have the %s of `%s` in %s", call.Kind, step, label)
 	rejected := reject(425, "missing_handler", "This instance lacks the function.", detail)
@@ -119,7 +121,7 @@ func (e *MissingHandlersError) Error() string {
 
 // Register is the call for start-up. It checks the sagas against the node, and then stores those
 // that are missing, which needs the role `operate`. It logs and returns the open runs of later
-// versions, which other instances must serve.
+// versions, which other instances must serve. It also logs what lint finds in a saga it stores.
 //
 // Nothing is stored after a [*MissingHandlersError], or after a [*ProblemError] with the code
 // saga_version_taken, for a stored version with another definition, or unknown_resource.
@@ -146,7 +148,7 @@ func (s *Sagas) Register(ctx context.Context, c *Client) (newer []UnservedRuns, 
 	for _, runs := range newer {
 		s.logger().Warn("handfast: another instance must serve a saga", "runs", runs)
 	}
-	if err := storeSagas(ctx, c, fresh); err != nil {
+	if err := s.store(ctx, c, fresh); err != nil {
 		return nil, err
 	}
 	return newer, nil
@@ -191,7 +193,7 @@ func (s *sagaSet) compare(
 		for _, version := range line.Versions {
 			if own := s.find(fmt.Sprintf("%s@%d", line.Name, version)); own != nil {
 				// Only the node knows which spellings mean the same.
-				if err := own.send(ctx, c, "POST", ":compare"); err != nil {
+				if err := own.send(ctx, c, "POST", ":compare", new(any)); err != nil {
 					return nil, err
 				}
 				fresh = slices.DeleteFunc(fresh, func(d *declaration) bool { return d == own })
@@ -203,11 +205,13 @@ func (s *sagaSet) compare(
 	return fresh, nil
 }
 
-func storeSagas(ctx context.Context, c *Client, sagas []*declaration) error {
+func (s *sagaSet) store(ctx context.Context, c *Client, sagas []*declaration) error {
 	for _, d := range sagas {
-		if err := d.send(ctx, c, "PUT", ""); err != nil {
+		var stored wire.Saga
+		if err := d.send(ctx, c, "PUT", "", &stored); err != nil {
 			return err
 		}
+		d.logFindings(s.logger(), stored.Findings)
 	}
 	return nil
 }
@@ -268,7 +272,7 @@ func readSaga(ctx context.Context, c *Client, name string, version int) (object,
 }
 
 // send sends the definition to the saga's path, with a suffix.
-func (d *declaration) send(ctx context.Context, c *Client, method, suffix string) error {
+func (d *declaration) send(ctx context.Context, c *Client, method, suffix string, into any) error {
 	definition, err := d.definition()
 	if err != nil {
 		return err
@@ -277,5 +281,5 @@ func (d *declaration) send(ctx context.Context, c *Client, method, suffix string
 	if request.Body = definition; method == "PUT" {
 		request.Header = d.markedRoute()
 	}
-	return decodeResponse(c.transport.Do(ctx, request), method, new(any))
+	return decodeResponse(c.transport.Do(ctx, request), method, into)
 }

@@ -1,12 +1,10 @@
 package handfast
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"strings"
 	"time"
@@ -61,7 +59,7 @@ type reference struct {
 	// decode returns a *Out, or for a list a *[]Out.
 	decode func(json.RawMessage) (any, error)
 	// checkFixed is set for a branch that is no function, whose output may lack a default.
-	checkFixed func(text json.RawMessage, decoded any) error
+	checkFixed func(text json.RawMessage, decoded any) (nearNow []string, _ error)
 	outType    reflect.Type
 }
 
@@ -89,8 +87,8 @@ func decodeAs[Value any](text json.RawMessage) (_ any, err error) {
 	return value, err
 }
 
-func checkFixedAs[Value any](name string) func(json.RawMessage, any) error {
-	return func(text json.RawMessage, decoded any) error {
+func checkFixedAs[Value any](name string) func(json.RawMessage, any) ([]string, error) {
+	return func(text json.RawMessage, decoded any) ([]string, error) {
 		return values.CheckFixed(text, decoded.(*Value), name)
 	}
 }
@@ -319,6 +317,7 @@ func (f functions[In, Out, T]) addTo(
 	}
 	served := function{
 		do: f.givenDo, undo: f.givenUndo, hasUndo: f.undo != nil, isExternal: f.isExternal,
+		output: f.output,
 	}
 	if f.isExternal {
 		served.answerOnRoute, served.answerInWorker = f.answerUnderLease, f.answerWithoutBarrier
@@ -330,9 +329,7 @@ func (f functions[In, Out, T]) addTo(
 	return output
 }
 
-func (f functions[In, Out, T]) answerInTransaction(
-	received *ServiceCall, _ *slog.Logger,
-) (settled, error) {
+func (f functions[In, Out, T]) answerInTransaction(received *ServiceCall) (settled, error) {
 	ctx := received.Request.Context()
 	return f.database.settle(ctx, received, f.workFor(ctx, received))
 }
@@ -347,9 +344,7 @@ func (f functions[In, Out, T]) workFor(ctx context.Context, received *ServiceCal
 	}
 }
 
-func (f functions[In, Out, T]) answerUnderLease(
-	received *ServiceCall, logger *slog.Logger,
-) (settled, error) {
+func (f functions[In, Out, T]) answerUnderLease(received *ServiceCall) (settled, error) {
 	invoke := func(kind string, doAnswer []byte) ([]byte, error) {
 		// The node hangs up after some seconds, and its next call finds the result. Without any
 		// limit, a function that hangs would keep the undo waiting for ever.
@@ -360,128 +355,5 @@ func (f functions[In, Out, T]) answerUnderLease(
 		return f.invoke(ctx, noDatabase, received, kind, doAnswer)
 	}
 	attempt := newAttempt(f.database, received)
-	return externalCall[T]{attempt: attempt, logger: logger, invoke: invoke}.settle()
-}
-
-// invoke runs the do, or the undo if there is one, which gets the answer of a do that has returned.
-func (f functions[In, Out, T]) invoke(
-	ctx context.Context, db T, received *ServiceCall, kind string, doAnswer []byte,
-) ([]byte, error) {
-	answer := []byte("null")
-	if kind != "do" && f.undo == nil {
-		return answer, nil
-	}
-	// A refused undo or delivery is stuck, so only a step refuses the default in an output.
-	checks := defaultChecks{input: kind == "do" && f.checksInput, outputs: kind == "do" && f.isStep}
-	call, err := sagaCallOf[In](received, f.needs, checks)
-	if err != nil {
-		return nil, err
-	}
-	if kind == "do" {
-		answer, err = f.invokeDo(ctx, db, call)
-	} else {
-		err = f.invokeUndo(ctx, db, call, doAnswer)
-	}
-	if errors.Is(err, ErrLater) {
-		return nil, mistake("a saga's function cannot answer later: use a wait")
-	}
-	return answer, err
-}
-
-func (f functions[In, Out, T]) invokeDo(
-	ctx context.Context, db T, call *SagaCall[In],
-) ([]byte, error) {
-	output, err := f.do(ctx, db, call)
-	if err = cmp.Or(err, checkOutput(output)); err != nil {
-		return nil, err
-	}
-	if values.IsNothing(output, f.output.name, f.output.saga.conditions) {
-		return []byte("null"), nil
-	}
-	written, err := values.Write(&output, f.output.name, f.output.saga.lists())
-	// An output that no function reads may be a by-product, of which only the JSON counts.
-	if err != nil && (f.output.isRead || written.Tree == nil) {
-		return nil, mistake("%w", err)
-	}
-	return plainJSON(written.Tree)
-}
-
-func (f functions[In, Out, T]) invokeUndo(
-	ctx context.Context, db T, call *SagaCall[In], doAnswer []byte,
-) error {
-	output, err := decodeAs[Out](doAnswer)
-	if err != nil {
-		return badInput("the step's output", err)
-	}
-	if output == any((*Out)(nil)) && doAnswer != nil {
-		// The step has returned, although its output is null.
-		output = new(Out)
-	}
-	return f.undo(ctx, db, call, output.(*Out))
-}
-
-// defaultChecks says where a default that would differ between functions is refused.
-type defaultChecks struct{ input, outputs bool }
-
-// sagaCallOf reads a body with its declared types.
-func sagaCallOf[In any](
-	received *ServiceCall, needs []Need, checks defaultChecks,
-) (*SagaCall[In], error) {
-	var body struct {
-		Input   json.RawMessage
-		Outputs map[string]json.RawMessage
-		Item    json.RawMessage
-		Index   int
-		Reason  *Reason
-	}
-	if err := wire.Decode(received.Body, &body); err != nil {
-		return nil, badInput("input", err)
-	}
-	input, err := readInput[In](body.Input, checks.input)
-	if err != nil {
-		return nil, badInput("input", err)
-	}
-	call := &SagaCall[In]{
-		Input: input, GID: received.GID, Key: received.GID + "/" + received.Branch,
-		Attempt: received.attempt, Index: body.Index, Reason: body.Reason, item: body.Item,
-		outputs: map[*reference]any{},
-	}
-	for _, need := range needs {
-		ref := need.reference()
-		text := body.Outputs[ref.name]
-		call.outputs[ref], err = ref.decode(text)
-		if err == nil && checks.outputs && ref.checkFixed != nil {
-			err = ref.checkFixed(text, call.outputs[ref])
-		}
-		if err != nil {
-			return nil, badInput(ref.name, err)
-		}
-	}
-	return call, nil
-}
-
-func readInput[In any](text json.RawMessage, checksDefaults bool) (input In, err error) {
-	if len(text) > 0 {
-		if err = wire.Decode(text, &input); err == nil && checksDefaults {
-			err = values.CheckFixed(text, &input, "input")
-		}
-	}
-	if err != nil {
-		return input, err
-	}
-	err = validate(&input)
-	return input, err
-}
-
-// badInput is a refusal, because no retry would make the value fit.
-func badInput(place string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return Refuse(object{"code": "bad_input", "detail": fmt.Sprintf("%s: %v", place, err)})
-}
-
-func isBadInput(refusalBody []byte) bool {
-	var body struct{ Code string }
-	return wire.Decode(refusalBody, &body) == nil && body.Code == "bad_input"
+	return externalCall[T]{attempt: attempt, invoke: invoke}.settle()
 }

@@ -102,6 +102,8 @@ type ServiceCall struct {
 	Request *http.Request `json:"-"`
 
 	attempt int
+	// It is set for the call of a saga's function.
+	logger *slog.Logger
 }
 
 // Decode reads the body as JSON. If a handler returns this error, the response is 400.

@@ -229,7 +229,7 @@ func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 	if err := w.installBarriers(ctx); err != nil {
 		return err
 	}
-	return storeSagas(ctx, w.client, fresh)
+	return w.sagas.store(ctx, w.client, fresh)
 }
 
 // warnOfOpenRuns does not refuse the start, because other workers may have that version.

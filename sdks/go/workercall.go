@@ -43,7 +43,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 	defer recoverInto(&failure)
 	received := &ServiceCall{
 		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
-		attempt: call.Attempt,
+		attempt: call.Attempt, logger: w.logger(),
 	}
 	var err error
 	if received.Keep, err = parseKeep(call.Headers["handfast-keep-ms"]); err != nil {

@@ -115,6 +115,18 @@ func TestThePoolBehindAGormHandleIsRefused(t *testing.T) {
 	})
 }
 
+func TestTheOriginalGormKeepsItsPoolDuringABlock(t *testing.T) {
+	orm := postgres.gorm(&gorm.Config{})
+	database := must(handfastgorm.New(orm))
+	bothWays(t, postgres, func(ctx context.Context, tx *handfast.Tx) error {
+		db := must(database.Join(ctx, tx, "ledger"))
+		must(db.DB())
+		must(0, must(orm.DB()).PingContext(ctx))
+		must(0, orm.Connection(func(own *gorm.DB) error { return own.Exec("SELECT 1").Error }))
+		return db.Exec(insert(tx.GID(), 1)).Error
+	}, 1)
+}
+
 func TestEachJoinOfGormHasItsOwnContext(t *testing.T) {
 	database := must(handfastgorm.New(postgres.gorm(&gorm.Config{})))
 	bothWays(t, postgres, func(ctx context.Context, tx *handfast.Tx) error {

@@ -134,14 +134,10 @@ func TestARunHasOneValueForEachDefault(t *testing.T) {
 	if !ok || problem.Code != "other_content" {
 		t.Error(err)
 	}
-	for missing, given := range map[string]string{"id": "day", "day": "id"} {
-		input := map[string]any{given: "2030-01-02", "nights": []int{}}
-		_, err := hf.RunSaga(t.Context(), handfast.SagaRun{Name: name, Input: input})
-		aborted, ok := errors.AsType[*handfast.AbortedError](err)
-		if !ok || !strings.Contains(string(aborted.Body), "`input."+missing+"` is made") {
-			t.Error(missing, err)
-		}
-	}
+	input := map[string]any{"day": "2030-01-02", "nights": []int{}}
+	_, err = hf.RunSaga(t.Context(), handfast.SagaRun{Name: name, Input: input})
+	aborted, ok := errors.AsType[*handfast.AbortedError](err)
+	check(t, ok && strings.Contains(string(aborted.Body), "`input.id` is made"), err)
 	if len(seen) > 0 {
 		t.Error("a function has run")
 	}

@@ -4,101 +4,77 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math"
 	"reflect"
 	"slices"
 	"strconv"
-	"time"
 
+	"handfast/internal/frozen"
 	"handfast/internal/wire"
 )
 
-const (
-	year = 366 * 24 * time.Hour
-	// After so many years, weekdays and leap days repeat.
-	calendarYears = 28
-)
+// defaultPaths has the paths of the defaults that a type's UnmarshalJSON has made.
+type defaultPaths struct {
+	// These differ between two readings.
+	differing []string
+	// These are equal in two readings, but may come from the clock.
+	nearNow []string
+}
 
-// CheckFixed returns an error if another function could read the text as another value, because
-// the type's UnmarshalJSON makes a part of it.
-func CheckFixed[T any](text []byte, value *T, root string) error {
+func (d defaultPaths) all() []string { return slices.Concat(d.differing, d.nearNow) }
+
+// CheckFixed returns an error if a second reading of the text gives another value, because the
+// type's UnmarshalJSON makes a part of it. NearNow has the paths of the defaults that may come from
+// the clock, which deserve only a warning.
+func CheckFixed[T any](text []byte, value *T, root string) (nearNow []string, _ error) {
 	if value == nil || !hasReader(reflect.TypeFor[T]()) {
-		return nil
+		return nil, nil
 	}
 	var tree any
 	if err := wire.Decode(text, &tree); err != nil {
-		return err
+		return nil, err
 	}
 	return checkFixed(tree, value, root)
 }
 
-func checkFixed[T any](tree any, value *T, root string) error {
+func checkFixed[T any](tree any, value *T, root string) (nearNow []string, _ error) {
 	if !hasReader(reflect.TypeFor[T]()) {
-		return nil
+		return nil, nil
 	}
 	again, err := read[T](tree)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	one, other := reflect.ValueOf(value).Elem(), reflect.ValueOf(again).Elem()
-	path := comparison{isExact: true}.difference(one, other, root)
-	if _, made := withDefaults(tree, value, root); len(made) > 0 {
-		path = slices.Min(made)
+	_, made := withDefaults(tree, value, root)
+	paths := made.differing
+	if len(paths) == 0 {
+		// The readings may still differ in a field that JSON leaves out.
+		first := reflect.ValueOf(value).Elem()
+		paths = comparison{isExact: true}.differences(first, reflect.ValueOf(again).Elem(), root)
 	}
-	if path == "" {
-		return nil
+	if len(paths) == 0 {
+		return made.nearNow, nil
 	}
-	return fmt.Errorf("`%s` is made by a function, so each step and undo would get another value: "+
-		"send it, or start the run with the saga in code, which makes it once", path)
+	const format = "`%s` is made by a function, so each step and undo would get another value: " +
+		"send it, or start the run with the saga in code, which makes it once"
+	return nil, fmt.Errorf(format, slices.Min(paths))
 }
 
 // withDefaults adds the defaults that may differ in another reading, and returns their paths.
-func withDefaults[T any](tree any, value *T, root string) (_ any, made []string) {
+func withDefaults[T any](tree any, value *T, root string) (_ any, made defaultPaths) {
 	again, err := read[T](tree)
 	if err != nil {
-		return tree, nil
+		return tree, made
 	}
 	first, second := treeOf(value), treeOf(again)
 	whole := completed(tree, first, second, nil, root, &made)
-	if len(made) == 0 {
-		return whole, nil
+	if len(made.nearNow) == 0 {
+		return whole, made
 	}
-	if later, err := read[T](yearsLater(tree)); err == nil {
-		made = nil
+	if later, err := read[T](frozen.YearsLater(tree)); err == nil {
+		made = defaultPaths{}
 		whole = completed(tree, first, second, treeOf(later), root, &made)
 	}
 	return whole, made
-}
-
-// yearsLater moves the times in a tree far from the present.
-func yearsLater(tree any) any {
-	switch typed := tree.(type) {
-	case object:
-		moved := object{}
-		for name, item := range typed {
-			moved[name] = yearsLater(item)
-		}
-		return moved
-	case []any:
-		moved := make([]any, len(typed))
-		for at, item := range typed {
-			moved[at] = yearsLater(item)
-		}
-		return moved
-	case string:
-		if day, err := dayOf(typed); err == nil {
-			return fmt.Sprintf("%04d%s", day.Year()+calendarYears, typed[len("2006"):])
-		}
-	case json.Number:
-		if number, _ := typed.Float64(); hasTimeNearNow(typed) {
-			return json.Number(strconv.FormatFloat(2*number, 'f', 0, 64))
-		}
-	}
-	return tree
-}
-
-func dayOf(text string) (time.Time, error) {
-	return time.Parse(time.DateOnly, text[:min(len(text), len(time.DateOnly))])
 }
 
 // treeOf returns nil for a type that can only be read.
@@ -109,9 +85,9 @@ func treeOf(value any) (tree any) {
 	return tree
 }
 
-// completed compares two readings of given. Later is nil, or a reading of yearsLater(given): a
+// completed compares two readings of given. Later is nil, or a reading of YearsLater(given): a
 // default that has moved with the given times does not come from the clock.
-func completed(given, first, second, later any, path string, made *[]string) any {
+func completed(given, first, second, later any, path string, made *defaultPaths) any {
 	fields, isObject := given.(object)
 	items, _ := given.([]any)
 	laterFields, _ := later.(object)
@@ -146,9 +122,13 @@ func completed(given, first, second, later any, path string, made *[]string) any
 			return result
 		}
 	}
-	isClock := isUnset(given) && hasTimeNearNow(first) && (later == nil || hasTimeNearNow(later))
-	if isClock || !reflect.DeepEqual(first, second) {
-		*made = append(*made, path)
+	if !reflect.DeepEqual(first, second) {
+		made.differing = append(made.differing, path)
+		return first
+	}
+	followsInput := later != nil && !frozen.HasTimeNearNow(later)
+	if isUnset(given) && frozen.HasTimeNearNow(first) && !followsInput {
+		made.nearNow = append(made.nearNow, path)
 		return first
 	}
 	return given
@@ -158,23 +138,6 @@ func isUnset(tree any) bool {
 	return tree == nil || tree == "" || tree == json.Number("0") || tree == "0001-01-01T00:00:00Z"
 }
 
-// hasTimeNearNow finds a default from the clock, two readings of which can be equal.
-func hasTimeNearNow(tree any) bool {
-	switch typed := tree.(type) {
-	case string:
-		day, err := dayOf(typed)
-		return err == nil && time.Since(day).Abs() < year
-	case json.Number:
-		number, _ := typed.Float64()
-		return slices.ContainsFunc([]float64{1, 1e3, 1e6, 1e9}, func(perSecond float64) bool {
-			return math.Abs(number/perSecond-float64(time.Now().Unix())) < year.Seconds()
-		})
-	case object:
-		return slices.ContainsFunc(slices.Collect(maps.Values(typed)), hasTimeNearNow)
-	}
-	return false
-}
-
 // AsIn returns the tree for a repeated start of the run that has the input stored: with that run's
 // defaults, and with its nulls for nil slices.
 func (w Written) AsIn(stored any, root string) any {
@@ -182,7 +145,7 @@ func (w Written) AsIn(stored any, root string) any {
 }
 
 func (w Written) adopted(sent, plain, stored any, path string) any {
-	if slices.Contains(w.made, path) || reflect.DeepEqual(plain, stored) {
+	if slices.Contains(w.made.all(), path) || reflect.DeepEqual(plain, stored) {
 		return stored
 	}
 	switch typed := sent.(type) {

@@ -4,34 +4,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"handfast/internal/frozen"
 )
 
 // It ends the comparison of values that contain themselves in fields that JSON leaves out.
 const comparedDepthMax = 64
 
-var libraryModules = sync.OnceValue(func() []*debug.Module {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return info.Deps
-	}
-	return nil
-})
-
-// isLibrary reports whether a type belongs to a published module. The hidden fields of such a type,
-// as of a protobuf message or a provider's response, are not the application's data.
-func isLibrary(t reflect.Type) bool {
-	return slices.ContainsFunc(libraryModules(), func(module *debug.Module) bool {
-		isPublished := module.Replace == nil && module.Version != "(devel)"
-		return isPublished && strings.HasPrefix(t.PkgPath()+"/", module.Path+"/")
-	})
-}
-
-// comparison finds the first part of a value that would not arrive.
+// comparison finds the parts of a value that would not arrive.
 type comparison struct {
 	// isExact is set for two readings of one JSON. Otherwise a zero may become a default.
 	isExact bool
@@ -41,25 +24,25 @@ type comparison struct {
 }
 
 func checkArrival(given, arriving reflect.Value, root string) error {
-	if path := (comparison{}).difference(given, arriving, root); path != "" {
+	if paths := (comparison{}).differences(given, arriving, root); paths != nil {
 		return fmt.Errorf("`%s` would arrive as another value: JSON leaves it out, or changes it. "+
 			"Clear the field if no function needs it, export it without the tag \"-\", "+
-			"or write it as it is read", path)
+			"or write it as it is read", strings.Join(paths, "`, `"))
 	}
 	return nil
 }
 
-// difference returns the path of a part that differs, or "".
-func (c comparison) difference(given, got reflect.Value, path string) string {
+// differences returns the paths of the parts that differ, or nil.
+func (c comparison) differences(given, got reflect.Value, path string) []string {
 	if c.depth++; c.depth > comparedDepthMax || (given.IsZero() && (!c.isExact || got.IsZero())) {
-		return ""
+		return nil
 	}
 	t := given.Type()
 	if same, isKnown := sameByMethod(given, got); isKnown {
 		return pathUnless(same, path)
 	}
-	if writesItself(t) && isLibrary(t) {
-		return ""
+	if writesItself(t) && frozen.IsLibrary(t) {
+		return nil
 	} else if readsItself(t) && !c.isExact {
 		c.isCleaned = !writesItself(t)
 	}
@@ -69,68 +52,66 @@ func (c comparison) difference(given, got reflect.Value, path string) string {
 		if given.IsNil() || got.IsNil() || given.Elem().Type() != got.Elem().Type() {
 			return pathUnless(t.NumMethod() == 0, path)
 		}
-		return c.difference(given.Elem(), got.Elem(), path)
+		return c.differences(given.Elem(), got.Elem(), path)
 	case reflect.Pointer:
 		if given.IsNil() || got.IsNil() {
 			return pathUnless(!given.IsNil() && given.Elem().IsZero(), path)
 		}
-		return c.difference(given.Elem(), got.Elem(), path)
+		return c.differences(given.Elem(), got.Elem(), path)
 	case reflect.Struct:
 		return c.inFields(given, got, path)
 	case reflect.Slice, reflect.Array, reflect.Map:
 		return c.inItems(given, got, path)
 	case reflect.Func, reflect.Chan:
-		return ""
+		return nil
 	}
 	return pathUnless(given.Equal(got) || (c.isCleaned && !got.IsZero()), path)
 }
 
-func pathUnless(isSame bool, path string) string {
+func pathUnless(isSame bool, path string) []string {
 	if isSame {
-		return ""
+		return nil
 	}
-	return path
+	return []string{path}
 }
 
-func (c comparison) inFields(given, got reflect.Value, path string) string {
+func (c comparison) inFields(given, got reflect.Value, path string) (paths []string) {
 	for field := range given.Type().Fields() {
 		name, isWritten := nameOf(field)
-		// encoding/xml puts the name of the element into XMLName.
-		if !isWritten && (isLibrary(given.Type()) || field.Name == "XMLName") {
+		if !isWritten && frozen.MayBeLeftOut(given.Type(), field) {
 			continue
 		}
 		inner, at := strings.TrimSuffix(path+"."+name, "."), field.Index[0]
-		if found := c.difference(given.Field(at), got.Field(at), inner); found != "" {
-			return found
-		}
+		paths = append(paths, c.differences(given.Field(at), got.Field(at), inner)...)
 	}
-	return ""
+	return paths
 }
 
-func (c comparison) inItems(given, got reflect.Value, path string) string {
+// inItems stops at the first item that differs, because the others tend to repeat it.
+func (c comparison) inItems(given, got reflect.Value, path string) []string {
 	if given.Len() != got.Len() {
 		return pathUnless(!c.isExact && (given.Len() == 0 || (c.isCleaned && got.Len() > 0)), path)
 	}
 	if given.Kind() != reflect.Map {
 		for at := range given.Len() {
 			inner := path + "." + strconv.Itoa(at)
-			if found := c.difference(given.Index(at), got.Index(at), inner); found != "" {
+			if found := c.differences(given.Index(at), got.Index(at), inner); found != nil {
 				return found
 			}
 		}
-		return ""
+		return nil
 	}
 	arrived := namedParts(got)
 	for name, item := range namedParts(given) {
 		if other, ok := arrived[name]; !ok && !c.isCleaned {
-			return path
+			return []string{path}
 		} else if ok {
-			if found := c.difference(item, other, path+"."+name); found != "" {
+			if found := c.differences(item, other, path+"."+name); found != nil {
 				return found
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
 // sameByMethod compares types that can hold one value in several ways, such as times and decimals.

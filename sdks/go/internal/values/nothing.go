@@ -3,7 +3,8 @@ package values
 import (
 	"reflect"
 	"regexp"
-	"slices"
+
+	"handfast/internal/frozen"
 )
 
 // The output of another SDK's function that has returned nothing, if a condition asks whether its
@@ -26,8 +27,5 @@ func IsNothing(output any, name string, conditions func() []string) bool {
 	if value.Kind() == reflect.Map {
 		return true
 	}
-	quoted := regexp.QuoteMeta(name)
-	whole := `(?:(?:outputs\.)?` + quoted + `|outputs\[["']` + quoted + `["']\])`
-	nullTest := `(?:^|[^\w.])` + whole + `\s*[!=]=\s*null|null\s*[!=]=\s*` + whole + `(?:$|[^\w.[])`
-	return slices.ContainsFunc(conditions(), regexp.MustCompile(nullTest).MatchString)
+	return frozen.TestsForNull(conditions(), name)
 }

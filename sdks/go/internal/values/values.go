@@ -3,16 +3,16 @@
 package values
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
 	"reflect"
-	"slices"
 	"strconv"
-	"strings"
 
+	"handfast/internal/frozen"
 	"handfast/internal/wire"
 )
 
@@ -25,21 +25,27 @@ const searchDepthMax = 12
 type Written struct {
 	// Tree has an empty list or object for each nil slice or map.
 	Tree any
+	// Loss says why a reader of Tree would not get the value that was given, or is nil.
+	Loss error
+	// ErrorPath names a field of the type error that is set, if Tree cannot be read.
+	ErrorPath string
 	// plain is what encoding/json writes.
 	plain any
 	// made has the paths of the defaults that would be others in a repeated start.
-	made []string
+	made defaultPaths
 }
 
 // Write returns the JSON of a value whose name is root. Lists has the expressions of for_each: a
 // list that one of them names is written also if it is empty and has omitempty.
 //
 // A default that the type's UnmarshalJSON makes is written too, so that all readers get the same.
+// It fails only for a value that has no JSON.
 func Write[T any](value *T, root string, lists []string) (written Written, _ error) {
 	given := reflect.ValueOf(value).Elem()
 	text, err := json.Marshal(value)
 	if err != nil {
-		return written, fmt.Errorf("`%s`: %w", nonFinite(given, root, 0, root), err)
+		path := cmp.Or(findPath(given, root, 0, isNonFinite), root)
+		return written, fmt.Errorf("`%s`: %w", path, err)
 	}
 	if err = wire.Decode(text, &written.plain); err != nil {
 		return written, err
@@ -51,12 +57,15 @@ func Write[T any](value *T, root string, lists []string) (written Written, _ err
 		arriving, err = read[T](written.Tree)
 	}
 	if err != nil {
-		return written, fmt.Errorf("`%s` cannot be read from its own JSON: %w", root, err)
+		written.Loss = fmt.Errorf("`%s` cannot be read from its own JSON: %w", root, err)
+		written.ErrorPath = findPath(given, root, 0, isError)
+		return written, nil
 	}
-	if err := checkArrival(given, reflect.ValueOf(arriving).Elem(), root); err != nil {
-		return written, err
+	written.Loss = checkArrival(given, reflect.ValueOf(arriving).Elem(), root)
+	if written.Loss == nil {
+		_, written.Loss = checkFixed(written.Tree, arriving, root)
 	}
-	return written, checkFixed(written.Tree, arriving, root)
+	return written, nil
 }
 
 func read[T any](tree any) (*T, error) {
@@ -117,17 +126,12 @@ func objectWithEmptyLists(value reflect.Value, tree object, path string, lists [
 		inner := path + "." + name
 		if item, isWritten := tree[name]; isWritten {
 			result[name] = withEmptyLists(part, item, inner, lists)
-		} else if part.Kind() == reflect.Slice && part.Len() == 0 && isNamedIn(lists, inner) {
+		} else if part.Kind() == reflect.Slice && part.Len() == 0 &&
+			frozen.NamesList(lists, inner) {
 			result[name] = []any{}
 		}
 	}
 	return result
-}
-
-func isNamedIn(expressions []string, path string) bool {
-	return slices.ContainsFunc(expressions, func(expression string) bool {
-		return strings.Contains(expression, path) && !strings.Contains(expression, "has("+path)
-	})
 }
 
 // namedParts returns the entries of a map or the fields of a struct, by their names in JSON.
@@ -164,22 +168,32 @@ func keyText(key reflect.Value) string {
 	return ""
 }
 
-// nonFinite returns the path of a NaN or an infinity, and otherwise the fallback.
-func nonFinite(value reflect.Value, path string, depth int, fallback string) string {
+func isNonFinite(value reflect.Value) bool {
+	return value.CanFloat() && (math.IsNaN(value.Float()) || math.IsInf(value.Float(), 0))
+}
+
+func isError(value reflect.Value) bool {
+	return value.Type() == reflect.TypeFor[error]() && !value.IsNil()
+}
+
+// findPath returns the path of a written part that matches, or "".
+func findPath(
+	value reflect.Value, path string, depth int, matches func(reflect.Value) bool,
+) (found string) {
 	switch kind := value.Kind(); {
-	case depth > searchDepthMax:
-	case value.CanFloat() && (math.IsNaN(value.Float()) || math.IsInf(value.Float(), 0)):
+	case depth > searchDepthMax, !value.IsValid():
+	case matches(value):
 		return path
 	case kind == reflect.Pointer, kind == reflect.Interface:
-		return nonFinite(value.Elem(), path, depth+1, fallback)
+		return findPath(value.Elem(), path, depth+1, matches)
 	case kind == reflect.Slice, kind == reflect.Array:
-		for at := range value.Len() {
-			fallback = nonFinite(value.Index(at), path+"."+strconv.Itoa(at), depth+1, fallback)
+		for at := 0; at < value.Len() && found == ""; at++ {
+			found = findPath(value.Index(at), path+"."+strconv.Itoa(at), depth+1, matches)
 		}
 	case kind == reflect.Map, kind == reflect.Struct:
 		for name, part := range namedParts(value) {
-			fallback = nonFinite(part, path+"."+name, depth+1, fallback)
+			found = cmp.Or(found, findPath(part, path+"."+name, depth+1, matches))
 		}
 	}
-	return fallback
+	return found
 }

@@ -173,6 +173,14 @@ type ClockTime struct {
 
 type Saga struct {
 	Definition map[string]any `json:"definition"`
+	Findings   []SagaFinding  `json:"findings"`
+}
+
+type SagaFinding struct {
+	Code    string `json:"code"`
+	Branch  string `json:"branch"`
+	Message string `json:"message"`
+	Better  string `json:"better"`
 }
 
 type SagaLine struct {
