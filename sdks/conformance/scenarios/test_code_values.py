@@ -53,3 +53,15 @@ def test_the_mark_for_nothing_is_null_for_functions_only(app, functions):
     app.play(step("card", on_refusal="continue"), last, ABORT)
     assert functions.of("do", "last")[0]["outputs"] == {"card": None}
     assert functions.of("undo", "card")[0]["output"] is None
+
+
+def test_ran_tells_a_step_that_returns_nothing_from_a_refused_or_skipped_one(app, functions):
+    functions.on("do", "wallet", {"refuse": "empty"})
+    ended = app.play(
+        step("wallet", on_refusal="continue"),
+        step("card", on_refusal="continue", **{"if": "!ran(wallet)"}),
+        step("invoice", **{"if": "!ran(card)"}),
+        step("ship", **{"if": "ran(card) && !ran(invoice)"}),
+    )
+    assert ended["state"] == "committed"
+    assert functions.order() == ["do wallet", "do card", "do ship"]

@@ -7,6 +7,7 @@ import pytest
 
 from handfast._local.statements import parse
 from handfast._local.watch import Misuse, Watch
+from handfast._local.writes import may_write
 
 TABLE = Path(__file__).parents[2] / "conformance/statements.txt"
 KINDS = {"hidden": "work", "set": "work", "commit": "end", "rollback": "end"}
@@ -39,3 +40,9 @@ def test_the_servers_setting_decides_an_ambiguous_string():
         Watch(dialect).before_statement(sql, usual)
         with pytest.raises(Misuse, match="would end"):
             Watch(dialect).before_statement(sql, inverted)
+
+
+def test_only_a_known_write_counts_as_one():
+    writes = ["REPLACE INTO a VALUES (1)", 'COPY s."a b" (c) FROM STDIN', "RESET ALL; CALL pay()"]
+    others = ["RESET ALL", "COPY (SELECT c FROM a) TO STDOUT", "FETCH 1 FROM c", "SELECT 'DELETE';"]
+    assert [sql for sql in writes + others if may_write(sql, is_mysql=False)] == writes

@@ -8,6 +8,7 @@ import pytest
 from recorder import ended
 
 from handfast import Branches, Handfast, Template, TemplateWarning, literal, sql
+from handfast._fields.templates import Strings
 
 TEXTS = ["{{pay}}", "smile :-{{", "{{{pay.id}}}", "{{'{{'}}", "a{", "{{ input }}", '\\"{{\n']
 
@@ -128,3 +129,16 @@ def test_a_keyword_in_another_type_of_body_is_escaped_or_refused(hf, recorder):
     assert recorder.requests[0].body == {"note": note}
     with pytest.raises(ValueError, match="through `input`"):
         send("text/csv")
+
+
+def test_a_keyword_in_a_calendar_follows_that_format():
+    def written(source, name, media="text/calendar"):
+        call = {"headers": {"Content-Type": media}, "body": Template(source, name=name)}
+        return Strings(True).call(call, "invite")["body"]
+
+    assert written("SUMMARY:{{name}}", "O'Neil, a;\\\r\nX:1") == r"SUMMARY:O'Neil\, a\;\\\nX:1"
+    assert written('ATTENDEE;CN="a:{{name}}":b', "O'Neil") == """ATTENDEE;CN="a:O'Neil":b"""
+    with pytest.raises(ValueError, match="through `input`"):
+        written('ATTENDEE;CN="a:{{name}}":b', '";ROLE="CHAIR')
+    with pytest.raises(ValueError, match=r"raw\(input"):
+        written("SELECT '{{name}}'", "O'Neil", "application/sql")

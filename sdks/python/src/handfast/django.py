@@ -22,7 +22,7 @@ from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
 from ._serving.database import GuardedWork
 from ._steps.handlers import BODY_BYTES_MAX, STEPS_ATTRIBUTE, BaseSteps, Work
-from ._waiting import deadlock
+from ._waiting import own_steps
 from .barrier import Settled
 from .client import Handfast
 from .joining import require_kind
@@ -51,7 +51,7 @@ class Steps(BaseSteps):
         A body above `body_bytes_max` is not read, and gets 413.
         """
         super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)
-        deadlock.add_route(self)
+        own_steps.add_route(self)
 
     def _is_in_request(self) -> bool:
         # The signal `request_started` would miss the first request, which imports the views.

@@ -14,11 +14,12 @@ from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 from ._blocks.late_work import LateWork
 from ._frameworks import streamed_body
 from ._frameworks.joined_request import respond
+from ._frozen.results import has_error_status
 from ._http import Request, Response, declared_length, of_wsgi
 from ._io import block
 from ._local.watch import Misuse
 from ._steps.handlers import STEPS_ATTRIBUTE, BaseSteps, Work
-from ._waiting import deadlock
+from ._waiting import own_steps
 from .client import Handfast
 from .joining import require_kind
 from .saga import Saga
@@ -90,7 +91,7 @@ class Steps(BaseSteps):
 
 
 def _add_route(steps: Steps) -> None:
-    deadlock.add_route(steps)
+    own_steps.add_route(steps)
     # Before version 2.3, Flask has signals only if blinker is installed.
     with suppress(RuntimeError):
         flask.request_finished.connect(_note_response)
@@ -104,7 +105,7 @@ def _note_response(_: flask.Flask, response: flask.Response, **__: object) -> No
 def _without_status(answer: object) -> object:
     """Flask's `return {"error": ...}, 409` would count as done, with a list as its output."""
     match answer:
-        case tuple([dict() | list() | str() | None, int(status), *_]) if 400 <= status < 600:
+        case [dict() | list() | str() | None, *_] if has_error_status(answer):
             cure = "raise `Refused` or any other error, or return a list if this is an output"
             raise Misuse(f"a handler cannot return a status: {cure}")
     return answer

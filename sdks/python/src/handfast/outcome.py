@@ -14,10 +14,11 @@ from typing import Any, TypeVar, cast, overload
 from . import json, wire
 from ._fields.durations import seconds_of
 from ._fields.templates import DefinitionStrings, Strings
+from ._frozen import nothing
 from ._io import Backoff, ReceivedResponse
 from ._link.node_calls import Call, Link, escape, present
-from ._sagas import nothing, values
-from ._waiting import deadlock
+from ._sagas import values
+from ._waiting import own_steps
 from .audit import because
 from .branches import exact, refuse_rounded
 from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable
@@ -113,9 +114,7 @@ async def begin(
     """
 
     async def send(gid: str) -> Call:
-        request = link.call("POST", path, {**body, "gid": gid}, **options)
-        waits = not body.get("open") and body.get("wait") != "none"
-        return await (deadlock.watched(link, gid, request) if waits else request)
+        return await link.call("POST", path, {**body, "gid": gid}, **options)
 
     gid, call = body["gid"], await send(body["gid"])
     last = call.last
@@ -204,16 +203,15 @@ async def wait(
 ) -> Committed:
     """Asks until the outcome is known or the time is over."""
     backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
-    with deadlock.watching(link, gid) as watch:
-        while seen is None or seen["outcome"] == "unknown":
-            if watch:
-                await watch.check()
-            try:
-                seen = await link.json("GET", path_of(gid), patience=backoff.left())
-            except (Unreachable, Busy, NotHandfast) as error:
-                why = str(error)
-            if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
-                raise unknown(link, gid, why, seen)
+    while seen is None or seen["outcome"] == "unknown":
+        try:
+            seen = await link.json("GET", path_of(gid), patience=backoff.left())
+        except (Unreachable, Busy, NotHandfast) as error:
+            why = str(error)
+        if seen and seen["outcome"] == "unknown":
+            own_steps.warn_of_run(seen)
+        if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
+            raise unknown(link, gid, why, seen)
     return committed(link, seen)
 
 
@@ -247,6 +245,8 @@ async def submit(
     work = vote_time(fields) + sum(map(step_time, sent))
     if fields.get("wait") == "none":
         work = 0
+    else:
+        own_steps.warn_of_branches(sent)
     own = lock_time(fields) + min(work, seconds_of(fields, "deadline", float("inf")))
     body = {**fields, "gid": gid, "branches": sent}
     # A snapshot read is not recorded, so there is nothing to ask for later.
@@ -269,8 +269,7 @@ async def run_to_commit(
 ) -> Committed:
     """A run in workers may take hours, so it is awaited beyond the request that starts it."""
     if not (isinstance(name, Saga) and name._in_workers):
-        saga = name.name if isinstance(name, Saga) else name
-        await deadlock.refuse_after_deadlock(link, saga, fields["gid"])
+        own_steps.warn_of_saga(name.name if isinstance(name, Saga) else name)
         within = _RUN_SECONDS if within is None else within
         return committed(link, await run_saga(link, name, within, traceparent, **fields))
     backoff = Backoff(0.05, 1, math.inf if within is None else within)

@@ -13,7 +13,7 @@ from . import _types, json, wire
 from ._fields import durations
 from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
-from ._sagas import losses, nothing, values
+from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
 from .branches import Adds, Time, exact
 from .errors import BadRequest
@@ -309,9 +309,7 @@ class Saga(Adds[None]):
                 options["retry"] = self._retry(options.get("retry") or {})
             self.step(name, self.resource, call, **options)
         step._saga, step._branch, self._steps[name] = self, self._branches[-1], step
-        step._functions["do"].output_for_nothing = lambda: nothing.output_for(
-            step.name, self.definition()["branches"]
-        )
+        step._functions["do"].saga_branches = lambda: self.definition()["branches"]
         if not is_after_abort and not self._follows_a_function(step._branch):
             step._functions["do"].input_schema = self._fields.get("input")
         if earlier and "undo" in earlier._functions:

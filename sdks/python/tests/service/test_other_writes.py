@@ -108,6 +108,19 @@ def test_a_write_that_nobody_commits_fails_the_function(engine, database):
     assert credit(database) == 1000
 
 
+def test_a_statement_that_is_no_known_write_needs_no_commit(postgres, caplog):
+    install(postgres)
+    engine = Bed(postgres, "engine").source
+
+    def resets(_):
+        with engine.connect() as own:
+            for statement in ("RESET statement_timeout", "UNLISTEN a", "UNLISTEN b"):
+                own.execute(text(statement))
+
+    assert handled(engine, resets).status_code == 200
+    assert (caplog.text.count("`RESET`"), caplog.text.count("`UNLISTEN`")) == (0, 1)
+
+
 def test_a_session_on_the_function_s_connection_joins(engine, database):
     def commits(db):
         with Session(db) as own:
@@ -269,3 +282,10 @@ def test_a_status_of_flask_is_no_output(engine, database):
 
         assert "raise `Refused`" in cause(handled(engine, refuses)), body
     assert credit(database) == 1000
+    for output in (["EUR", 450], ("EUR", 45), (7, 450)):
+
+        def returns(_, output=output):
+            return output
+
+        returns.__name__ = f"returns-{output[0]}-{output[1]}"
+        assert handled(engine, returns).json == [*output]

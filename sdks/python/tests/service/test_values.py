@@ -15,7 +15,7 @@ from beds import Sqlite, install
 from pydantic import BaseModel, Field, SecretStr
 
 from handfast import Aborted, BadRequest, Saga, json
-from handfast._sagas import losses, values
+from handfast._sagas import losses, outputs, values
 from handfast._types import load, schema_of
 from handfast.flask import Steps
 
@@ -162,7 +162,7 @@ def test_random_values_arrive_unchanged(serve):
         assert load(Order, values.write_input(Order, order, schema).sent, "input") == order
 
 
-def test_a_run_has_one_value_for_each_default(serve):
+def test_a_run_has_one_value_for_each_default(serve, caplog):
     seen = []
     test = serve(saga := echo(Booking, seen))
     for gid in ("a", "a", "b"):
@@ -177,12 +177,16 @@ def test_a_run_has_one_value_for_each_default(serve):
 
     seen.clear()
     whole = {"guests": [], "id": str(uuid.uuid4()), "day": "2030-01-02"}
-    for name in ("id", "day", "guests.0.token"):
+    for name in ("id", "guests.0.token"):
         input = whole | {"guests": [{}]} if "." in name else {**whole}
         input.pop(name, None)
         assert f"`input.{name}` is made by" in play(test, "Booking", input, name).body["detail"]
     assert seen == []
     assert play(test, "Booking", whole, "whole").code == "require_failed"
+    assert "`input.day`" not in caplog.text
+    del whole["day"]
+    assert play(test, "Booking", whole, "day").code == "require_failed"
+    assert "`input.day` is near the present" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -198,19 +202,21 @@ def test_a_run_has_one_value_for_each_default(serve):
         (dict[str, Any], {"a": {1: 2}}, "it.a"),
     ],
 )
-def test_a_value_that_would_change_is_refused_with_its_name(hint, value, name):
+def test_a_value_that_would_change_is_refused_as_input_and_named_as_output(hint, value, name):
     kind = make_dataclass("Input", [("it", hint)])
     with pytest.raises(losses.Loss, match=f"`input.{name}`"):
         values.write_input(kind, kind(value), schema_of(kind))
     if hint != Decimal | str:
-        with pytest.raises(losses.Loss, match=f"`output.{name}`"):
-            values.write_output(Any, kind(value), [values.Reader(kind, False)], "output")
+        written = outputs.write(Any, kind(value), [values.Reader(kind, False)], "output")
+        assert f"`output.{name}`" in written.loss
 
 
 def test_an_integer_that_the_node_has_rounded_is_refused():
     kind = make_dataclass("Input", [("it", int)])
     with pytest.raises(losses.Loss, match=r"`input\.it` has more digits"):
-        values.check_input(kind, json.loads('{"it": 1.2345678901234568e29}'), schema_of(kind))
+        values.check_input(
+            kind, json.loads('{"it": 1.2345678901234568e29}'), schema_of(kind), print
+        )
 
 
 def test_a_type_that_cannot_travel_is_refused_when_it_is_declared():
@@ -275,8 +281,8 @@ def test_nothing_is_none_for_functions_and_conditions_see_that_the_step_has_run(
     assert play(test, saga, {"commits": False}, "a").code == "require_failed"
     assert seen == [None, None, None, {}, None, None, "sorry"]
     assert test.hf.run_saga(saga, {"commits": True}).outputs["bare"] is None
-    warned = [one.args for one in caplog.records if one.funcName == "_instead_of_null"]
-    assert warned == [("bare",)]
+    warned = [one.split("`")[1] for one in caplog.messages if "may return None" in one]
+    assert warned == ["declared", "bare", "skipped", "no_row", "first_row", "always", "earlier"]
 
 
 class Stamped(BaseModel):

@@ -14,7 +14,7 @@ from .._db.driver_errors import is_conflict, is_of_a_database
 from .._io import Backoff, ReceivedResponse
 from .._link.node_calls import Call, Link, present
 from .._local.interface import release
-from .._waiting import deadlock
+from .._waiting import own_steps
 from ..branches import refuse_rounded
 from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import (
@@ -137,9 +137,9 @@ class Open(Work):
         was_doubtful = name in self._doubtful
         self._doubtful.add(name)
         self._has_branch_to_apply |= addition.kind not in _NOT_APPLIED
-        request = self._post(body, own)
-        is_step = addition.kind == "step"
-        call = await (deadlock.watched(link, self.gid, request) if is_step else request)
+        if body and addition.kind == "step":
+            own_steps.warn_of_step(body)
+        call = await self._post(body, own)
         try:
             seen = seen_in(link, self.gid, call)
         except HandfastError:

@@ -20,6 +20,7 @@ Encode = Callable[[str], str]
 _CALLS = ("do", "undo", "try", "confirm", "cancel")
 _WITHOUT_SYNTAX = ("", "text/plain", "text/markdown", "application/octet-stream")
 _WHOLE = re.compile(r"\{\{(.*)\}\}", re.DOTALL)
+_CALENDAR_PROPERTY = re.compile(r'(?:[^\0":]|"[^\0"]*")*:')
 # In event data the node leaves all other braces alone.
 _READ_IN_EVENTS = re.compile(r"""\A\{\{[^{}]*\}\}\Z|\{\{\s*['"][{}]""")
 
@@ -202,10 +203,30 @@ def _body_encoding(call: Mapping[str, Any]) -> Encode:
         return partial(quote, safe="")
     if media.endswith(("/xml", "+xml", "/html")):
         return html.escape
+    if media == "text/calendar" and body.outline:
+        return _calendar_encoding(body)
     # Under JSON's own types, the node sends the whole text as one string.
     if media in _WITHOUT_SYNTAX or media.endswith(("/json", "+json")) or not body.outline:
         return str
     return _in_json_string if "json" in media else _in_other_syntax
+
+
+def _calendar_encoding(body: Template) -> Encode:
+    """RFC 5545 has backslash escapes only in a property's value, and not before its colon."""
+    unfolded = re.sub(r"\r?\n[ \t]", "", body.text(lambda _: "\0"))
+    lines = re.sub(r"\{\{.*?\}\}", "", unfolded).split("\n")
+    are_values = all(_CALENDAR_PROPERTY.match(line) for line in lines if "\0" in line)
+    return _in_calendar_value if are_values else _in_calendar_parameter
+
+
+def _in_calendar_value(text: str) -> str:
+    if re.search(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]", text):
+        raise ValueError("a calendar cannot hold a control character: remove it from the keyword")
+    return re.sub(r"\r\n?|\n", r"\\n", re.sub(r"[\\;,]", r"\\\g<0>", text))
+
+
+def _in_calendar_parameter(text: str) -> str:
+    return "'".join(map(_in_other_syntax, text.split("'")))
 
 
 def _in_json_string(text: str) -> str:
@@ -216,7 +237,8 @@ def _in_other_syntax(text: str) -> str:
     if not re.fullmatch(r"[\w .@/+:-]*", text):
         raise ValueError(
             "a keyword of a Template has punctuation that could change this type of body: "
-            "pass it through `input`, which the node escapes"
+            "pass it through `input`, which the node escapes. To send it unescaped, write "
+            "`{{raw(input.NAME)}}`"
         )
     return text
 

@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import re
-import time
-from collections.abc import Iterator
-from decimal import Decimal
+from collections.abc import Callable, Iterator
 from functools import reduce
 from typing import Any
 
 from .. import _models, _types
+from .._frozen.clock import is_near_now
 from . import losses
 
 Path = tuple[str | int, ...]
 
 _MISSING: Any = object()
-_YEAR_S = 366 * 86_400
-# After so many years, weekdays and leap days repeat.
-_CALENDAR_YEARS = 28
-_DATE = re.compile(r"(\d{4})-\d\d-\d\d")
 
 
 def completed(given: Any, whole: Any, schemas: list[Any], paths: set[Path], path: Path = ()) -> Any:
@@ -63,7 +57,7 @@ def varying(given: Any, first: Any, second: Any, path: Path = ()) -> Iterator[Pa
     elif isinstance(first, list) and isinstance(second, list) and len(first) == len(second):
         for at, item in enumerate(first):
             yield from varying(_at(given, at), item, second[at], (*path, at))
-    elif first != second or (given in (_MISSING, None, "") and _is_near_now(first)):
+    elif first != second or (given in (_MISSING, None, "") and is_near_now(first)):
         yield path
 
 
@@ -73,18 +67,8 @@ def _at(tree: Any, key: str | int) -> Any:
     return tree.get(key, _MISSING) if isinstance(tree, dict) else _MISSING
 
 
-def _is_near_now(value: Any) -> bool:
-    """Two readings of a clock can be equal, so such a default is known only by its value."""
-    if isinstance(value, str) and (found := _DATE.match(value)):
-        return abs(int(found[1]) - time.gmtime().tm_year) <= 1
-    if type(value) not in (int, Decimal):
-        return False
-    now = int(time.time())
-    return any(abs(value - now * 1000**power) < _YEAR_S * 1000**power for power in range(4))
-
-
-def check_fixed(hint: Any, tree: Any, loaded: Any, place: str) -> None:
-    """Raises `Loss` if another function could read `tree` as another value than `loaded`."""
+def check_fixed(hint: Any, tree: Any, loaded: Any, place: str, warn: Callable[[str], None]) -> None:
+    """Raises `Loss` if a second reading of `tree` gives another value than `loaded`."""
     if loaded is tree:
         return
     again = _types.load(hint, tree, place)
@@ -94,36 +78,18 @@ def check_fixed(hint: Any, tree: Any, loaded: Any, place: str) -> None:
         # A type that is only read need not be writable.
         first = second = None
     for path in varying(tree, first, second):
-        if _follows_input(hint, tree, path, first, second):
-            continue
         name = ".".join(map(str, [place, *path]))
-        raise losses.Loss(
-            f"`{name}` is made by a function, so each step and undo would get another value: "
-            "send it, or start the run with the saga in code, which makes it once"
+        if reduce(_at, path, first) != reduce(_at, path, second):
+            raise losses.Loss(
+                f"`{name}` is made by a function, so each step and undo would get another value: "
+                "send it, or start the run with the saga in code, which makes it once"
+            )
+        warn(
+            f"the default of `{name}` is near the present time. If it comes from the clock, a "
+            "later step or undo may get another value: send the field"
         )
     # This finds the fields that the JSON leaves out.
     losses.check(hint, loaded, again, place)
-
-
-def _follows_input(hint: Any, tree: Any, path: Path, first: Any, second: Any) -> bool:
-    """Whether a time near the present comes from a time in `tree`, and not from the clock."""
-    if reduce(_at, path, first) != reduce(_at, path, second):
-        return False
-    try:
-        moved = _types.write(_types.load(hint, _years_later(tree), ""))
-    except (TypeError, ValueError, RuntimeError):
-        return False
-    return not _is_near_now(reduce(_at, path, moved))
-
-
-def _years_later(tree: Any) -> Any:
-    if isinstance(tree, dict):
-        return {key: _years_later(item) for key, item in tree.items()}
-    if isinstance(tree, list):
-        return [_years_later(item) for item in tree]
-    if isinstance(tree, str) and (found := _DATE.match(tree)):
-        return f"{int(found[1]) + _CALENDAR_YEARS:04}{tree[4:]}"
-    return tree * 2 if _is_near_now(tree) else tree
 
 
 def adopted(sent: Any, given: Any, stored: Any, paths: set[Path], path: Path = ()) -> Any:

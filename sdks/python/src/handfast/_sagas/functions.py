@@ -8,16 +8,17 @@ import types
 import typing
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from .. import _types, json
 from .._call import Call
 from .._db.connection import resolved
+from .._frozen import nothing
 from .._local.watch import Misuse
 from ..barrier import LATER, Refused
 from ..template import Template
-from . import defaults, losses, nothing, returned, values
+from . import defaults, losses, outputs, returned, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
 _UNTYPED = ("db", "key", "gid", "call")
@@ -55,9 +56,10 @@ class Function:
         self.is_delivery = False
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
-        self.output_for_nothing: Callable[[], Any] = lambda: None
-        """Is called only once the saga is served, because later branches have a say."""
+        self.saga_branches: Callable[[], Any] | None = None
+        """Set for a do. Called only once the saga is served, because later branches have a say."""
         self._sources = sources
+        self._warned_subjects: dict[str, object] = {}
         self._hints: dict[str, Any] = {}
         for one in signature.parameters.values():
             is_keyword = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
@@ -130,19 +132,39 @@ class Function:
             )
         if result is None and self._instead_of_null:
             return self._instead_of_null
-        try:
-            place = f"the result of {self.name}"
-            return values.write_output(self.returns, result, self.readers, place).encode()
-        except Exception as error:
-            # Nobody reads what an undo or a delivery returns, such as its provider's response.
-            is_undo = call.kind == "undo"
-            is_unread = is_undo or self.is_delivery
-            if is_unread and not returned.may_be_unfinished(result, is_undo=is_undo):
-                return b"null"
-            if isinstance(error, losses.Loss):
-                # Its text has no values, so the node may show it.
-                raise Misuse(str(error)) from error
-            raise
+        place = f"the result of {self.name}"
+        if call.kind == "undo" or self.is_delivery:
+            return outputs.write_unread(self.returns, result, place, is_undo=call.kind == "undo")
+        written = outputs.write(self.returns, result, self.readers, place)
+        if written.loss:
+            self._warn_once("output", f"an output travels as its JSON, and {written.loss}")
+        return written.body
+
+    def _warn_once(self, subject: str, message: str) -> None:
+        # `setdefault` is atomic, so only one of several threads finds its own token.
+        token = object()
+        if self._warned_subjects.setdefault(subject, token) is token:
+            _log.warning("%s", message)
+
+    def warn_of_null_tests(self, branches: Any) -> None:
+        """Warns if a condition cannot tell a result of `None` from a step that has not run."""
+        name = self.name
+        if not _types.allows_none(self.returns):
+            return
+        if any(one["name"] == name and "for_each" in one for one in branches):
+            return
+        tests = [text for branch in branches for text in nothing.null_tests(name, branch)]
+        if _types.names_none(self.returns):
+            # The type declares None as a value, so null is clear once the step is known to be done.
+            may_be_left_out = nothing.output_for(name, branches) is not None
+            tests = [text for text in tests if may_be_left_out and f"ran({name})" not in text]
+        if tests:
+            self._warn_once(
+                "null",
+                f"a condition compares `{name}` with null, and `{name}` may return None. To test "
+                f"the step, write `refused({name})` or `ran({name})`. To test its value, declare "
+                f"a type such as `-> dict | None`, and write `ran({name}) && {name} == null`",
+            )
 
     async def _result(self, arguments: dict[str, Any]) -> Any:
         result = None
@@ -164,29 +186,30 @@ class Function:
 
     @cached_property
     def _instead_of_null(self) -> bytes | None:
+        if self.saga_branches is None:
+            return None
+        branches = self.saga_branches()
+        # A route can serve a saga that another process has registered.
+        self.warn_of_null_tests(branches)
         # With a type such as `Row | None`, None is a value of its own.
-        output = self.output_for_nothing() if self.returns in (Any, type(None)) else None
-        if output is not None and self.returns is Any:
-            if output == nothing.MARK and nothing.returns_values(self.work):
-                return None
-            _log.warning(
-                "`%s` has returned None, and a condition that tests its output takes that for "
-                "'has run', not for null. Declare `-> None` if that is meant, and otherwise a "
-                "type such as `-> dict | None`",
-                self.name,
-            )
+        if self.returns not in (Any, type(None)):
+            return None
+        output = nothing.output_for(self.name, branches)
+        if output == nothing.MARK and self.returns is Any and nothing.returns_values(self.work):
+            return None
         return None if output is None else json.dumps(output).encode()
 
     def _arguments(self, call: Call, db: Any, output: bytes | None) -> dict[str, Any]:
         body = call.json
         # Without a barrier, the output of an undo's do comes in the body.
         own_output = json.loads(output) if output else body.pop("output", None)
-        outputs = {**body.get("outputs", {}), "output": own_output}
-        given = {name: nothing.unmarked(one) for name, one in outputs.items()} | body
+        stored = {**body.get("outputs", {}), "output": own_output}
+        given = {name: nothing.unmarked(one) for name, one in stored.items()} | body
         given |= {"db": db, "key": f"{call.gid}/{call.branch}", "gid": call.gid, "call": call}
         # A run with input that only Python refuses ends at its first function.
         if self.input_schema is not None:
-            values.check_input(self._input, body.get("input"), self.input_schema)
+            warn = partial(self._warn_once, "defaults of input")
+            values.check_input(self._input, body.get("input"), self.input_schema, warn)
         elif "input" not in self._hints and call.kind == "do":
             _types.load(self._input, body.get("input"), "input")
         if output and given["output"] is None and not _types.allows_none(self._hints.get("output")):
@@ -197,5 +220,6 @@ class Function:
         }
         for name, hint in self._hints.items():
             if self._sources[name].is_foreign and call.kind == "do":
-                defaults.check_fixed(hint, given.get(name), arguments[name], name)
+                warn = partial(self._warn_once, f"defaults of {name}")
+                defaults.check_fixed(hint, given.get(name), arguments[name], name, warn)
         return arguments

@@ -104,16 +104,16 @@ def check(hint: Any, sent: Any, got: Any, place: str) -> None:
         for at, (item, one, got_one) in enumerate(zip(items, sent, got, strict=True)):
             check(item, one, got_one, f"{place}.{at}")
     elif isinstance(sent, _SETS) and isinstance(got, _SETS):
-        if arguments and all(_is_of(arguments[0], one) for one in sent) and sent != got:
+        if arguments and all(is_of(arguments[0], one) for one in sent) and sent != got:
             raise _changed(place)
-    elif _is_of(hint, sent) and not _is_same(sent, got):
+    elif is_of(hint, sent) and not _is_same(sent, got):
         raise _changed(place)
 
 
-def _is_of(hint: Any, value: Any) -> bool:
+def is_of(hint: Any, value: Any) -> bool:
     kind, arguments = parts(hint)
     if kind is typing.Union:
-        return any(_is_of(one, value) for one in arguments)
+        return any(is_of(one, value) for one in arguments)
     if kind is typing.Literal:
         return any(type(one) is type(value) and one == value for one in arguments)
     if hasattr(kind, "__required_keys__"):
@@ -141,12 +141,12 @@ def _check_member(members: tuple[Any, ...], sent: Any, got: Any, place: str) -> 
         return
     if type(sent) in (int, float) and type(got) in (int, float) and sent == got:
         return
-    own = [one for one in members if _is_of(one, sent)]
-    if own and not any(_is_of(one, got) for one in own) and type(got) is not type(sent):
+    own = [one for one in members if is_of(one, sent)]
+    if own and not any(is_of(one, got) for one in own) and type(got) is not type(sent):
         raise _other_class(sent, got, place)
     if not own:
         # An instance may be inside a dict that stands for a member.
-        own = [one for one in members if parts(one)[0] is Any or _is_of(one, got)]
+        own = [one for one in members if parts(one)[0] is Any or is_of(one, got)]
     found = []
     for member in own:
         try:

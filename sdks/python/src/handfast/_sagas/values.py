@@ -1,9 +1,9 @@
-"""Writes the input and the outputs of a saga's functions, so that they arrive as they were."""
+"""Writes the input of a saga's functions, so that it arrives as it was."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -87,10 +87,10 @@ def write_input(hint: Any, value: Any, schema: Schema | None) -> Input:
     return Input(given, sent, paths)
 
 
-def check_input(hint: Any, tree: Any, schema: Schema) -> None:
+def check_input(hint: Any, tree: Any, schema: Schema, warn: Callable[[str], None]) -> None:
     """Raises `Misfit` unless all functions of the run will get the input that was sent."""
     _check_not_rounded(tree, [schema], "input")
-    defaults.check_fixed(hint, tree, _types.load(hint, tree, "input"), "input")
+    defaults.check_fixed(hint, tree, _types.load(hint, tree, "input"), "input", warn)
 
 
 def _check_not_rounded(tree: Any, schemas: list[Any], place: str) -> None:
@@ -99,25 +99,9 @@ def _check_not_rounded(tree: Any, schemas: list[Any], place: str) -> None:
         kinds = [one.get("type", "number") for one in fits]
         if kinds and not any("number" in kind for kind in kinds):
             raise losses.Loss(f"`{place}` has more digits than the node keeps: send it as a str")
-    for key, item in _items(tree):
+    for key, item in items(tree):
         inner = [_types.inner_schema(one, key) for one in fits]
         _check_not_rounded(item, inner, f"{place}.{key}")
-
-
-def write_output(hint: Any, value: Any, readers: Iterable[Reader], place: str) -> str:
-    """The JSON of a function's result, which is null for `None`. Raises `Misfit`."""
-    tree = _write(value, place)
-    _check_numbers(tree, place)
-    # Once it is committed, a wrong output would make the undo stuck.
-    _types.load(hint, tree, place)
-    for reader in readers:
-        try:
-            got = _types.load(reader.hint, [tree] if reader.is_list else tree, place)
-        except Misfit:
-            # That function refuses the output itself, unless its condition skips it.
-            continue
-        losses.check(reader.hint, [value] if reader.is_list else value, got, place)
-    return json.dumps(tree)
 
 
 def is_omitted(output: Any) -> bool:
@@ -131,20 +115,20 @@ def _write(value: Any, place: str, schema: Schema | None = None) -> Any:
     try:
         return _types.write(value, schema)
     except ValueError:
-        _check_numbers(value, place)
+        check_numbers(value, place)
         raise
 
 
-def _check_numbers(value: Any, place: str) -> None:
+def check_numbers(value: Any, place: str) -> None:
     if isinstance(value, (int, float, Decimal)):
         is_nan = isinstance(value, Decimal) and value.is_nan()
         if is_nan or not -sys.float_info.max <= value <= sys.float_info.max:
             raise losses.Loss(f"`{place}` is not finite, or above 1e308: send it as a str")
-    for key, item in _items(_models.attributes(value) or value):
-        _check_numbers(item, f"{place}.{key}")
+    for key, item in items(_models.attributes(value) or value):
+        check_numbers(item, f"{place}.{key}")
 
 
-def _items(value: Any) -> Iterator[tuple[Any, Any]]:
+def items(value: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(value, Mapping):
         return iter(value.items())
     return enumerate(value if isinstance(value, (list, tuple)) else ())

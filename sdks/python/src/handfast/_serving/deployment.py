@@ -21,6 +21,9 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         raise RuntimeError("no saga is mounted: call `mount` first")
     for saga in sagas:
         saga._seal("registered")
+        branches = saga.definition()["branches"]
+        for step in saga._steps.values():
+            step._functions["do"].warn_of_null_tests(branches)
     lines = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
     known = {resource["name"] for resource in await link.json("GET", "/v1/resources")}
@@ -79,7 +82,13 @@ async def _compare(link: Link, saga: Saga) -> None:
 
 async def _store(link: Link, saga: Saga) -> None:
     path = f"/v1/sagas/{escape(saga.name)}"
-    await link.json("PUT", path, saga.definition(), headers=saga._headers())
+    stored: wire.Saga = await link.json("PUT", path, saga.definition(), headers=saga._headers())
+    for finding in stored.get("findings", []):
+        branch = f", branch `{finding['branch']}`" if "branch" in finding else ""
+        cure = f" (better: {finding['better']})" if "better" in finding else ""
+        _log.warning(
+            "saga `%s`%s: %s: %s%s", saga, branch, finding["code"], finding["message"], cure
+        )
 
 
 async def _stored(link: Link, name: str, version: int) -> Any:

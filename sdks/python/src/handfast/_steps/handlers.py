@@ -25,14 +25,13 @@ from .._sagas.functions import Function
 from .._serving import abandoned_threads, deployment
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
-from .._waiting.deadlock import BarrierRead
 from .._warnings import warn
 from ..errors import OpenRuns, TooLate
 from ..saga import Saga, Step
 from ..signature import BadSignature, Secrets, Verifier
 from . import responses
 from .external_call import ExternalCall
-from .row_lease import InProgress, RowLease, has_begun, spawn
+from .row_lease import InProgress, RowLease, spawn
 
 if TYPE_CHECKING:
     from ..client import AsyncHandfast, Handfast
@@ -175,22 +174,8 @@ class BaseSteps:
             raise ValueError(f"`{taken[0]}` is mounted already: mount all its sagas in one call")
         return names
 
-    def _barrier_read(self, resource: str, call: str) -> BarrierRead | None:
-        """`None` if the call, such as `POST /charges`, is not for these steps."""
-        method, _, target = call.partition(" ")
-        path = target.partition("?")[0]
-        version, _, name = path.rpartition("/")
-        saga = self._sagas.get(version)
-        if saga and saga.resource == resource and name in saga._steps:
-            source = saga._steps[name]._database or self._database
-        elif self._has_handler(method, path):
-            source = self._database
-        else:
-            return None
-        return functools.partial(has_begun, source, self._new_scope())
-
-    def _has_handler(self, method: str, path: str) -> bool:
-        return False
+    def _has_saga(self, name: str) -> bool:
+        return any(saga.name == name for saga in self._sagas.values())
 
     async def _respond_saga(self, request: Request, path: str) -> Response:
         """With a blocking database, this never suspends."""

@@ -13,7 +13,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any, TypeVar
 
@@ -50,23 +50,6 @@ def spawn(flow: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
 
 def lease_in(row: _Row) -> bytes | None:
     return (row.ended_answer or None) if row.ended is None else None
-
-
-class _RollBack(Exception):
-    """Ends a transaction that has only looked at a row."""
-
-
-def has_begun(source: Any, scope: AbstractContextManager[object], gid: str, branch: str) -> bool:
-    """Whether an attempt of the step runs or has ended. Waits for an attempt's open transaction."""
-    rows: list[_Row] = []
-
-    def look(row: _Row) -> None:
-        rows.append(row)
-        raise _RollBack
-
-    with suppress(_RollBack):
-        finish(RowLease(Call(gid, branch, "do"), source, lambda: scope)._update_once(look))
-    return rows[0].begun is not None or lease_in(rows[0]) is not None
 
 
 class RowLease:

@@ -12,11 +12,13 @@ from typing import Any
 MARK = {"handfast.nothing": True}
 """Is not null for a condition, and is `None` for a function."""
 
-_ABOUT_STEP = re.compile(r"\b(?:refused|refusal|response)\([^)]*\)")
+_ABOUT_STEP = re.compile(r"\b(?:ran|refused|refusal|response)\([^)]*\)")
 _IN_OUTPUTS = re.compile(r"""\boutputs(?:\.(\w+)|\[\s*["']([^"']+)["']\s*\])""")
 
 
 def unmarked(output: Any) -> Any:
+    if isinstance(output, list):
+        return [None if item == MARK else item for item in output]
     return None if output == MARK else output
 
 
@@ -25,23 +27,36 @@ def output_for(name: str, branches: Sequence[Mapping[str, Any]]) -> dict[str, An
     step = next(one for one in branches if one["name"] == name)
     if "for_each" in step or step["kind"] != "step":
         return None
-    whole = rf"""(?<![\w.'"]){re.escape(name)}"""
+    whole = _name_pattern(name)
     empty_test = re.compile(
         rf"{whole}(?:\s*[!=]=\s*\{{\s*\}}|\.size\()"
         rf"|(?:\{{\s*\}}\s*[!=]=|size\()\s*{whole}(?![\w.\[])"
     )
-    askers = []
-    for branch in branches:
-        for text in _texts(branch):
-            text = _IN_OUTPUTS.sub(r"\1\2", _ABOUT_STEP.sub("", text))
-            if empty_test.search(text):
-                return {}
-            if re.search(r"\bnull\b", text) and re.search(rf"{whole}(?![\w.\[])", text):
-                askers.append(branch)
+    if any(empty_test.search(_about_outputs(text)) for text in _texts([*branches])):
+        return {}
+    askers = [branch for branch in branches if null_tests(name, branch)]
     is_optional = "if" in step or step.get("on_refusal") == "continue"
     # Any other step has run, unless the run has aborted, so the question is about its value.
     may_be_left_out = is_optional or all(one.get("when") == "aborted" for one in askers)
     return MARK if askers and may_be_left_out else None
+
+
+def null_tests(name: str, branch: Mapping[str, Any]) -> list[str]:
+    """The branch's texts that have both null and the whole output of the step `name`."""
+    patterns = r"\bnull\b", rf"{_name_pattern(name)}(?![\w.\[])"
+    return [
+        text
+        for text in _texts(branch)
+        if all(re.search(pattern, _about_outputs(text)) for pattern in patterns)
+    ]
+
+
+def _name_pattern(name: str) -> str:
+    return rf"""(?<![\w.'"]){re.escape(name)}"""
+
+
+def _about_outputs(text: str) -> str:
+    return _IN_OUTPUTS.sub(r"\1\2", _ABOUT_STEP.sub("", text))
 
 
 def returns_values(work: Callable[..., Any]) -> bool:
