@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 
-import { LockedRows } from "../dist/src/session/locked-rows.js";
+import { enforceNestedLocks } from "handfast";
+
+import { LockedRows } from "../dist/src/frozen/index.js";
 import { because, gate, onEachDatabase, openPrisma, openTypeorm } from "./support.js";
 
 const prisma = {
@@ -56,7 +58,9 @@ function suite(stage, joined, { open, read, write }) {
     read(db, `SELECT id FROM part WHERE ${key} = ${mark} FOR UPDATE`, 1);
 
   /** Runs `beside` or `inside` between the lock of row 1 and its update. */
-  async function run(t, { beside, inside, lock = lockBy("id"), isAwaited, isOverdue = isAwaited }) {
+  async function run(t, options) {
+    const { beside, inside, lock = lockBy("id"), isAwaited, isOverdue = isAwaited } = options;
+    const { isEnforced, value = "1" } = options;
     const [locked, blocked, { blockerOf }] = [gate(), gate(), LockedRows.prototype];
     t.mock.method(
       LockedRows.prototype,
@@ -71,13 +75,14 @@ function suite(stage, joined, { open, read, write }) {
     await stage.db.rows("INSERT INTO part VALUES (1, 0), (2, 0)");
     await stage.run(async (tx) => {
       await tx.join("db", app[joined]);
+      if (isEnforced) enforceNestedLocks();
       const other = locked.opened.then(beside);
       await app.nested(app.orm, async (db) => {
         await lock(db);
         locked.open();
         await (isAwaited ? other : Promise.race([other, blocked.opened]));
         await inside?.();
-        await write(db, "UPDATE part SET item_id = 1 WHERE id = 1");
+        await write(db, `UPDATE part SET item_id = ${value} WHERE id = 1`);
       });
       await other;
     });
@@ -103,10 +108,26 @@ function suite(stage, joined, { open, read, write }) {
   const skip = (db) => read(db, "SELECT id FROM part ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED");
   const comparable = { read: lockBy("id"), update, ...(stage.dialect !== "mysql" && { skip }) };
   for (const [name, lock] of Object.entries(comparable)) {
+    test(`an enforced lock outlasts a slow provider: ${name}`, async (t) => {
+      const inside = () => read(app.orm, "SELECT 1");
+      await run(t, { lock, beside: writes.statement, inside, isEnforced: true, isOverdue: true });
+      assert.deepEqual(await values(), [11, 0]);
+    });
+    if (lock === update) continue;
     test(`an awaited write to the row of a locking ${name} aborts`, async (t) => {
       const running = run(t, { lock, beside: writes.trigger, isAwaited: true });
       await assert.rejects(running, because(/could overwrite/));
       assert.deepEqual(await values(), [0, 0]);
+    });
+  }
+
+  for (const [speed, isAwaited] of Object.entries({ fast: false, slow: true })) {
+    test(`increments of one row commit with a ${speed} provider`, async (t) => {
+      const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+      await run(t, { lock: update, beside: writes.statement, isAwaited, value: "item_id + 1" });
+      assert.deepEqual(await values(), [16, 0]);
+      const hasWarned = mock.calls.some((call) => /enforceNestedLocks/.test(call.arguments[0]));
+      assert.equal(hasWarned, isAwaited);
     });
   }
 
@@ -115,6 +136,7 @@ function suite(stage, joined, { open, read, write }) {
   for (const [name, options, expected] of [
     ["an awaited write to another row passes", { beside: () => add(2), isAwaited: true }, [1, 10]],
     ["a write of the transaction's own code passes", { inside: () => add(1) }, [1, 0]],
+    ["it also passes an enforced lock", { inside: () => add(1), isEnforced: true }, [1, 0]],
     ["a read does not wait", { beside: count, isAwaited: true, isOverdue: false }, [1, 0]],
     ["a write waits for an update", { lock: update, beside: writes.view }, [11, 0]],
   ]) {

@@ -26,7 +26,7 @@ export type { RunOptions } from "./request.js";
 export type { RunHandle, RunResult, StartedRun, WaitOptions } from "./sagas/handle.js";
 export * from "./service.js";
 export type { Joinable, Joined } from "./session/joinable.js";
-export { outsideTransaction } from "./session/scope.js";
+export { enforceNestedLocks, outsideTransaction } from "./session/scope.js";
 export type { Branch, DefinitionOptions, Templated, TransactionRequest } from "./strings.js";
 export { escapeTemplate, type Template, template, type TemplateValue } from "./template.js";
 export type { CalledTransaction, Transaction, TransactionOptions } from "./transaction.js";

@@ -131,12 +131,17 @@ export function refuseEmptying(value: unknown, field: string): void {
  * @throws TypeError for `NaN` and `Infinity`, which would silently become `null`.
  */
 export function stringifyJson(value: unknown): string {
+  return writeJson(value, "throw");
+}
+
+/** As {@link stringifyJson}, with a choice for `NaN` and `Infinity`. */
+export function writeJson(value: unknown, nonFinite: "throw" | "null"): string {
   let mark: string | undefined;
   const text = JSON.stringify(value, function (this: Record<string, unknown>, key, seen: unknown) {
     const own = this[key];
     if (typeof own === "bigint" || own instanceof Decimal)
       return `${(mark ??= crypto.randomUUID())}${own.toString()}`;
-    if (typeof seen === "number" && !Number.isFinite(seen)) {
+    if (nonFinite === "throw" && typeof seen === "number" && !Number.isFinite(seen)) {
       throw new TypeError(`\`${key}\` is ${seen}, which JSON cannot hold: send a finite number`);
     }
     return seen;

@@ -3,7 +3,7 @@
 import { Backoff } from "./backoff.js";
 import { AbortedError, ProblemError, UnknownError, messageOf } from "./errors.js";
 import { parseJson } from "./json.js";
-import { unmarked } from "./sagas/nothing.js";
+import { unmarked } from "./frozen/index.js";
 import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 

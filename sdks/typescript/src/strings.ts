@@ -1,7 +1,7 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
 import { Decimal, type LossRule, findLoss, refuseEmptying } from "./json.js";
-import { writeOutput } from "./sagas/values.js";
+import { writeData } from "./sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
 import type * as wire from "./wire.js";
 
@@ -35,7 +35,7 @@ export type TransactionRequest = Omit<wire.BeginTransaction, "branches" | "ask" 
     ask?: { resource: string; call: Templated<wire.Call> };
   };
 
-type Encode = (value: string) => string;
+type Encode = (value: string, before: string) => string;
 type Write = (value: unknown) => unknown;
 
 const WHOLE = /^\{\{[^{}]*\}\}$/;
@@ -72,7 +72,7 @@ const refuseInEvent: LossRule = (part, path) => {
   if (!isObject(part) || typeof part.toJSON === "function") return undefined;
   // Only for objects that hold no template, which would itself count as a loss.
   const isOpaque = Object.keys(part).length === 0 || Symbol.toStringTag in part;
-  if (isOpaque) writeOutput(part, path.join("."), true);
+  if (isOpaque) writeData(part, path.join("."));
   return part;
 };
 
@@ -100,12 +100,24 @@ function bodyEncoding({ body, headers }: Record<string, unknown>): Encode {
   // Under JSON's own types, the node sends the whole text as one string.
   const hasNoSyntax = /^[^;]*[/+](json|plain|markdown|octet-stream)\s*(;|$)/i.test(type);
   if (hasNoSyntax || body.source(() => "") === "") return String;
+  if (/^\s*text\/calendar\s*(;|$)/i.test(type)) return inCalendar;
   return /^[^;]*json/i.test(type) ? (value) => JSON.stringify(value).slice(1, -1) : inOtherSyntax;
+}
+
+/** RFC 5545 has escapes only in a property's value, which follows the line's first bare colon. */
+function inCalendar(value: string, before: string): string {
+  const line = before.split(/\n(?![ \t])/).at(-1) ?? "";
+  const unquoted = line.replace(/"[^"]*"/g, "");
+  if (/^[^"]*:/.test(unquoted)) return value.replace(/[\\;,]/g, "\\$&").replace(/\r\n?|\n/g, "\\n");
+  const syntax = unquoted.includes('"') ? /["^\p{Cc}]/u : /["^;:,=\\\p{Cc}]/u;
+  return syntax.test(value) ? inOtherSyntax(value) : value;
 }
 
 function inOtherSyntax(value: string): string {
   if (/^[\p{L}\p{N} ._@/+:-]*$/u.test(value)) return value;
-  const cure = "pass it through `input`, which the node escapes";
+  const cure =
+    "pass it through `input`, which the node escapes if it knows the type; " +
+    "`{{raw(input.x)}}` sends a value that you have escaped yourself";
   throw new TypeError(`a value has punctuation that could change this type of body: ${cure}`);
 }
 

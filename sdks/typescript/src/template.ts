@@ -34,11 +34,15 @@ export class Template {
   }
 
   /** The text that is sent to the node. `encode` writes the inserted values for their place. */
-  source(encode: (value: string) => string = String): string {
+  source(encode: (value: string, before: string) => string = String): string {
     let [source, literal] = ["", ""];
+    // The text so far, without its expressions.
+    let before = "";
     for (const { kind, text } of this.#parts) {
       if (kind !== "expression") {
-        literal += kind === "value" ? encode(text) : text;
+        const written = kind === "value" ? encode(text, before) : text;
+        literal += written;
+        before += written;
         continue;
       }
       // A single brace directly before an expression would be read as its start.

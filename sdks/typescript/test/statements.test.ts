@@ -6,6 +6,8 @@ import { statementsOf } from "../src/session/backslashes.js";
 import type { DriverConnection, Loan } from "../src/session/drivers/driver.js";
 import { SharedConnection } from "../src/session/shared.js";
 import { type Dialect, controlOf, hidesStatements } from "../src/session/statements.js";
+import { Turns } from "../src/session/turns.js";
+import { collectWarnings } from "./support/warnings.js";
 
 const TABLE = new URL("../../../conformance/statements.txt", import.meta.url);
 const VERDICTS: Record<string, string> = { forbidden: "end", rollbackTo: "rollback_to" };
@@ -54,5 +56,20 @@ test("the server's setting decides only an ambiguous text", async () => {
         return note("refused");
       });
     assert.equal(events.join(" "), expected, sql);
+  }
+});
+
+test("only a long wait for another nested transaction warns, and names its likely cause", (t) => {
+  const warnings = collectWarnings(t, "HANDFAST_NESTED_WAIT");
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const sender = { borrower: {}, scope: undefined, trail: [], callbackEpoch: 0, opened: [] };
+  for (const isStalled of [false, true]) {
+    const turns = new Turns();
+    const [open] = turns.take(sender);
+    void turns.take(sender);
+    open.hasBegun = true;
+    if (!isStalled) turns.end(open);
+    t.mock.timers.tick(60_000);
+    assert.equal(/shared promise/.test(warnings.join()), isStalled);
   }
 });

@@ -66,7 +66,22 @@ test("a value in another type of body is escaped or refused", async () => {
   const { gid } = await send("application/x-amz-json-1.1");
   const heard = service.of(gid)[0]!.body;
   assert.deepEqual(typeof heard === "string" ? JSON.parse(heard) : heard, { note });
-  await assert.rejects(send("text/csv"), /through `input`/);
+  await assert.rejects(send("text/csv"), /through `input`.*raw\(input\.x\)/);
+});
+
+test("a value in a calendar follows that format's rules", async () => {
+  const send = (name: string, note: string) => {
+    const body = template`ATTENDEE;CN=${name};X-A="a:${name}":mailto:a@b\r\nSUMMARY:${note}`;
+    const call = { call: "POST /a", headers: { "Content-Type": "text/calendar" }, body };
+    return hf.transaction(undefined, (tx) => tx.step("invite", "shop", { do: call }));
+  };
+  const { gid } = await send("O'Neil", "O'Neil, a;b\\\r\nEND:VEVENT");
+  assert.deepEqual(service.of(gid)[0]!.body.split("\r\n"), [
+    `ATTENDEE;CN=O'Neil;X-A="a:O'Neil":mailto:a@b`,
+    String.raw`SUMMARY:O'Neil\, a\;b\\\nEND:VEVENT`,
+  ]);
+  for (const name of ["a;ROLE=CHAIR", 'a"', "a\nb"])
+    await assert.rejects(send(name, ""), /punctuation/);
 });
 
 test("messages and events keep a customer's text", async () => {

@@ -1,13 +1,13 @@
 /** Refuses events and handlers of which a part would be lost without an error. */
 
 import { refuseGenerator } from "../answers.js";
-import { writeOutput } from "../sagas/values.js";
+import { writeData } from "../sagas/values.js";
 
 const VALUES = ["data", "metadata", "personal"] as const;
 
 /** Throws if JSON would lose a part of an event, as it turns a `Set` into `{}`. */
 export function checkEvent(event: Partial<Record<(typeof VALUES)[number], unknown>>): void {
-  for (const name of VALUES) writeOutput(event[name], name, true);
+  for (const name of VALUES) writeData(event[name], name);
 }
 
 /** Waits for the work of a handler, also if it returns a list of promises, as `map` makes it. */

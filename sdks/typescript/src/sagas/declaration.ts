@@ -2,14 +2,15 @@
 
 import type { Pool } from "../database.js";
 import { msOf } from "../durations.js";
+import { mayTakeOutput, outputForNothing } from "../frozen/index.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
 import { type Branch, DefinitionStrings } from "../strings.js";
 import { type Template, template } from "../template.js";
 import type * as wire from "../wire.js";
-import { outputForNothing } from "./nothing.js";
-import { type Schema, describe, isStandard, jsonSchemaOf } from "./schema.js";
+import { jsonSchemaOf } from "./defaults.js";
+import { type Schema, describe, isStandard } from "./schema.js";
 import { nameOf } from "./trees.js";
 import type {
   DefinitionSettings,
@@ -20,14 +21,11 @@ import type {
   WorkerSagaSettings,
 } from "./types.js";
 import { fieldLostInUnion } from "./unions.js";
+import { writeOutput } from "./values.js";
 
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
 const TIMEOUT_MS_MAX = 86_400_000;
-/** The start of a function that has no parameter, or only takes fields out of it. */
-const PARAMETER_FIELDS = /^[^(){}=]*\(\s*(\{[^{}]*(?:\{[^{}]*\}[^{}]*)*\})?[\s,]*\)/;
-/** The start of a function whose only parameter has a name. */
-const NAMED_PARAMETER = /^[^(){}=]*?\(?\s*(\w+)\s*(?:\)|=>)/;
 
 /** A function branch as its user has written it. */
 export type Declared = Pick<Served, "do" | "undo"> &
@@ -61,6 +59,7 @@ export class Declaration {
   readonly pool: Pool | undefined;
   readonly #branches: wire.Branch[] = [];
   readonly #outputsForNothing = new Map<string, object | null>();
+  readonly #stepsWithLosses = new Set<string>();
 
   /** @param prefix The path of the route. A saga in workers has none. */
   constructor(
@@ -164,19 +163,23 @@ export class Declaration {
     this.#outputsForNothing.set(name, output);
     if (output) {
       const why = 'a condition that tests its output takes that for "has run", not for null';
-      const cure = "Return a value such as `true` if that is meant, and otherwise `null`";
+      const cure = `Test \`ran(${name})\` if that is meant, and otherwise return \`null\``;
       const what = `saga ${this.label}: \`${name}\` has returned undefined`;
       warn("HANDFAST_UNDEFINED_OUTPUT", `${what}, and ${why}. ${cure}, as in \`rows[0] ?? null\``);
     }
     return output;
   }
 
-  /** Whether a function may get this step's output. */
-  isRead(name: string): boolean {
-    // An undo always gets the output, and only its source shows whether it takes it.
-    const undo = this.functions.get(name)?.undo;
-    if (undo && mayTakeOutput(undo) && !readsOnlyOtherFields(String(undo))) return true;
-    return [...this.functions.values()].some(({ needs }) => needs.includes(name));
+  /** The output for a step's result. Only the first loss of each step is reported. */
+  outputFor(name: string, result: unknown): unknown {
+    if (result === undefined) return this.outputForUndefined(name);
+    const { output, losses } = writeOutput(result, name);
+    if (losses.length > 0 && !this.#stepsWithLosses.has(name)) {
+      this.#stepsWithLosses.add(name);
+      const rule = "outputs travel as their JSON, which leaves out or changes these parts";
+      warn("HANDFAST_OUTPUT", `saga ${this.label}: ${rule}. ${losses.join("; ")}`);
+    }
+    return output;
   }
 
   /** Whether a function has accepted the input in every run that reaches the next branch. */
@@ -258,23 +261,6 @@ export class Declaration {
   #mistake(why: string): TypeError {
     return new TypeError(`saga ${this.label}: ${why}`);
   }
-}
-
-/** True unless the source shows that the undo cannot read `output`. */
-function mayTakeOutput(undo: NonNullable<Served["undo"]>): boolean {
-  const source = String(undo);
-  const [start, fields] = PARAMETER_FIELDS.exec(source) ?? [];
-  if (start === undefined) return true;
-  if (fields === undefined) return /\barguments\b|\[native code\]/.test(source);
-  return /\boutput\b|\.\.\./.test(fields);
-}
-
-/** Whether a function uses its parameter only as in `call.key`, and never for `output`. */
-function readsOnlyOtherFields(source: string): boolean {
-  const [start, name] = NAMED_PARAMETER.exec(source) ?? [];
-  if (start === undefined) return false;
-  const otherUse = new RegExp(String.raw`\b(?:output|arguments|${name}(?!\??\.))\b`);
-  return !otherUse.test(source.slice(start.length));
 }
 
 function outputOf(name: string, mayBeMissing: boolean): Template {

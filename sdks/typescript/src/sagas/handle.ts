@@ -7,7 +7,7 @@ import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import type { AnySaga } from "./saga.js";
 import { parse } from "./schema.js";
-import { isOmitted, omittedMessage, readOutput, writeOutput } from "./values.js";
+import { isOmitted, omittedMessage, readOutput, writeData } from "./values.js";
 
 /** A committed run, whose outputs have the types of its saga. */
 export type RunResult<Outputs> = {
@@ -88,7 +88,7 @@ export async function sendSignal(
   name: string,
   data: unknown,
 ): Promise<wire.Receipt> {
-  const body = { name, data: data === undefined ? undefined : writeOutput(data, "data", true) };
+  const body = { name, data: data === undefined ? undefined : writeData(data, "data") };
   return transport.request("POST", `${pathOf(gid)}:signal`, { body });
 }
 

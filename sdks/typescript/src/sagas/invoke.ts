@@ -5,15 +5,15 @@ import * as barrier from "../barrier.js";
 import type { ServiceCall } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
+import { unmarked } from "../frozen/index.js";
 import { Block, type Ending } from "../session/block.js";
 import { targetOf } from "../session/joinable.js";
 import { followTrails } from "../session/trail.js";
 import type { Declaration } from "./declaration.js";
-import { unmarked } from "./nothing.js";
 import { watchOtherPools } from "./other-pools.js";
 import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
-import { isOmitted, omittedMessage, readFixed, readOutput, writeOutput } from "./values.js";
+import { isOmitted, omittedMessage, readFixed, readOutput } from "./values.js";
 
 const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
 
@@ -117,7 +117,6 @@ async function invoke(
   const result = await verdict(async () => {
     const { gid, attempt } = call;
     const values = await valuesOf(saga, served, body, kind);
-    if (isOmitted(output)) throw new UsageError(omittedMessage(name));
     const own = kind === "undo" && { output: unmarked(output) };
     const given = { ...values, gid, key: `${gid}/${call.branch}`, attempt, signal, ...own };
     signal.throwIfAborted();
@@ -125,18 +124,27 @@ async function invoke(
     const work = served[kind];
     const hasOutput = kind === "do" && served.kind !== "delivery";
     const run = async (more: object) => {
-      const returned: unknown = await work?.call(served.declared, { ...given, ...more } as never);
+      const argument = { ...given, ...more };
+      if (isOmitted(output)) withholdOutput(argument, name);
+      const returned: unknown = await work?.call(served.declared, argument as never);
       // In an output, a promise is refused.
       return checkReturned(hasOutput ? returned : await awaitItems(returned), kind, hasOutput);
     };
     const value = await withFault(served.faults[kind], () => around(run));
     if (value === LATER) return value;
-    if (!hasOutput) return null;
-    if (value === undefined) return saga.outputForUndefined(name);
-    return writeOutput(value, name, saga.isRead(name));
+    return hasOutput ? saga.outputFor(name, value) : null;
   });
   if (result.result === "accepted") throw new UsageError(NO_LATER);
   return result;
+}
+
+/** An undo whose step's output was not kept fails only if it reads that output. */
+function withholdOutput(argument: object, step: string): void {
+  Object.defineProperty(argument, "output", {
+    get(): never {
+      throw new UsageError(omittedMessage(step));
+    },
+  });
 }
 
 /** Waits for the promises in lists, as `items.map(refund)` makes them. */

@@ -5,6 +5,9 @@ import { warn } from "../log.js";
 import { escape, type Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
+import { outdatedDefaults } from "./defaults.js";
+import { isStandard } from "./schema.js";
+import { warnAtStart } from "./warnings.js";
 
 const GIDS_MAX = 5;
 
@@ -42,10 +45,7 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   const stored = await transport.request<wire.SagaLine[]>("GET", "/v1/sagas");
   const isStored = ({ name, settings }: Declaration) =>
     stored.some((line) => line.name === name && line.versions.includes(settings.version));
-  for (const saga of sagas.filter(isStored)) {
-    const path = `/v1/sagas/${escape(saga.name)}:compare`;
-    await transport.request("POST", path, { body: saga.definition() });
-  }
+  for (const saga of sagas.filter(isStored)) warnAtStart(saga, await compare(transport, saga));
 
   const [missing, newer]: [UnservedRuns[], UnservedRuns[]] = [[], []];
   const isWorker = sagas.every((saga) => saga.isInWorkers);
@@ -66,7 +66,7 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
 
   const fresh = sagas.filter((saga) => !isStored(saga));
   for (const saga of fresh.sort((a, b) => a.settings.version - b.settings.version)) {
-    await store(transport, saga);
+    warnAtStart(saga, await store(transport, saga));
   }
   return { newer };
 }
@@ -92,8 +92,42 @@ function describe({ saga, version, steps, gids }: UnservedRuns): string {
 }
 
 function store(transport: Transport, saga: Declaration): Promise<wire.Saga> {
-  const options = { body: saga.definition(), headers: saga.headers };
-  return transport.request("PUT", `/v1/sagas/${escape(saga.name)}`, options);
+  const path = `/v1/sagas/${escape(saga.name)}`;
+  return sendDefinition(transport, saga, (body) =>
+    transport.request("PUT", path, { body, headers: saga.headers }),
+  );
+}
+
+function compare(transport: Transport, saga: Declaration): Promise<wire.Saga> {
+  const path = `/v1/sagas/${escape(saga.name)}:compare`;
+  return sendDefinition(transport, saga, (body) => transport.request("POST", path, { body }));
+}
+
+/** A default such as today's date changes the schema of an unchanged program, which must start. */
+async function sendDefinition(
+  transport: Transport,
+  saga: Declaration,
+  send: (definition: wire.SagaDefinition) => Promise<wire.Saga>,
+): Promise<wire.Saga> {
+  const own = saga.definition();
+  try {
+    return await send(own);
+  } catch (error) {
+    const isTaken = error instanceof ProblemError && error.code === "saga_version_taken";
+    if (!isTaken || !isStandard(saga.settings.input ?? {})) throw error;
+    const { input } = await read(transport, own.name, own.version);
+    const outdated = outdatedDefaults(own.input, input);
+    if (!outdated) throw error;
+    const stored = await send({ ...own, input });
+    for (const field of new Set(outdated)) {
+      warn(
+        "HANDFAST_DEFAULT",
+        `saga ${saga.label} is stored with another default of \`${field}\`, which runs that are ` +
+          "started by its name still get: send that field, or raise the version",
+      );
+    }
+    return stored;
+  }
 }
 
 async function read(

@@ -1,11 +1,8 @@
 /** The types of a saga's input and outputs: JSON Schemas, and libraries such as zod. */
 
-import { type Decimal, stringifyJson } from "../json.js";
-import { inThePast } from "./clock.js";
-import { type Path, differences, nameOf, partAt, withPart } from "./trees.js";
+import type { Decimal } from "../json.js";
+import { type Path, nameOf, partAt, withPart } from "./trees.js";
 
-/** So many that a default with two random values shows both, except once in 2³² starts. */
-const SAMPLES = 32;
 const ISO_TIME = /^[+-]?\d{4,6}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/;
 
 type Issue = {
@@ -84,31 +81,6 @@ export function describe(schema: StandardSchema, isLoose = false): object | unde
   }
 }
 
-/**
- * The schema that the node checks, if there is one. A library writes one result of a default's
- * function into it, which all runs would share. Such a field is required instead.
- */
-export function jsonSchemaOf(schema: Schema | undefined): object | undefined {
-  if (!schema || !isStandard(schema)) return schema;
-  const first = describe(schema);
-  if (!first || !stringifyJson(first).includes('"default":')) return first;
-  const others = Array.from({ length: SAMPLES }, () => describe(schema));
-  others.push(inThePast(() => describe(schema)));
-  const paths = others.flatMap((other) => differences(first, other ?? first));
-  return paths.reduce<unknown>(withoutDefault, first) as object;
-}
-
-function withoutDefault(schema: unknown, path: Path): unknown {
-  const end = path.findIndex((key, at) => key === "default" && path[at - 1] !== "properties");
-  if (end < 0) return schema;
-  const rest = withPart(schema, path.slice(0, end + 1), undefined);
-  const name = path[end - 1];
-  if (path[end - 2] !== "properties" || name === undefined) return rest;
-  const required = [...path.slice(0, end - 2), "required"];
-  const names = (partAt(rest, required) ?? []) as string[];
-  return withPart(rest, required, [...new Set([...names, name])].sort());
-}
-
 function pathOf({ path = [] }: Issue): Path {
   return path.map((part) => String(typeof part === "object" ? part.key : part));
 }
@@ -163,9 +135,7 @@ export async function parse(
   name: string,
 ): Promise<unknown> {
   if (!schema || !isStandard(schema)) return value;
-  const validated = schema["~standard"].validate(value);
-  // Without a pause, all attempts of a synchronous schema see the same clock.
-  const result = "then" in validated ? await validated : validated;
+  const result = await schema["~standard"].validate(value);
   if (!result.issues) return result.value;
   const typed = withRevived(value, result.issues);
   if (typed !== value) return parse(schema, typed, name);

@@ -1,15 +1,23 @@
 /** Starts a run of a saga in code, with the version that the code has. */
 
 import { ProblemError } from "../errors.js";
+import { stringifyJson } from "../json.js";
 import { type Outcome, pathOf } from "../outcome.js";
-import type { Transport } from "../transport.js";
+import { type Transport, escape } from "../transport.js";
 import type * as wire from "../wire.js";
+import { defaultsIn, isTime } from "./defaults.js";
 import type { AnySaga } from "./saga.js";
 import { type Accepted, SchemaMismatch } from "./schema.js";
-import { type WrittenInput, repeatedInput, writeInput } from "./values.js";
+import { type Path, differences, partAt, withPart } from "./trees.js";
+import { type WrittenInput, writeInput } from "./values.js";
 
 /** A run of a saga in code. */
 export type SagaRun<S> = Omit<wire.RunSaga, "input" | "version"> & { input: Accepted<S> };
+
+type Defaults = ReturnType<typeof defaultsIn>;
+
+/** By a saga's label. A stored version never changes. */
+const knownDefaults = new WeakMap<Transport, Map<string, Defaults>>();
 
 /** Checks the input, and gives `send` the saga's name and the request. */
 export async function startInCode(
@@ -18,16 +26,22 @@ export async function startInCode(
   run: wire.RunSaga,
   send: (name: string, run: wire.RunSaga) => Promise<Outcome>,
 ): Promise<Outcome> {
-  let input: WrittenInput = { json: run.input, made: [] };
+  let input: WrittenInput = { json: run.input, made: [], steady: [] };
+  const requestFor = async (json: unknown, version: number): Promise<wire.RunSaga> => {
+    const stored = input.steady.length > 0 ? await storedDefaults(transport, name, version) : [];
+    const own = without(
+      json,
+      input.steady.filter((path) => isStored(stored, json, path)),
+    );
+    // An input that is left out stays so.
+    const isLeftOut = run.input == null && stringifyJson(own) === "{}";
+    return { ...run, input: isLeftOut ? run.input : own, version };
+  };
   try {
     input = await writeInput(settings.input, run.input ?? {}).catch(refuseInput);
-    // An input that is left out stays so.
-    if (run.input == null && input.made.length === 0) input = { json: run.input, made: [] };
-    return await send(name, { ...run, input: input.json, version: settings.version });
+    return await send(name, await requestFor(input.json, settings.version));
   } catch (error) {
-    const mayExist =
-      error instanceof ProblemError && ["other_content", "bad_input"].includes(error.code);
-    if (!mayExist || !run.gid) throw error;
+    if (!mayHaveRun(error) || !run.gid) throw error;
     // A repeated request has new defaults, and may reach other code. It must still find its run.
     const first = await transport
       .request<wire.Transaction>("GET", pathOf(run.gid))
@@ -35,11 +49,83 @@ export async function startInCode(
         throw failure instanceof ProblemError && failure.status < 500 ? error : failure;
       });
     const [saga, version] = first.saga?.split("@") ?? [];
-    const isSameRequest = Number(version) === settings.version && input.made.length === 0;
+    const isSameRequest = Number(version) === settings.version && !hasDefaults(input);
     if (saga !== name || isSameRequest) throw error;
-    const repeated = repeatedInput(input, first.input);
-    return send(name, { ...run, input: repeated, version: Number(version) });
+    let refusal = error;
+    for (const json of repeatedInputs(input, first.input)) {
+      try {
+        return await send(name, await requestFor(json, Number(version)));
+      } catch (next) {
+        if (!mayHaveRun(next)) throw next;
+        if (refusal.code !== "other_content") refusal = next;
+      }
+    }
+    throw refusal;
   }
+}
+
+function mayHaveRun(error: unknown): error is ProblemError {
+  return error instanceof ProblemError && ["other_content", "bad_input"].includes(error.code);
+}
+
+/**
+ * The defaults that the node fills in. They are not sent, because the node compares requests as
+ * they were sent, and a start by name must find the same run.
+ */
+async function storedDefaults(
+  transport: Transport,
+  name: string,
+  version: number,
+): Promise<Defaults> {
+  const known = knownDefaults.get(transport) ?? new Map<string, Defaults>();
+  knownDefaults.set(transport, known);
+  const label = `${name}@${version}`;
+  if (!known.has(label)) {
+    const path = `/v1/sagas/${escape(name)}`;
+    try {
+      const { definition } = await transport.request<wire.Saga>("GET", path, {
+        query: { version },
+      });
+      known.set(label, defaultsIn(definition.input));
+    } catch (error) {
+      // The start itself reports a missing saga or right.
+      if (!(error instanceof ProblemError && [403, 404].includes(error.status))) throw error;
+    }
+  }
+  return known.get(label) ?? [];
+}
+
+function isStored(stored: Defaults, json: unknown, path: Path): boolean {
+  const named = stored.filter(({ field }) => field === path.at(-1));
+  return named.some(({ value }) => differences(value, partAt(json, path)).length === 0);
+}
+
+function without(json: unknown, paths: Path[]): unknown {
+  return paths.reduce((whole, path) => withPart(whole, path, undefined), json);
+}
+
+/**
+ * The inputs that the first start of the run with the input `stored` may have sent. Version 0.4.0
+ * filled in only the steady defaults that came from the clock, and a start by name fills in none.
+ */
+function repeatedInputs({ json, made, steady }: WrittenInput, stored: unknown): Set<unknown> {
+  // A day may have passed. Any other difference shows that the first start had another value.
+  const isChanged = (path: Path) =>
+    differences(partAt(json, path), partAt(stored, path), path).some(
+      (inner) => !isTime(partAt(json, inner)),
+    );
+  const first = [...made, ...steady].reduce(
+    (whole, path) => withPart(whole, path, partAt(stored, path)),
+    json,
+  );
+  const constants = steady.filter((path) => !isTime(partAt(json, path)));
+  return new Set(
+    [steady.filter(isChanged), constants, steady].map((paths) => without(first, paths)),
+  );
+}
+
+function hasDefaults({ made, steady }: WrittenInput): boolean {
+  return made.length + steady.length > 0;
 }
 
 function refuseInput(error: unknown): never {

@@ -1,10 +1,10 @@
-/** Writes and reads the values of a saga's functions, so that they arrive as they were. */
+/** Writes and reads the values of a saga's functions. Outputs travel as their JSON. */
 
 import { types } from "node:util";
 
 import { UsageError } from "../errors.js";
-import { Decimal, type Loss, findLoss, parseJson, stringifyJson } from "../json.js";
-import { inThePast } from "./clock.js";
+import { Decimal, type Loss, findLoss, parseJson, stringifyJson, writeJson } from "../json.js";
+import { passClockTick, steadyDefaults } from "./defaults.js";
 import { type Schema, SchemaMismatch, isStandard, parse } from "./schema.js";
 import { type Path, differences, isTree, nameOf, partAt, withPart } from "./trees.js";
 
@@ -13,9 +13,20 @@ export interface WrittenInput {
   readonly json: unknown;
   /** The defaults that were made for this start, and would be others in a repeated start. */
   readonly made: Path[];
+  /** The other defaults that were filled in. Two readings of each have agreed. */
+  readonly steady: Path[];
 }
 
-/** Marks an output that was too long, and of which the node has nothing or only a part. */
+/** A step's output, and a description of each part that JSON leaves out or changes. */
+export interface WrittenOutput {
+  readonly output: unknown;
+  readonly losses: string[];
+}
+
+const LOSSES_MAX = 8;
+const UNAWAITED = "a Promise: await it";
+
+/** Marks an output that was too long or has no JSON. The node has nothing of it, or a part. */
 export const OMITTED = "handfast.omitted";
 
 /** Whether an output, or that of one item in a list of outputs, is not whole. */
@@ -26,7 +37,8 @@ export function isOmitted(output: unknown): boolean {
 
 /** Why such an output cannot be read, with the cure. */
 export function omittedMessage(name: string): string {
-  return `the output of \`${name}\` was too long to keep: return at most 64 KiB, such as an id`;
+  const cure = "return at most 64 KiB of plain data, such as an id";
+  return `the output of \`${name}\` was too long to keep, or has no JSON: ${cure}`;
 }
 
 /** Also a query of Prisma or Drizzle, which starts only when it is awaited. */
@@ -57,22 +69,31 @@ function lossOf(value: unknown): string | undefined {
   if (typeof value === "number" && !Number.isFinite(value)) return `${value}: send a finite number`;
   if (types.isDate(value) && Number.isNaN(value.getTime())) return "an invalid Date: send null";
   if (types.isMap(value) || types.isSet(value)) return "a Map or Set: send an object or a list";
-  if (isThenable(value)) return "a Promise: await it";
+  if (isThenable(value)) return UNAWAITED;
   if (types.isRegExp(value)) return "a RegExp: send its text";
   const isBinary = types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value);
   return isBinary && !Buffer.isBuffer(value) ? "binary: send it as Base64" : undefined;
 }
 
-/** The first loss in a value or its fields, also those of a class, as JSON would write them. */
-function lossIn(value: unknown, root: Path): Loss | undefined {
-  return findLoss(value, root, (given, path) => {
-    const part = path === root ? given : writtenCollection(given, path.at(-1));
-    const why = lossOf(part);
-    if (why || typeof part !== "object" || Buffer.isBuffer(part)) return why;
-    const written = afterToJson(part, path.at(-1));
-    if (typeof written !== "object" || written === null) return undefined;
-    return hasOnlyGetters(written) ? "a class with only getters: give it `toJSON`" : written;
+/** The first losses in a value or its fields, also those of a class, as JSON would write them. */
+function lossesIn(value: unknown, root: Path): Loss[] {
+  const losses: Loss[] = [];
+  findLoss(value, root, (given, path) => {
+    const key = path.at(-1);
+    const found = lossOrFields(path === root ? given : writtenCollection(given, key), key);
+    if (typeof found !== "string") return found;
+    losses.push({ path, why: found });
+    return losses.length < LOSSES_MAX ? undefined : found;
   });
+  return losses;
+}
+
+function lossOrFields(part: unknown, key: string | undefined): string | object | undefined {
+  const why = lossOf(part);
+  if (why || typeof part !== "object" || Buffer.isBuffer(part)) return why;
+  const written = afterToJson(part, key);
+  if (typeof written !== "object" || written === null) return lossOf(written);
+  return hasOnlyGetters(written) ? "a class with only getters: give it `toJSON`" : written;
 }
 
 /** A Map with `toJSON`, as in Mongoose, loses nothing. */
@@ -100,27 +121,69 @@ function isClientRequest(value: unknown): boolean {
 /** Without its exponent, a large `number` would be read as a `bigint`. */
 function exactNumber(value: unknown): unknown {
   const isLarge = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
-  return isLarge ? new Decimal(value.toExponential()) : value;
+  return isLarge && Number.isFinite(value) ? new Decimal(value.toExponential()) : value;
+}
+
+function describeLoss(name: string, { path, why }: Loss): string {
+  return `\`${nameOf(name, path)}\` is no JSON, but ${why}`;
+}
+
+/** The loss of the whole HTTP response, if this part is its request. */
+function responseAround(part: unknown, path: Path): Loss | undefined {
+  if (path.at(-1) !== "request" || !isClientRequest(part)) return undefined;
+  return { path: path.slice(0, -1), why: "an HTTP response: return its `data`" };
 }
 
 /**
- * The output for a function's result, which is null for nothing. A result that is not `isRead` may
- * be a by-product, such as the `Map` that `set` returns.
+ * The data of a signal or an event.
  *
  * @throws UsageError if JSON would lose a part.
  */
-export function writeOutput(value: unknown, name: string, isRead: boolean): unknown {
+export function writeData(value: unknown, name: string): unknown {
   return mapParts(value ?? null, (part, path) => {
-    if (path.at(-1) === "request" && isClientRequest(part)) {
-      const response = nameOf(name, path.slice(0, -1));
-      throw new UsageError(`\`${response}\` is no JSON, but an HTTP response: return its \`data\``);
-    }
-    // JSON has all the bytes, as of a row of Prisma, and only a function would miss their class.
-    const isLostField = path.length > 0 && lossOf(part) && !types.isUint8Array(part);
-    const loss = (isRead || isLostField) && lossIn(writtenCollection(part, path.at(-1)), path);
-    if (loss) throw new UsageError(`\`${nameOf(name, loss.path)}\` is no JSON, but ${loss.why}`);
+    const loss =
+      responseAround(part, path) ?? lossesIn(writtenCollection(part, path.at(-1)), path)[0];
+    if (loss) throw new UsageError(describeLoss(name, loss));
     return exactNumber(part);
   });
+}
+
+/**
+ * The output for a function's result. The function has had its effect, so a loss is no error.
+ *
+ * @throws UsageError for a promise or a failed HTTP response, which show that work is not done.
+ */
+export function writeOutput(value: unknown, name: string): WrittenOutput {
+  const responses: string[] = [];
+  const checkPart = (part: unknown, path: Path): unknown => {
+    if (isThenable(part)) throw new UsageError(describeLoss(name, { path, why: UNAWAITED }));
+    const response = responseAround(part, path);
+    if (!response) return exactNumber(part);
+    const status = Number(partAt(value, [...response.path, "status"]));
+    if (status >= 400) {
+      const what = `\`${nameOf(name, response.path)}\` is a response with the status ${status}`;
+      throw new UsageError(`${what}: return an output, or throw \`Refusal\` or an error`);
+    }
+    responses.push(describeLoss(name, response));
+    return null;
+  };
+  try {
+    const exact = mapParts(value, checkPart);
+    // The rest of such a response has the request's credentials.
+    if (responses.length > 0) return omittedOutput(responses);
+    const text = writeJson(exact, "null");
+    const losses = lossesIn(writtenCollection(exact), []).map((loss) => describeLoss(name, loss));
+    const output = losses.length > 0 ? parseJson(text, (digits) => new Decimal(digits)) : exact;
+    return { output, losses };
+  } catch (error) {
+    if (error instanceof UsageError) throw error;
+    const why = "contains itself, or has a getter or `toJSON` that throws";
+    return omittedOutput([`\`${name}\` ${why}: return plain data, such as an id`]);
+  }
+}
+
+function omittedOutput(losses: string[]): WrittenOutput {
+  return { output: { [OMITTED]: true }, losses: [...losses, "none of the output is kept"] };
 }
 
 /** The JSON of an input. A library's schema can ask for a Map, a Set or a long bigint again. */
@@ -132,7 +195,7 @@ function jsonOf(value: unknown, isTyped: boolean, at: Path = []): unknown {
       if (isTyped && typeof part === "bigint" && BigInt.asIntN(64, part) !== part) {
         return BigInt.asUintN(64, part) === part ? part : String(part);
       }
-      const loss = lossIn(part, path);
+      const [loss] = lossesIn(part, path);
       if (!loss) return part;
       throw new SchemaMismatch(`${nameOf("input", loss.path)}: it is no JSON, but ${loss.why}`);
     },
@@ -144,9 +207,8 @@ function jsonOf(value: unknown, isTyped: boolean, at: Path = []): unknown {
 /** The paths at which another reading of `json` would not give `parsed`. */
 async function varying(schema: Schema, json: unknown, parsed: unknown): Promise<Path[]> {
   if (differences(json, parsed).length === 0) return [];
-  const again = () => parse(schema, json, "");
-  // A check of the time may fail in the past.
-  return differences(parsed, await inThePast(again).catch(again));
+  passClockTick();
+  return differences(parsed, await parse(schema, json, ""));
 }
 
 /**
@@ -159,7 +221,7 @@ export async function writeInput(
   schema: Schema | undefined,
   input: unknown,
 ): Promise<WrittenInput> {
-  if (!schema || !isStandard(schema)) return { json: jsonOf(input, false), made: [] };
+  if (!schema || !isStandard(schema)) return { json: jsonOf(input, false), made: [], steady: [] };
   const given = jsonOf(input, true);
   const parsed = await parse(schema, given, "input");
   const made = await varying(schema, given, parsed);
@@ -183,12 +245,8 @@ export async function writeInput(
     const cure = "give it a schema of its own type, in no union with the type of its JSON";
     throw new SchemaMismatch(`${nameOf("input", changed)}: it would arrive changed: ${cure}`);
   }
-  return { json, made };
-}
-
-/** The input for a repeated start of the run that has the input `stored`. */
-export function repeatedInput({ json, made }: WrittenInput, stored: unknown): unknown {
-  return made.reduce((whole, path) => withPart(whole, path, partAt(stored, path)), json);
+  const steady = await steadyDefaults(schema, json, parsed, (part) => jsonOf(part, true));
+  return { json: steady.json, made, steady: steady.paths };
 }
 
 /** Reads the output of a branch with a schema, which with `for_each` is that of each item. */

@@ -13,6 +13,7 @@ export class Scope {
   hasSavepoint = false;
   /** Told when code in it asks a pool that has not joined for a connection. */
   onOtherPool: ((core: object) => void) | undefined;
+  #enforcesLocks = false;
 
   /**
    * @param kind An `operation`, such as a save, may begin a transaction but no named savepoint.
@@ -29,6 +30,16 @@ export class Scope {
     return this.kind === "detached" || (this.parent?.isDetached ?? false);
   }
 
+  /** Whether a block around it has called {@link enforceNestedLocks}. */
+  get enforcesLocks(): boolean {
+    return this.#enforcesLocks || (this.parent?.enforcesLocks ?? false);
+  }
+
+  enforceLocks(): void {
+    if (this.kind === "block") this.#enforcesLocks = true;
+    else this.parent?.enforceLocks();
+  }
+
   isWithin(outer: Scope): boolean {
     return this === outer || (this.parent?.isWithin(outer) ?? false);
   }
@@ -41,6 +52,15 @@ export class Scope {
 /** The scope of the running code, if it is inside a block. */
 export function currentScope(): Scope | undefined {
   return storage.getStore();
+}
+
+/**
+ * For the rest of the running block or step, a write waits until another task's nested transaction
+ * that has locked or updated rows has ended, however long that takes. So such a transaction must
+ * not await another task's write. Outside a block it does nothing.
+ */
+export function enforceNestedLocks(): void {
+  currentScope()?.enforceLocks();
 }
 
 /** Tells the innermost scope that wants to know that the running code uses this pool. */

@@ -15,7 +15,7 @@ import {
   ROLLED_BACK,
   type Send,
 } from "./drivers/driver.js";
-import { LockedRows } from "./locked-rows.js";
+import { LockedRows } from "../frozen/index.js";
 import { JobQueue } from "./queue.js";
 import { type Savepoint, Savepoints, type Sender } from "./savepoints.js";
 import { type Scope, currentScope } from "./scope.js";
@@ -34,14 +34,15 @@ const OVERLAP =
   "not its pool";
 const STALLED =
   "the connection was lost while a nested transaction waited for another to end: if the open one " +
-  "awaits it, begin it from the open one's code, or run them one after another";
+  "awaits it, as through a shared promise, begin it from the open one's code, or run them one " +
+  "after another";
 const INTERLEAVED =
   "two nested transactions take locks at the same time, but share the block's connection, so " +
   "neither would wait and an update could be lost: end one before you begin the other";
 const OVERWRITES =
   "a nested transaction could overwrite another task's change to a row that it has locked, " +
-  "since they share a connection: run them one after another, or put that write in the callback " +
-  "of a transaction";
+  "since they share a connection: call `enforceNestedLocks()` at the start of the block, or run " +
+  "them one after another";
 const WRITE_STALLED =
   "the transaction ended while a write waited for the locks of another task's nested transaction: " +
   "if that one awaits the write, send it from its own code, or run them one after another";

@@ -3,8 +3,15 @@
  * apart. Therefore one waits for the other, unless it may be a part of the other.
  */
 
+import { warn } from "../log.js";
 import type { Savepoint, Sender } from "./savepoints.js";
 import type { Scope } from "./scope.js";
+
+const LONG_WAIT_MS = 10_000;
+const LONG_WAIT =
+  "a nested transaction keeps another task's transaction waiting, since they share a connection. " +
+  "If it awaits that task, as through a shared promise of a cache or a loader, neither can end: " +
+  "await that promise before you begin the transaction";
 
 /** The time of one nested transaction, from its request to its end. */
 export class Turn {
@@ -34,6 +41,7 @@ export class Turn {
 export class Turns {
   readonly #root = new Turn(undefined);
   readonly #unended = new Set<Turn>();
+  #stallTimer: NodeJS.Timeout | undefined;
 
   /** Whether a transaction is open, and another has not begun yet. */
   get hasWaiter(): boolean {
@@ -55,6 +63,7 @@ export class Turns {
       isRequest || scope?.kind === "span" || (scope?.kind === "transaction" && !scope.hasSavepoint);
     const [turn, previous] = [new Turn(isOwnCall ? scope : outer.call), outer.lastInner];
     this.#unended.add((outer.lastInner = turn));
+    if (this.isUnended(previous)) this.#watchForStall();
     return [turn, this.isUnended(previous) ? previous.ended : undefined];
   }
 
@@ -65,6 +74,16 @@ export class Turns {
   end(turn: Turn): void {
     this.#unended.delete(turn);
     turn.end();
+    if (this.#unended.size > 1) return void this.#stallTimer?.refresh();
+    clearTimeout(this.#stallTimer);
+    this.#stallTimer = undefined;
+  }
+
+  /** A stall lasts until the deadline, whose error may come too late to name the cause. */
+  #watchForStall(): void {
+    this.#stallTimer ??= setTimeout(() => {
+      if (this.hasWaiter) warn("HANDFAST_NESTED_WAIT", LONG_WAIT);
+    }, LONG_WAIT_MS).unref();
   }
 
   endAll(): void {

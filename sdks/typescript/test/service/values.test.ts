@@ -9,12 +9,12 @@ import { z } from "zod";
 
 import { type AbortedError, type Schema, barrier } from "../../src/index.js";
 import { parse } from "../../src/sagas/schema.js";
-import { writeInput, writeOutput } from "../../src/sagas/values.js";
+import { writeData, writeInput, writeOutput } from "../../src/sagas/values.js";
 import { type TestNode, startNode } from "../../src/testing.js";
 import { steps } from "../../src/web.js";
 import { type TestDatabase, needsPostgres, newPostgres } from "../support/databases.js";
 import { type TestServer, serve } from "../support/http.js";
-import { listener } from "./support.js";
+import { listener, sagaCall } from "./support.js";
 
 const Approved = z.object({ id: z.string() });
 const Declined = z.object({ id: z.string(), reason: z.string() });
@@ -28,7 +28,7 @@ const Order = z.object({
 });
 const Booking = z.object({
   id: z.string().default(() => randomUUID()),
-  day: z.string().default(() => new Date().toISOString().slice(0, 10)),
+  at: z.string().default(() => new Date().toISOString()),
   guests: z.array(z.object({ token: z.string().default(() => randomUUID()) })),
   notes: z.array(z.string()).default(() => []),
 });
@@ -70,25 +70,42 @@ test("a value that would change is refused with its name", async () => {
   await assert.rejects(writeInput(stamped, {}), /input\.it: it is made by a function/);
   for (const it of [new Map(), new Set(), NaN, new Date(NaN), new Uint8Array(1), /a/]) {
     await assert.rejects(writeInput(undefined, { it }), /input\.it: it is no JSON/);
-    const needsReader = it instanceof Uint8Array;
-    assert.throws(() => writeOutput({ it }, "pay", needsReader), /`pay\.it` is no JSON/);
-    assert.throws(() => writeOutput(it, "pay", true), /`pay` is no JSON/);
+    assert.throws(() => writeData({ it }, "data"), /`data\.it` is no JSON/);
+    assert.throws(() => writeData(it, "data"), /`data` is no JSON/);
   }
-  assert.doesNotThrow(() => writeOutput(new Map().set("by", "product"), "pay", false));
   const wrong = z.object({ it: z.union([Approved, Declined]), at: z.date() });
   assert.throws(() => draft(wrong), /`input\.it\.reason` would be lost/);
 });
 
-test("an output can have bytes that no function takes, and a Map with `toJSON`", () => {
-  const row = { hash: Uint8Array.of(7) };
-  assert.deepEqual(writeOutput(row, "pay", false), row);
+test("a Map with `toJSON` loses nothing", () => {
   const prices = Object.assign(new Map([["book", 1]]), { toJSON: () => ({ book: 1 }) });
-  assert.equal(JSON.stringify(writeOutput({ prices }, "pay", true)), '{"prices":{"book":1}}');
+  const { output, losses } = writeOutput({ prices }, "pay");
+  assert.deepEqual([JSON.stringify(output), losses], ['{"prices":{"book":1}}', []]);
 });
 
-test("a response of axios is refused with its cure", () => {
-  const response = { status: 200, data: {}, request: new OutgoingMessage() };
-  assert.throws(() => writeOutput(response, "pay", false), /`pay` .* return its `data`/);
+test("a response of axios is not kept, and is no success with an error status", () => {
+  const response = { status: 200, config: { auth: "secret" }, request: new OutgoingMessage() };
+  const { output, losses } = writeOutput(response, "pay");
+  assert.deepEqual(output, { "handfast.omitted": true });
+  assert.match(losses.join(), /`pay` .* return its `data`/);
+  assert.throws(() => writeOutput({ ...response, status: 402 }, "pay"), /the status 402/);
+});
+
+test("a start fills in only the defaults that are valid input", async () => {
+  const Typed = z
+    .object({
+      count: z.int().default(1),
+      note: z.string().min(1).default(""),
+      cents: z
+        .number()
+        .transform((euros) => euros * 100)
+        .default(500),
+    })
+    .transform((order) => ({ ...order, derived: true }));
+  const withoutJsonSchema = { "~standard": { validate: Typed["~standard"].validate } };
+  for (const schema of [Typed, withoutJsonSchema]) {
+    assert.deepEqual((await writeInput(schema, {})).json, { count: 1 });
+  }
 });
 
 test("a definition has only the defaults that are the same at each start", () => {
@@ -99,11 +116,11 @@ test("a definition has only the defaults that are the same at each start", () =>
     type: "object",
     properties: {
       id: text,
-      day: text,
+      at: text,
       guests: { type: "array", items: guest },
       notes: { type: "array", items: text, default: [] },
     },
-    required: ["day", "guests", "id"],
+    required: ["at", "guests", "id"],
   });
 });
 
@@ -206,6 +223,21 @@ suite("with a node", needsPostgres, () => {
     handler = step.mount(saga);
     await step.register(node.client);
     await node.client.saga(saga, { gid: "missing", input: {} });
+  });
+
+  test("an output without JSON fails only an undo that reads it", async () => {
+    const cycle: Record<string, unknown> = {};
+    cycle.self = cycle;
+    const step = steps({ pool: db.pool, secret: false, onError: () => undefined });
+    const saga = step.saga("cycle", { version: 1, resource: "shop" }).external("a", {
+      do: () => cycle,
+      undo: (call) => (call.input === "reads" ? call.output : call.key),
+    });
+    const call = (kind: string, input: string) =>
+      step.mount(saga)(sagaCall("cycle/1/a", { kind, input }));
+    assert.equal((await call("do", "")).status, 200);
+    assert.match(await (await call("undo", "reads")).text(), /has no JSON/);
+    assert.equal((await call("undo", "")).status, 200);
   });
 
   test("a signal's data that JSON would lose is refused with its name", async () => {

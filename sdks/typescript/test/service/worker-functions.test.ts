@@ -2,10 +2,12 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { z } from "zod";
 
-import { Refusal, saga } from "../../src/index.js";
+import { Refusal, type Schema, saga, type wire } from "../../src/index.js";
 import { type TestNode, startNode } from "../../src/testing.js";
 import { until } from "../support/http.js";
+import { collectWarnings } from "../support/warnings.js";
 
 const V1 = { version: 1 };
 const QUIET = { onError: () => undefined };
@@ -125,20 +127,31 @@ class PrivateReceipt {
   }
 }
 
-for (const [name, output, message] of [
-  ["map", new Receipt().charges, /`charge` is no JSON, but a Map/],
-  ["class", [new Receipt()], /`charge.0.charges` is no JSON, but a Map/],
-  ["to-json", { toJSON: () => new Receipt() }, /`charge.charges` is no JSON, but a Map/],
-  ["private", new PrivateReceipt(), /`charge` is no JSON, but a class with only getters/],
+for (const [name, result, json, message] of [
+  ["set", { id: 7, tags: new Set([1]) }, { id: 7, tags: {} }, /`charge.tags` is no JSON/],
+  ["numbers", [NaN, Infinity, 1e30], [null, null, 1e30], /`charge.0` .* `charge.1`/],
+  ["map", new Receipt().charges, {}, /`charge` is no JSON, but a Map/],
+  ["class", [new Receipt()], [{ charges: {} }], /`charge.0.charges` is no JSON, but a Map/],
+  ["to-json", { toJSON: () => new Receipt() }, { charges: {} }, /`charge.charges` is no JSON/],
+  ["private", new PrivateReceipt(), {}, /`charge` is no JSON, but a class with only getters/],
 ] as const) {
-  test(`an output does not reach an undo as an empty object: ${name}`, async () => {
-    const order = saga(name, V1).external("charge", {
-      retry: { attempts: 1 },
-      do: () => output,
-      undo: (call) => Object.values(call),
-    });
+  test(`a step runs once, and its undo gets the JSON, with one warning: ${name}`, async (t) => {
+    const warnings = collectWarnings(t, "HANDFAST_OUTPUT");
+    const calls: unknown[] = [];
+    const order = saga(name, V1)
+      .external("charge", {
+        do: () => (calls.push("charge"), result),
+        undo: ({ output }) => calls.push(output),
+      })
+      .wait("never", { require: "charge == null" });
     await node.worker(order, QUIET);
-    await assert.rejects(node.client.saga(order, { gid: name, input: {} }), message);
+    for (const gid of [`${name}-1`, `${name}-2`]) {
+      await node.client.startSaga(order, { gid, input: {} });
+      await node.settle(gid);
+      assert.deepEqual(calls.splice(0), ["charge", json]);
+    }
+    assert.equal(warnings.length, 1);
+    assert.match(warnings.join(), message);
   });
 }
 
@@ -168,3 +181,102 @@ test("an undo can be a method of a class", async () => {
   assert.equal((await node.settle("method")).state, "aborted");
   assert.deepEqual(books, ["refund"]);
 });
+
+test("each start prints every finding of lint", async (t) => {
+  const warnings = collectWarnings(t, "HANDFAST_LINT");
+  const order = saga("linted", V1)
+    .external("a", { do: () => 1 })
+    .external("b", { do: () => 1 });
+  for (const start of ["stores", "compares"]) {
+    await node.worker(order);
+    const { findings = [] } = await node.client.transport.request<wire.Saga>(
+      "GET",
+      "/v1/sagas/linted",
+    );
+    assert.ok(findings.length > 0);
+    assert.equal(warnings.length, findings.length, start);
+    for (const { code, message } of findings) {
+      const warning = warnings.shift()!;
+      for (const part of ["linted@1", code, message]) assert.ok(warning.includes(part), warning);
+    }
+  }
+});
+
+for (const [name, condition, count] of [
+  ["null", "card == null", 1],
+  ["indexed", "null == outputs['card']", 1],
+  ["refused", "refused(card) && input.card == null", 0],
+  ["ran", "!ran(card) && input.card == null", 0],
+] as const) {
+  test(`only a comparison of a step with null warns: ${condition}`, async (t) => {
+    const warnings = collectWarnings(t, "HANDFAST_NULL_TEST");
+    const order = saga(`fallback-${name}`, V1)
+      .external("card", {
+        on_refusal: "continue",
+        do: ({ gid }) => (gid === "free" ? { free: true } : undefined),
+      })
+      .external("invoice", { if: condition, do: () => "sent" });
+    await node.worker(order);
+    assert.equal(warnings.length, count);
+    for (const warning of warnings) assert.match(warning, /`refused\(card\)` or `ran\(card\)`/);
+    const run = await node.client.saga(order, { input: { card: null } });
+    assert.equal(run.output("invoice"), null);
+  });
+}
+
+const echoing = (name: string, input: Schema) =>
+  saga(name, { ...V1, input }).external("echo", { do: (call) => call.input });
+
+test("a constant date is a default as any other, and `Date` is never replaced", async () => {
+  const since = new Date(Date.now() - 90 * 86_400_000).toISOString();
+  const clocks = new Set([Date]);
+  const count = z.int().default(() => (clocks.add(Date), 1));
+  const order = echoing("constant", z.object({ since: z.string().default(since), count }));
+  await node.worker(order);
+  const start = { gid: "constant", input: {} };
+  assert.deepEqual((await node.client.saga("constant", start)).output("echo"), { since, count: 1 });
+  await node.client.saga(order, start);
+  await node.client.saga(order, { gid: "typed-first", input: {} });
+  await node.client.saga("constant", { gid: "typed-first", input: {} });
+  assert.equal(clocks.size, 1);
+  await node.client.saga(order, { gid: "five", input: { count: 5 } });
+  await assert.rejects(node.client.saga(order, { gid: "five", input: {} }), {
+    code: "other_content",
+  });
+});
+
+test("without a JSON Schema, a repeated start finds a run that sent fewer defaults", async () => {
+  const since = new Date(Date.now() - 90 * 86_400_000);
+  const order = echoing(
+    "fewer",
+    z.object({ since: z.date().default(since), count: z.int().default(1) }),
+  );
+  await node.worker(order);
+  for (const [gid, input] of Object.entries({ "sent-none": {}, "sent-date": { since } })) {
+    await node.client.saga("fewer", { gid, input });
+    const repeated = await node.client.saga(order, { gid, input: {} });
+    assert.deepEqual(repeated.output("echo"), { since: since.toISOString(), count: 1 });
+  }
+});
+
+for (const name of ["daily", "daily-required"]) {
+  test(`a start fixes today's date, and a worker starts on the next day: ${name}`, async (t) => {
+    const warnings = collectWarnings(t, "HANDFAST_DEFAULT");
+    let today = "2030-01-01";
+    const order = echoing(name, z.object({ day: z.string().default(() => today) }));
+    // Version 0.4.0 has stored such a field as required.
+    if (name !== "daily")
+      await (await node.worker(echoing(name, z.object({ day: z.string() })))).stop();
+    await (await node.worker(order)).stop();
+    assert.equal(warnings.length, name === "daily" ? 1 : 0);
+    today = "2030-01-02";
+    await node.client.startSaga(order, { gid: name, input: {} });
+    today = "2030-01-03";
+    await node.worker(order);
+    assert.equal(/another default of `day`/.test(warnings.join()), name === "daily");
+    const repeated = await node.client.saga(order, { gid: name, input: {} });
+    assert.deepEqual(repeated.output("echo"), { day: "2030-01-02" });
+    const changed = echoing(name, z.object({ day: z.int().default(1) }));
+    await assert.rejects(node.worker(changed), { code: "saga_version_taken" });
+  });
+}

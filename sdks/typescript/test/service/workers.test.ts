@@ -27,6 +27,7 @@ import { steps } from "../../src/web.js";
 import { exceptionOf } from "../../src/workers/exception.js";
 import { needsPostgres, newPostgres } from "../support/databases.js";
 import { serve, until } from "../support/http.js";
+import { collectWarnings } from "../support/warnings.js";
 import { DATABASES, gate, listener, number } from "./support.js";
 
 const V1 = { version: 1 };
@@ -143,6 +144,7 @@ suite("with a node", () => {
   });
 
   test("a function's output, refusal and exception reach the caller", async (t) => {
+    collectWarnings(t, "HANDFAST_LINT");
     const printed = t.mock.method(console, "error", () => undefined);
     const [undone, sorry] = [[] as unknown[], [] as unknown[]];
     const results = saga("results", { ...V1, input: z.object({ end: z.string() }) })
@@ -277,11 +279,11 @@ suite("with a node", () => {
     const runs = await Promise.all(
       [old!, next!, old!, next!, old!].map((one) => hf.startSaga(one, { input: {} })),
     );
-    const warned = t.mock.method(process, "emitWarning", () => undefined);
+    const warnings = collectWarnings(t, "HANDFAST_SAGA");
     for (const one of [saga("unrelated", V1).external("a", { do: () => 1 }), next!]) {
       await (await node.worker(one)).stop();
     }
-    assert.match(String(warned.mock.calls[0]?.arguments[0]), /^versions@1 has open runs/);
+    assert.match(String(warnings[0]), /^versions@1 has open runs/);
     await Promise.all(runs.map((run) => run.signal("go")));
     await node.worker([old!, next!], { concurrency: 2 });
     const outputs = await Promise.all(runs.map(async (run) => (await run.result()).output("a")));
@@ -442,7 +444,7 @@ suite("with a node", () => {
 });
 
 test("a step and its caller outlive the node, without a second attempt", async (t) => {
-  const warned = t.mock.method(process, "emitWarning", () => undefined);
+  const warnings = collectWarnings(t, "HANDFAST_WORKER");
   await using node = await startNode();
   const [began, resumed] = [gate(), gate()];
   let calls = 0;
@@ -453,17 +455,16 @@ test("a step and its caller outlive the node, without a second attempt", async (
   const result = (await node.client.startSaga(long, { input: {} })).result();
   await began.opened;
   await node.kill();
-  await until(() => warned.mock.callCount() === 1);
+  await until(() => warnings.length === 1);
   await node.restart();
-  await until(() => warned.mock.callCount() === 2);
+  await until(() => warnings.length === 2);
   resumed.open();
   assert.deepEqual([(await result).output("a"), calls], [1, 1]);
-  const lines = warned.mock.calls.map((call) => call.arguments[0]).join("\n");
-  assert.match(lines, /^.*cannot reach the node.*\n.*reaches the node again$/);
+  assert.match(warnings.join("\n"), /^.*cannot reach the node.*\n.*reaches the node again$/);
 });
 
 test("a worker outlives a changed token, and ends when it loses its rights", async (t) => {
-  const warned = t.mock.method(process, "emitWarning", () => undefined);
+  const warnings = collectWarnings(t, "HANDFAST_WORKER");
   const printed = t.mock.method(console, "error", () => undefined);
   const directory = await mkdtemp(join(tmpdir(), "handfast-token-"));
   t.after(() => rm(directory, { recursive: true }));
@@ -489,7 +490,7 @@ test("a worker outlives a changed token, and ends when it loses its rights", asy
   await (await hf.startSaga(owned, { input: { rests: true } })).cancel();
   env.TEAM = `new-${SECRET}${SECRET}`;
   await node.restart();
-  await until(() => warned.mock.callCount() > 0);
+  await until(() => warnings.length > 0);
   await writeFile(tokenFile, env.TEAM);
   assert.equal((await hf.saga(owned, { input: { rests: false } })).output("a"), 1);
   settings["auth.tokens.team.role"] = "read";

@@ -1,7 +1,7 @@
 /** Queries for the rows that a statement has locked. */
 
-import type { Statement } from "./split.js";
-import { type Dialect, mayWrite } from "./statements.js";
+import type { Statement } from "../session/split.js";
+import { type Dialect, mayWrite } from "../session/statements.js";
 
 /** The arguments of a query. */
 export type Read = [sql: string, values?: unknown];

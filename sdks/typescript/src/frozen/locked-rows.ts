@@ -2,15 +2,16 @@
  * The locks of a nested transaction do not keep out other tasks, which share its connection. So
  * their writes wait for its end, whichever rows they reach. But it may be awaiting such a write.
  * Therefore a write passes after a while, and the locked rows are compared before and after it.
+ * After `enforceNestedLocks`, it waits without a limit.
  */
 
 import { warn } from "../log.js";
-import type { DriverConnection } from "./drivers/driver.js";
+import type { DriverConnection } from "../session/drivers/driver.js";
 import { ROW_LOCK, type Read, readByCondition, repeatedRead } from "./lock-reads.js";
-import type { Savepoint, Sender } from "./savepoints.js";
-import type { Scope } from "./scope.js";
-import type { Statement } from "./split.js";
-import { controlOf, mayWrite } from "./statements.js";
+import type { Savepoint, Sender } from "../session/savepoints.js";
+import type { Scope } from "../session/scope.js";
+import type { Statement } from "../session/split.js";
+import { controlOf, mayWrite } from "../session/statements.js";
 
 /** A statement that may have taken locks. */
 interface Lock {
@@ -30,8 +31,10 @@ interface Holder {
   /** Likewise, its updates, functions and the like. */
   writes: Lock[];
   wait?: "begun" | "overdue";
-  /** Whether another task has changed its rows. */
+  /** Whether another task has changed the rows of its locking reads. */
   isStale?: boolean;
+  /** Whether one has changed rows that it has only updated, which is harmless for increments. */
+  mayBeStale?: boolean;
   hasWarned?: boolean;
 }
 
@@ -41,7 +44,10 @@ const READS_MAX = 16;
 const PLAIN_INSERT = /^insert\b(?![^]*\bupdate\b)/i;
 const UNCHECKED =
   "a task has changed rows while another task's nested transaction has locks that cannot be " +
-  "checked: they share a connection, so run them one after another if the rows can be the same";
+  "checked: they share a connection, so call `enforceNestedLocks()` if the rows can be the same";
+const UPDATED_BY_BOTH =
+  "a nested transaction writes again after another task has changed a row that it had updated: " +
+  "if it writes a value that it read earlier, that change is lost, so call `enforceNestedLocks()`";
 /** How many rows the connection has updated or deleted, also through triggers and functions. */
 const CHANGED_ROWS = {
   postgres: "SELECT sum(n_tup_upd + n_tup_del) FROM pg_stat_xact_user_tables",
@@ -79,6 +85,10 @@ export class LockedRows {
       if (this.#find(savepoint)?.isStale) return true;
       if (PLAIN_INSERT.test(statement.code)) continue;
       const holder = this.#find(savepoint) ?? this.#add(savepoint, scope);
+      if (holder.mayBeStale && !holder.hasWarned) {
+        holder.hasWarned = true;
+        warn("HANDFAST_LOCKED_ROW", UPDATED_BY_BOTH);
+      }
       const isRead = ROW_LOCK.test(statement.code);
       const locks = isRead ? holder.reads : holder.writes;
       if (locks.length > READS_MAX) continue;
@@ -127,22 +137,25 @@ export class LockedRows {
   async #observe(holder: Holder, sender: Sender): Promise<() => Promise<void>> {
     const { dialect } = this.driver;
     const writes = mayBeOwn(holder, sender) ? [] : holder.writes;
-    const before = new Map<Read, string[]>();
+    const before = new Map<Read, { rows: string[]; isRead: boolean }>();
     let isComplete = Math.max(holder.reads.length, writes.length) <= READS_MAX;
     for (const { statement, values, repeated } of [...holder.reads, ...writes]) {
       const read = repeated ?? readByCondition(statement, values, dialect);
       const rows = read && (await this.#rows(read));
+      const isRead = ROW_LOCK.test(statement.code);
       // An update may have taken its rows out of its own condition.
-      if (rows && (repeated || rows.length > 0)) before.set(read, rows);
+      if (rows && (repeated || rows.length > 0)) before.set(read, { rows, isRead });
       else isComplete = false;
     }
     const count = async () => (await this.#rows([CHANGED_ROWS[dialect]]))?.join();
     const mayWarn = !isComplete && !holder.hasWarned;
     const counted = mayWarn && (await count());
     return async () => {
-      for (const [read, rows] of before) {
+      for (const [read, { rows, isRead }] of before) {
         const after = new Set(await this.#rows(read));
-        holder.isStale ||= rows.some((row) => !after.has(row));
+        if (rows.every((row) => after.has(row))) continue;
+        if (isRead) holder.isStale = true;
+        else holder.mayBeStale = true;
       }
       if (!mayWarn || (counted && counted === (await count()))) return;
       holder.hasWarned = true;
@@ -152,6 +165,7 @@ export class LockedRows {
 
   #blocks(holder: Holder, sender: Sender): boolean {
     if (mayBeOwn(holder, sender) && holder.reads.every((one) => one.repeated)) return false;
+    if (sender.scope?.enforcesLocks && !mayBeOwn(holder, sender)) return true;
     if (!holder.wait) {
       holder.wait = "begun";
       this.startTimer(() => {

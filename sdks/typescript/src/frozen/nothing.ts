@@ -5,7 +5,7 @@ import type * as wire from "../wire.js";
 /** The only field of an output that is not null for a condition, and is null for a function. */
 const MARK = "handfast.nothing";
 
-const ABOUT_STEP = /\b(?:refused|refusal|response)\([^)]*\)/g;
+const ABOUT_STEP = /\b(?:ran|refused|refusal|response)\([^)]*\)/g;
 const IN_OUTPUTS = /\boutputs(?:\.(\w+)|\[\s*["']([^"']+)["']\s*\])/g;
 
 const LAST_RETURN = /\breturn +([^;]*?);?\s*\}$/;

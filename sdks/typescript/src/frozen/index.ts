@@ -1,0 +1,8 @@
+/**
+ * Guesses from source text, SQL patterns and time, on which released programs rely. This module
+ * gets no new case: give users a way to say what they mean, and name that way in a warning.
+ */
+
+export { LockedRows } from "./locked-rows.js";
+export { outputForNothing, unmarked } from "./nothing.js";
+export { mayTakeOutput } from "./undo-source.js";
