@@ -16,7 +16,7 @@ pub mod wire;
 
 pub use call::{Answer, BODY_BYTES_MAX, CallError, CallSettings, Caller};
 #[doc(hidden)]
-pub use credentials::is_credential_header;
+pub use credentials::{HeaderSecrecy, is_credential_header};
 #[doc(hidden)]
 pub use outbound_proxy::{DirectHosts, OutboundProxy};
 pub use pool::Pool;

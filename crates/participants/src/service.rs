@@ -50,7 +50,7 @@ use crate::{
     Settings,
     http::{
         Answer, CallError, Caller, OutboundProxy,
-        credentials::{Source, TextKind, credentials_in_headers},
+        credentials::{HeaderSecrecy, Source, TextKind},
     },
     refusal::{WRONG_WORK, bounded, refusal},
     secret::FromSecret,
@@ -131,6 +131,9 @@ pub enum Absent {
 pub struct ServiceSettings {
     /// Sent with every call; may hold secrets.
     pub headers: Vec<(String, String)>,
+    /// Which of them are secret, and which are not.
+    #[doc(hidden)]
+    pub header_secrecy: HeaderSecrecy,
     /// The key that signs calls, at least 16 bytes; unsigned if absent.
     pub signing_secret: Option<Secret>,
     /// PEM file of the certificate that we show, with its chain.
@@ -152,6 +155,22 @@ pub struct ServiceSettings {
     /// The proxy for its calls and its token endpoint.
     #[doc(hidden)]
     pub proxy: Option<OutboundProxy>,
+}
+
+impl ServiceSettings {
+    /// Tells the operator whose values the outputs of this resource will lack.
+    #[doc(hidden)]
+    pub fn log_secret_headers(&self, resource: &str) {
+        let headers = self.header_secrecy.secret_names(&self.headers).join(", ");
+        if !headers.is_empty() {
+            tracing::info!(
+                resource,
+                headers,
+                "these headers count as secret, so their values are hidden in responses; \
+                 `secret_headers` adds a name, and `public_headers` exempts one"
+            );
+        }
+    }
 }
 
 /// Makes the adapter. Does not connect yet.
@@ -178,6 +197,7 @@ pub(crate) fn open(settings: Settings) -> Result<Arc<dyn Participant>, String> {
     let service = Service {
         tokens: tokens.map_err(|why| format!("oauth2.token_url: {why}"))?,
         headers: RwLock::default(),
+        header_secrecy: service.header_secrecy.clone(),
         signer: service.signing_secret.clone().map(signer).transpose()?,
         prober: Caller::of(&settings, tls, 1)?.through(proxy),
         caller,
@@ -199,6 +219,7 @@ pub struct Service {
     tokens: Option<AccessTokens>,
     /// The resource's own, which are sent with every request.
     headers: RwLock<HeaderMap>,
+    header_secrecy: HeaderSecrecy,
     signer: Option<FromSecret<Signer>>,
     /// With a connection of its own: a service that is busy is not away.
     prober: Caller,
@@ -260,7 +281,8 @@ impl Participant for Service {
     fn set_headers(&self, new: &[(String, String)]) -> Result<(), String> {
         let checked = headers(new, is_reserved)?;
         let all = String::from_iter(new.iter().flat_map(|(name, value)| [name, ":", value, "\n"]));
-        self.caller.credentials.add(Source::Headers, &all, &|| credentials_in_headers(new));
+        let found = || new.iter().flat_map(|it| self.header_secrecy.credentials_in(it)).collect();
+        self.caller.credentials.add(Source::Headers, &all, &found);
         *self.headers.write() = checked;
         Ok(())
     }

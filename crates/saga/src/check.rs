@@ -258,7 +258,16 @@ pub fn known(
     };
     let (branch, named) = (&branches[index], &branches[at]);
     let may_ask_for_refusal = named.continues_on_refusal() && used.name.path.is_empty();
-    if let Some(why) = without_output(named).filter(|_| !may_ask_for_refusal) {
+    let asks_whether_ran = || {
+        used.is_optional
+            && used.name.path.is_empty()
+            && template::expressions(branch).iter().any(|(_, it)| it.asks_whether_ran(root))
+    };
+    if kind(named) != BranchKind::Step && asks_whether_ran() {
+        return Err(("no_output", format!("`ran` takes a step or a wait, and {root} is neither")));
+    }
+    if let Some(why) = without_output(named).filter(|_| !may_ask_for_refusal && !asks_whether_ran())
+    {
         return Err(("no_output", format!("{root} puts nothing out: {why}")));
     }
     if branch.is_on_abort() && !used.is_optional && branch.only_if.is_none() {

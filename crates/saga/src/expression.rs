@@ -4,17 +4,16 @@
 //! The crate `cel` parses them. They are evaluated here, because its interpreter has no limit on
 //! cost, and calculates in floating point, where `0.1 + 0.2` is more than `0.3`.
 
-mod evaluate;
-mod functions;
-mod grounds;
-mod null_fields;
-mod number;
+pub(crate) mod evaluate;
+pub(crate) mod functions;
+pub(crate) mod number;
 mod pattern;
 mod rounding;
+pub(crate) mod search;
 mod syntax;
 mod times;
-mod tree;
-mod value;
+pub(crate) mod tree;
+pub(crate) mod value;
 
 use std::{
     collections::HashMap,
@@ -24,10 +23,9 @@ use std::{
 use handfast_wire::template::Name;
 use parking_lot::Mutex;
 
-pub(crate) use self::grounds::{ContentTest, Grounds, StatusTest};
 pub use self::value::ABSENT_FIELDS;
 use self::{evaluate::Run, tree::Node, value::Value};
-use crate::long_texts::LongTexts;
+use crate::{frozen::grounds::Grounds, long_texts::LongTexts};
 
 /// The maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 2048;
@@ -63,6 +61,7 @@ pub struct Expression {
     key_tests: Vec<Read>,
     response_reads: Vec<Read>,
     refusal_reads: Vec<Read>,
+    ran_reads: Vec<Read>,
     /// Each `result(step)` that it reads. [`Self::reads`] has these as reads of the step's output.
     results: Vec<String>,
     decodes_urls: bool,
@@ -173,6 +172,16 @@ impl Expression {
         &self.refusal_reads
     }
 
+    /// Whether it has `ran(step)` for this step.
+    pub(crate) fn asks_whether_ran(&self, step: &str) -> bool {
+        self.ran_reads.iter().any(|read| read.root == step)
+    }
+
+    /// Whether its value is the result of `raw`.
+    pub(crate) fn is_raw(&self) -> bool {
+        matches!(self.root, Node::Call(functions::Function::Raw, _))
+    }
+
     /// Whether it calls `urlDecode`.
     #[doc(hidden)]
     pub fn decodes_urls(&self) -> bool {
@@ -189,6 +198,7 @@ impl Expression {
     pub(crate) fn is_about_steps(&self) -> bool {
         !self.response_reads.is_empty()
             || !self.refusal_reads.is_empty()
+            || !self.ran_reads.is_empty()
             || !self.results.is_empty()
     }
 
@@ -201,7 +211,7 @@ impl Expression {
         self.run(input, outputs, STEPS_MAX).map_err(|stop| stop.explained(STEPS_MAX))
     }
 
-    /// As [`Self::evaluate`], as a rule for a response: see [`null_fields`].
+    /// As [`Self::evaluate`], as a rule for a response: see [`crate::frozen::null_fields`].
     pub(crate) fn evaluate_rule(
         &self,
         input: &str,
@@ -295,6 +305,9 @@ impl Expression {
     fn start<'a>(&'a self, input: &str, outputs: &[(&'a str, &str)], steps: usize) -> Run<'a> {
         let input = (Name::INPUT, if input.is_empty() { "{}" } else { input });
         let is_read = |name: &str| {
+            if let Some(step) = step_of_ran(name) {
+                return self.asks_whether_ran(step);
+            }
             let (reads, root) = match (step_of_response(name), step_of_refusal(name)) {
                 (Some(step), _) => (&self.response_reads, step),
                 (_, Some(step)) => (&self.refusal_reads, step),
@@ -344,6 +357,16 @@ pub fn refusal_name(step: &str) -> String {
 
 fn step_of_refusal(name: &str) -> Option<&str> {
     name.strip_prefix("refusal(")?.strip_suffix(')')
+}
+
+/// The same for whether a step was done.
+#[doc(hidden)]
+pub fn ran_name(step: &str) -> String {
+    format!("ran({step})")
+}
+
+fn step_of_ran(name: &str) -> Option<&str> {
+    name.strip_prefix("ran(")?.strip_suffix(')')
 }
 
 /// The same for the result of a step's job. If it is not given, it is the step's output.

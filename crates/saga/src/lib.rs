@@ -12,6 +12,7 @@ pub mod durations;
 mod expression;
 mod fallbacks;
 mod fields;
+mod frozen;
 #[doc(hidden)]
 pub mod functions;
 mod graph;
@@ -40,7 +41,9 @@ pub use conditions::foresee;
 #[doc(hidden)]
 pub use defaults::{expanded, with_all_default_rules};
 #[doc(hidden)]
-pub use expression::{ABSENT_FIELDS, AMOUNTS_AS_TEXTS, refusal_name, response_name, result_name};
+pub use expression::{
+    ABSENT_FIELDS, AMOUNTS_AS_TEXTS, ran_name, refusal_name, response_name, result_name,
+};
 pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 #[doc(hidden)]
 pub use fallbacks::REASON;

@@ -1,5 +1,6 @@
 //! Warnings about definitions that can run, but should be improved.
 
+mod intent;
 mod lost;
 mod services;
 mod sql;
@@ -43,6 +44,7 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(input(definition));
     warnings.extend(waits::warnings(definition, &order));
     warnings.extend(lost::warnings(definition, &order));
+    warnings.extend(intent::warnings(definition));
     warnings
 }
 

@@ -7,7 +7,6 @@
 //! no rule confirms has an unknown result. The response to an undo may have another shape or state,
 //! so the condition of the do leaves it unknown only if it reports a failure.
 
-mod evidence;
 mod polls;
 
 use std::{collections::BTreeMap, panic};
@@ -16,7 +15,13 @@ use handfast_wire::{Branch, BranchKind, Call, ResponseRule, Responses, template:
 use serde_json::Value;
 
 pub use self::polls::{FirstResponse, PollRules, first_response};
-use crate::{AMOUNTS_AS_TEXTS, Expression, Fault, Read, fields::calls, order::kind, quoted};
+use crate::{
+    AMOUNTS_AS_TEXTS, Expression, Fault, Read,
+    fields::calls,
+    frozen::{evidence, failure_words::reports_failure},
+    order::kind,
+    quoted,
+};
 
 /// The most rules of one call.
 const RULES_MAX: usize = 32;
@@ -24,11 +29,6 @@ const RULES_MAX: usize = 32;
 const ROOTS: [&str; 4] = ["status", "headers", "body", Name::INPUT];
 /// The statuses that usually mean success.
 const SUCCESSES: [u16; 7] = [200, 201, 203, 204, 205, 206, 207];
-/// The states that mean a failure in the response to any call.
-const FAILED_STATES: [&str; 3] = ["failed", "failure", "error"];
-/// The flags that tell whether a call has succeeded. Others, such as `paid`, tell a state, which a
-/// successful undo reverses.
-const SUCCESS_FLAGS: [&str; 6] = ["ok", "success", "successful", "succeeded", "result", "status"];
 const TOO_BROAD: &str = "it also holds for a call that was taken; test `status` in it";
 const NULL_FIELD: &str = "a field that it tests with `has` is null; compare it with null if that \
                           is a refusal, or else test it as in `'id' in body`";
@@ -94,14 +94,14 @@ pub enum Match<'a> {
     Unconfirmed(Rule<'a>),
 }
 
-enum Form {
+pub(crate) enum Form {
     Status(u16),
     Class(u16),
     Condition,
 }
 
 impl Rule<'_> {
-    fn form(&self) -> Form {
+    pub(crate) fn form(&self) -> Form {
         match (self.text.parse(), self.text.as_bytes()) {
             (Ok(status), _) => Form::Status(status),
             (_, [digit @ b'0'..=b'9', b'x' | b'X', b'x' | b'X']) => {
@@ -128,7 +128,7 @@ impl Rule<'_> {
         format!("`{self}` does not hold; if this response is a success or a refusal, add a rule")
     }
 
-    fn may_match_2xx(&self) -> bool {
+    pub(crate) fn may_match_2xx(&self) -> bool {
         match self.form() {
             Form::Status(status) => status / 100 == 2,
             Form::Class(class) => class == 2,
@@ -139,7 +139,7 @@ impl Rule<'_> {
     }
 
     /// The value of a condition, if the status alone decides it.
-    fn holds_by_status(&self, status: u16) -> Option<bool> {
+    pub(crate) fn holds_by_status(&self, status: u16) -> Option<bool> {
         Expression::compile(self.text)
             .ok()?
             .evaluate("", &[("status", status.to_string().as_str())])
@@ -186,7 +186,7 @@ pub(crate) fn rules_of(all: &Responses) -> Vec<Rule<'_>> {
 }
 
 /// Whether a status says nothing about the result of the call itself.
-fn is_inconclusive(status: u16) -> bool {
+pub(crate) fn is_inconclusive(status: u16) -> bool {
     matches!(status, 408 | 425 | 429 | 500..)
 }
 
@@ -257,23 +257,6 @@ pub fn failure_by_rules_of_act<'a>(
     refusals.find(is_met).map(Match::Rule)
 }
 
-/// As in `{"ok": false}`, `{"status": "failed"}` and `{"error": "declined"}`.
-fn reports_failure((name, value): &(String, Value)) -> bool {
-    let name = name.to_ascii_lowercase();
-    let name = name.trim_start_matches("is").trim_start_matches('_');
-    let holds_errors = matches!(name, "error" | "errors");
-    match value {
-        Value::Null => false,
-        Value::Bool(true) => holds_errors,
-        Value::Bool(false) => SUCCESS_FLAGS.contains(&name),
-        Value::String(text) if holds_errors => !matches!(text.as_str(), "" | "0"),
-        Value::String(text) => FAILED_STATES.iter().any(|it| text.eq_ignore_ascii_case(it)),
-        Value::Number(number) => holds_errors && number.as_u64() != Some(0),
-        Value::Array(items) => holds_errors && !items.is_empty(),
-        Value::Object(fields) => holds_errors && !fields.is_empty(),
-    }
-}
-
 /// The names and values of the response's fields and headers that these conditions read.
 fn fields_read(rules: &[Rule<'_>], response: &dyn Response) -> Vec<(String, Value)> {
     let body = serde_json::from_str::<Value>(&response.body()).ok();
@@ -312,7 +295,7 @@ fn holds(rule: Rule<'_>, response: &dyn Response, input: &str) -> Result<bool, S
 }
 
 /// Calls `evaluate` with a condition and the values of the response that it reads.
-fn evaluated<T>(
+pub(crate) fn evaluated<T>(
     condition: &str,
     response: &dyn Response,
     evaluate: impl FnOnce(&Expression, &[(&str, &str)]) -> Result<T, String>,

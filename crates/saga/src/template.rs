@@ -404,7 +404,7 @@ pub fn stray(branch: &Branch, branches: &[Branch]) -> Option<(&'static str, Stri
 }
 
 /// All texts of a branch that have templates.
-fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
+pub(crate) fn texts(branch: &Branch) -> Vec<(&'static str, &str)> {
     let mut texts = Vec::new();
     let calls = [
         ("do", &branch.act),

@@ -192,3 +192,21 @@ fn an_object_under_a_type_that_it_is_not_is_refused_when_it_is_stored() {
     let step = format!("{{name: a, resource: s, kind: step, do: {call}}}");
     assert!(handfast_saga::validate(&saga(&[&step]))[0].message.contains("as a text"));
 }
+
+#[test]
+fn a_text_stays_one_value_of_a_calendar() {
+    for (template, text, wanted) in [
+        ("SUMMARY:@", "O'Neil", Some("SUMMARY:O'Neil")),
+        ("SUMMARY:a\r\n @", "b,c;\\\r\nEND:X", Some("SUMMARY:a\r\n b\\,c\\;\\\\\\nEND:X")),
+        ("ATTENDEE;CN=@:x", "O'Neil, \"Al\"", Some("ATTENDEE;CN=\"O'Neil, ^'Al^'\":x")),
+        ("ATTENDEE;CN=\"a:@\":x", "b;c", Some("ATTENDEE;CN=\"a:b;c\":x")),
+        ("UID:1\nRRULE:@\n", "FREQ=DAILY;COUNT=2", Some("UID:1\nRRULE:FREQ=DAILY;COUNT=2\n")),
+        ("RRULE:COUNT=@", "2;INTERVAL=9", None),
+        ("ATTENDEE;CN=Dr @:x", "a;ROLE=CHAIR", None),
+        ("URL:@", "a\nEND:X", None),
+        ("UID:1\n@", "a\nEND:X", None),
+    ] {
+        let body = written("text/calendar", template, BodyValue::Text(text));
+        assert_eq!(body.ok().as_deref(), wanted, "{template}");
+    }
+}

@@ -9,6 +9,7 @@ mod example;
 mod expression;
 mod fields;
 mod graph;
+mod intent;
 mod lint;
 mod lists;
 mod lost;

@@ -29,7 +29,9 @@ const OTHERS: [&str; 10] = [
 const OTHERS_PREFIX: &str = "HANDFAST_TEST_";
 const PREFIX: &str = "HANDFAST_";
 /// The ends of the keys whose value may be a list.
-const LISTS: [&str; 11] = [
+const LISTS: [&str; 13] = [
+    ".secret_headers",
+    ".public_headers",
     ".direct",
     ".oauth2.resource",
     ".types",

@@ -220,6 +220,7 @@ impl Resource {
         let shown = self.client_tls.as_ref();
         ServiceSettings {
             headers: self.headers.iter().map(header).collect(),
+            header_secrecy: self.calls.header_secrecy.clone(),
             signing_secret: self.signing_secret.clone(),
             certificate_file: shown.map(|files| files.cert.clone()),
             key_file: shown.map(|files| files.key.clone()),

@@ -129,6 +129,7 @@ impl NewResource {
             let calls =
                 (calls.0, if service.has_default_timeout { Duration::MAX } else { calls.1 });
             let participant = handfast_participants::open_as(settings, claimant)?;
+            service.log_secret_headers(&name);
             let pauses_resource = options.pauses_resource.unwrap_or(service.interval.is_some());
             let pace = Pace::new(service.interval, pauses_resource);
             let (may_decide, bare) = (options.may_decide, Self::of(name, participant, calls));

@@ -143,18 +143,22 @@ pub(crate) fn precedes_status(text: &str) -> bool {
     text.ends_with("answered ")
 }
 
-/// The answer of an attempt for whose response a rule has no result. The response follows it.
-pub(crate) fn rule_fails(rule: impl Display, why: &str) -> String {
-    format!("the rule `{rule}` fails: {why}")
+/// The code of an attempt whose 2xx no rule has matched. The log has only a text for an attempt.
+const UNMATCHED_2XX: &str = "(unmatched_2xx)";
+
+/// The answer of an attempt for whose response the rules have no result. The response follows it.
+pub(crate) fn unmatched(status: u16, why: String) -> String {
+    if status / 100 == 2 { format!("{why} {UNMATCHED_2XX}") } else { why }
 }
 
-/// Whether the reason of an abort quotes a 2xx that no rule has matched, after the text of
-/// [`rule_fails`] or of `Rule::not_confirmed`.
+/// Whether the reason of an abort quotes a 2xx that no rule has matched.
 pub(crate) fn quotes_unmatched_2xx(reason: &str) -> bool {
-    let phrases = ["` fails: ", "` does not hold; if this response is a success or a refusal"];
+    // Release 0.4.0 stored these phrases without the code. The list gets no new case.
+    let frozen = ["` fails: ", "` does not hold; if this response is a success or a refusal"];
     // The service's own text comes after the status.
     reason.split_once("it answered ").is_some_and(|(own, status)| {
-        status.starts_with('2') && phrases.iter().any(|phrase| own.contains(phrase))
+        own.contains(UNMATCHED_2XX)
+            || status.starts_with('2') && frozen.iter().any(|phrase| own.contains(phrase))
     })
 }
 
@@ -207,6 +211,15 @@ mod tests {
         ] {
             assert_eq!(failed_rule(answer, has_if), rule, "{answer}");
         }
+    }
+
+    #[test]
+    fn an_unmatched_2xx_is_known_by_its_code_or_its_old_text() {
+        let stored = |status| format!("{}; it answered {status}", unmatched(status, "why".into()));
+        assert!(quotes_unmatched_2xx(&stored(200)));
+        assert!(quotes_unmatched_2xx("the rule `done: body.ok` fails: why; it answered 200"));
+        assert!(!quotes_unmatched_2xx(&stored(500)));
+        assert!(!quotes_unmatched_2xx(&format!("it answered 500: {}", stored(200))));
     }
 
     #[test]

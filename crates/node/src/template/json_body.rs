@@ -59,7 +59,7 @@ impl Values<'_> {
         let headers = Vec::from_iter(headers);
         let Some(template) = content_type_in(&headers) else { return Ok(None) };
         let content_type = self.line(template, in_header)?;
-        let stay_json = [BodyType::Json, BodyType::Plain, BodyType::Unknown];
+        let stay_json = [BodyType::Json, BodyType::Plain, BodyType::Calendar, BodyType::Unknown];
         Ok((!stay_json.contains(&BodyType::of(&content_type))).then_some(content_type))
     }
 

@@ -134,6 +134,9 @@ impl Values<'_> {
         }
         let value = self.value_for_text(placeholder)?;
         let text = value.as_deref().map(as_text).unwrap_or_default();
+        if placeholder.is_raw() {
+            return Ok(Some(text.into()));
+        }
         let written = json.written(body_value(value.as_deref(), &text));
         written.map(Some).map_err(|why| TemplateError::unfit(placeholder, why))
     }
@@ -151,6 +154,10 @@ impl Values<'_> {
             match *segment {
                 Segment::Text(literal) => body.push_literal(literal),
                 Segment::Value(_) if escaped.contains_key(&at) => body.push_literal(&escaped[&at]),
+                Segment::Value(placeholder) if placeholder.is_raw() => {
+                    let text = as_text(&self.value_or_empty(placeholder)?).into_owned();
+                    body.push_literal(&if is_form { percent_encoded(&text) } else { text });
+                }
                 Segment::Value(placeholder) => {
                     let json = self.value_for_text(placeholder)?;
                     let text = json.as_deref().map(as_text).unwrap_or_default();

@@ -3,7 +3,7 @@
 //! Some services quote a key that they do not accept, or return the whole request. Responses are
 //! recorded and shown, so such a repetition is replaced.
 
-mod headers;
+mod frozen;
 mod search;
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
@@ -11,9 +11,11 @@ use std::{borrow::Cow, ops::Range, sync::Arc};
 use parking_lot::RwLock;
 use serde_json::value::RawValue;
 
-pub(crate) use self::headers::credentials_in_headers;
-pub use self::headers::is_credential_header;
-use self::search::Pattern;
+pub use self::frozen::is_credential_header;
+use self::{
+    frozen::{add_parts, credentials_in_headers},
+    search::Pattern,
+};
 
 const HIDDEN: &str = "[hidden]";
 /// How many values of one source are remembered. A service may repeat an earlier request.
@@ -42,6 +44,38 @@ pub(crate) enum Credential {
     Possible(String),
     /// It most likely names something, as the code of a refusal may. It is hidden only in errors.
     Name(String),
+}
+
+/// The names of a resource's headers that its settings declare as secret or as public.
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct HeaderSecrecy {
+    /// Their values are hidden in responses.
+    pub secret: Vec<String>,
+    /// Their values are never hidden.
+    pub public: Vec<String>,
+}
+
+impl HeaderSecrecy {
+    /// The names of the headers that count as credentials, by declaration or by their look.
+    pub fn secret_names<'a>(&self, headers: &'a [(String, String)]) -> Vec<&'a str> {
+        let is_secret = |header: &&(String, String)| {
+            self.credentials_in(header).iter().any(|it| matches!(it, Credential::Certain(_)))
+        };
+        headers.iter().filter(is_secret).map(|(name, _)| name.as_str()).collect()
+    }
+
+    pub(crate) fn credentials_in(&self, header: &(String, String)) -> Vec<Credential> {
+        let (name, value) = header;
+        let is_in = |names: &[String]| names.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let mut all = Vec::new();
+        if is_in(&self.secret) {
+            add_parts(value, name.to_ascii_lowercase().ends_with("authorization"), &mut all);
+        } else if !is_in(&self.public) {
+            all = credentials_in_headers(std::slice::from_ref(header));
+        }
+        all
+    }
 }
 
 /// What a text is for. Less is hidden in each kind than in the one before it.

@@ -9,16 +9,16 @@ use handfast_schema::shortened;
 
 use super::{
     Stop,
-    null_fields::counts_as_absent,
     tree::{Each, Node},
     value::{Fields, NOT_KEPT, Value, has_field},
 };
+use crate::frozen::null_fields::counts_as_absent;
 
 /// The steps that building the message of a failure costs.
 const FAILURE_STEPS: usize = 32;
 
 /// One evaluation.
-pub(super) struct Run<'a> {
+pub(crate) struct Run<'a> {
     /// The input and the outputs, by name.
     roots: Vec<(&'a str, Value)>,
     /// The current items of the loops, the outermost first.
@@ -46,7 +46,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    pub(super) fn value(&mut self, node: &Node) -> Result<Value, Stop> {
+    pub(crate) fn value(&mut self, node: &Node) -> Result<Value, Stop> {
         self.spend(1)?;
         match node {
             Node::Value(value) => Ok(value.clone()),
@@ -118,7 +118,7 @@ impl<'a> Run<'a> {
         unknown.map_or(Ok(values), Err)
     }
 
-    pub(super) fn truth(&mut self, node: &Node) -> Result<bool, Stop> {
+    pub(crate) fn truth(&mut self, node: &Node) -> Result<bool, Stop> {
         match self.value(node)? {
             Value::Bool(truth) => Ok(truth),
             other => {
@@ -188,7 +188,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    pub(super) fn with<T>(&mut self, item: &Value, evaluate: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn with<T>(&mut self, item: &Value, evaluate: impl FnOnce(&mut Self) -> T) -> T {
         self.items.push(item.clone());
         let result = evaluate(self);
         self.items.pop();

@@ -18,11 +18,11 @@ use super::{
     times::{self, duration, timestamp},
     value::{NOT_KEPT, Value, has_field},
 };
-use crate::number_text::{is_amount, is_number, is_same_amount, is_written_amount};
+use crate::frozen::amounts::{is_amount, is_number, is_same_amount, is_written_amount};
 
 /// An operator or function. `a.f(b)` is the same as `f(a, b)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Function {
+pub(crate) enum Function {
     Not,
     Negate,
     Add,
@@ -60,6 +60,9 @@ pub(super) enum Function {
     Int,
     Double,
     String,
+    Json,
+    /// It changes no value, but tells a template not to escape it.
+    Raw,
     Timestamp,
     Duration,
     /// A part of a timestamp, or a duration in a unit.
@@ -67,7 +70,7 @@ pub(super) enum Function {
 }
 
 /// The name of each, and the number of its arguments.
-const FUNCTIONS: [(&str, usize, Function); 31] = [
+const FUNCTIONS: [(&str, usize, Function); 33] = [
     (op::LOGICAL_NOT, 1, Function::Not),
     (op::NEGATE, 1, Function::Negate),
     (op::ADD, 2, Function::Add),
@@ -97,6 +100,8 @@ const FUNCTIONS: [(&str, usize, Function); 31] = [
     ("int", 1, Function::Int),
     ("double", 1, Function::Double),
     ("string", 1, Function::String),
+    ("json", 1, Function::Json),
+    ("raw", 1, Function::Raw),
     ("timestamp", 1, Function::Timestamp),
     ("duration", 1, Function::Duration),
 ];
@@ -257,6 +262,8 @@ impl Function {
             (Self::Join, [List(items)]) => join(items, "", run)?,
             (Self::Join, [List(items), Text(separator)]) => join(items, separator, run)?,
             (Self::UrlDecode, [Text(text)]) => url_decoded(text)?.as_str().into(),
+            (Self::Json, [value]) => value.json_text(run)?,
+            (Self::Raw, [value]) => value.clone(),
             (Self::String, [text @ Text(_)]) => text.clone(),
             (Self::String, [Bool(truth)]) => truth.to_string().as_str().into(),
             (Self::Int | Self::Double, [Text(text)]) => {

@@ -17,13 +17,13 @@ pub(super) const TOO_LONG: &str = "a number has too many digits";
 
 /// A fraction in lowest terms, with a denominator above 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Number {
+pub(crate) struct Number {
     over: BigInt,
     under: BigInt,
 }
 
 impl Number {
-    pub(super) fn whole(number: impl Into<BigInt>) -> Self {
+    pub(crate) fn whole(number: impl Into<BigInt>) -> Self {
         Self { over: number.into(), under: 1.into() }
     }
 

@@ -12,7 +12,7 @@ const STATES_BYTES_MAX: usize = 64 << 10;
 
 /// A compiled pattern. Matching never takes longer than its size times the length of the text.
 #[derive(Debug)]
-pub(super) struct Pattern {
+pub(crate) struct Pattern {
     regex: Regex,
     places: usize,
 }

@@ -7,7 +7,7 @@ const DECIMALS_MAX: u32 = 100;
 
 /// Where a number between two others goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RoundingMode {
+pub(crate) enum RoundingMode {
     /// To the nearer one, and a half away from zero.
     HalfUp,
     /// To the nearer one, and a half toward zero.

@@ -13,12 +13,12 @@ use super::{
     functions::Function,
     number::{Number, TOO_LONG},
     pattern::Pattern,
-    refusal_name, response_name, result_name, rounding, step_of_refusal, step_of_response,
-    step_of_result,
+    ran_name, refusal_name, response_name, result_name, rounding, step_of_ran, step_of_refusal,
+    step_of_response, step_of_result,
     syntax::place,
     value::Value,
 };
-use crate::{number_text::is_written_amount, template::GID};
+use crate::{frozen::amounts::is_written_amount, template::GID};
 
 /// The name under which all outputs are, also of branches whose names are no names in CEL.
 const OUTPUTS: &str = "outputs";
@@ -29,7 +29,7 @@ const BYTES_PER_BYTE: usize = 128;
 
 /// A part of an expression.
 #[derive(Debug)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Value(Value),
     /// The input, or the output of a branch.
     Root(String),
@@ -51,7 +51,7 @@ pub(super) enum Node {
 
 /// What a loop does with its items.
 #[derive(Debug)]
-pub(super) enum Each {
+pub(crate) enum Each {
     /// `all` if the result that decides it is false, `exists` if that is true.
     Until(bool, Node),
     ExistsOne(Node),
@@ -61,7 +61,7 @@ pub(super) enum Each {
 
 impl Node {
     /// The root and the path, if this only names a value.
-    pub(super) fn name(&self) -> Option<Vec<String>> {
+    pub(crate) fn name(&self) -> Option<Vec<String>> {
         let (of, part) = match self {
             Self::Root(root) => return Some(vec![root.clone()]),
             Self::At(of, part) => (of, &**part),
@@ -86,7 +86,7 @@ impl Node {
 
     /// Whether it says that its value is a text and no amount, whatever its characters are.
     fn is_meant_as_text(&self) -> bool {
-        use Function::{AddTexts, Join, LowerAscii, String, UpperAscii};
+        use Function::{AddTexts, Join, Json, LowerAscii, String, UpperAscii};
         match self {
             // As in `euros + ".00"`.
             Self::Value(Value::Text(text)) => {
@@ -94,7 +94,7 @@ impl Node {
             }
             Self::Root(root) => root == GID,
             Self::Call(function, _) => {
-                matches!(function, AddTexts | Join | LowerAscii | String | UpperAscii)
+                matches!(function, AddTexts | Join | Json | LowerAscii | String | UpperAscii)
             }
             _ => false,
         }
@@ -121,6 +121,7 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
     let bytes = source.source.len() * BYTES_PER_BYTE + builder.patterns.iter().sum::<usize>();
     let Builder { mut reads, key_tests, decodes_urls, .. } = builder;
     let (mut response_reads, mut refusal_reads, mut results) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ran_reads = Vec::new();
     for read in &mut reads {
         if let Some(step) = step_of_response(&read.root).map(String::from) {
             read.root = step;
@@ -130,6 +131,9 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
             read.root = step;
             check_refusal_read(read)?;
             refusal_reads.push(read.clone());
+        } else if let Some(step) = step_of_ran(&read.root).map(String::from) {
+            read.root = step;
+            ran_reads.push(read.clone());
         } else {
             if let Some(step) = step_of_result(&read.root).map(String::from) {
                 results.push(std::mem::replace(&mut read.root, step));
@@ -145,6 +149,7 @@ pub(super) fn build(parsed: &IdedExpr, source: &SourceInfo) -> Result<Expression
         key_tests,
         response_reads,
         refusal_reads,
+        ran_reads,
         results,
         decodes_urls,
         bytes,
@@ -313,6 +318,9 @@ impl<'a> Builder<'a> {
             ("refusal", [step]) => self
                 .about_step(step, refusal_name)?
                 .ok_or_else(|| self.wrong(part, "`refusal` takes a step: `refusal(card).body`")),
+            ("ran", [step]) => self
+                .about_step(step, ran_name)?
+                .ok_or_else(|| self.wrong(part, "`ran` takes a step: `ran(card)`")),
             ("refused", [step]) => {
                 let refusal = self.about_step(step, refusal_name)?;
                 let wrong = || self.wrong(part, "`refused` takes a step: `refused(card)`");

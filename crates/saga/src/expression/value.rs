@@ -21,11 +21,11 @@ pub const ABSENT_FIELDS: &str = "handfast.absent";
 /// Why such a value cannot be used as a whole.
 pub(super) const NOT_KEPT: &str = "it needs a part of an answer that was too long to be kept";
 
-pub(super) type Fields = BTreeMap<String, Value>;
+pub(crate) type Fields = BTreeMap<String, Value>;
 
 /// A value. Copies share their content.
 #[derive(Clone, Debug)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Null,
     Bool(bool),
     Number(Arc<Number>),
@@ -109,6 +109,13 @@ impl Value {
             Self::Unusable(why) => return Err(Stop::Failed((*why).into())),
         }
         Ok(())
+    }
+
+    /// The text that is its JSON.
+    pub(super) fn json_text(&self, run: &mut Run<'_>) -> Result<Self, Stop> {
+        let mut json = String::new();
+        self.write_json(&mut json, run)?;
+        Ok(json.as_str().into())
     }
 
     /// The value, unless it cannot be used.

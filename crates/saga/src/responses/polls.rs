@@ -1,7 +1,8 @@
 //! What the response to the do of a step with `poll` means. A 2xx says only that the service has
 //! taken the call, so the poll's rules judge it as they judge the response to a poll.
 
-use super::{Match, Meaning, Response, Rule, evidence::Evidence, has_field_of, matching};
+use super::{Match, Meaning, Response, Rule, has_field_of, matching};
+use crate::frozen::evidence::Evidence;
 
 /// The meaning of the response to a do.
 #[derive(Debug)]

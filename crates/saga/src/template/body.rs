@@ -3,10 +3,9 @@
 //! Each syntax reads the author's text, to know where the next value stands: in quotes, in a tag,
 //! in a part's header. There it escapes the value, or refuses it.
 
+mod calendar;
 mod csv;
-mod embedded;
-mod graphql;
-mod json;
+pub(crate) mod json;
 mod markup;
 mod multipart;
 mod yaml;
@@ -16,14 +15,16 @@ use std::fmt::Write as _;
 use handfast_wire::Call;
 use serde_json::Value;
 
-use self::{csv::Csv, json::Json, markup::Markup, multipart::Multipart, yaml::Yaml};
-pub use self::{
+use self::{
+    calendar::Calendar, csv::Csv, json::Json, markup::Markup, multipart::Multipart, yaml::Yaml,
+};
+pub use crate::frozen::{
     embedded::{EmbeddedJson, FormFields},
     graphql::is_graphql,
 };
 
 /// Why a value cannot be written. It continues a sentence such as "`input.note` is".
-type Unfit = &'static str;
+pub(crate) type Unfit = &'static str;
 
 /// The syntax that a content type names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub enum BodyType {
     Tsv,
     /// YAML.
     Yaml,
+    /// iCalendar.
+    Calendar,
     /// Parts between boundaries.
     Multipart,
     /// Any other type. It may have a structure.
@@ -67,6 +70,7 @@ impl BodyType {
             "csv" => Self::Csv,
             "tab-separated-values" | "tsv" => Self::Tsv,
             "yaml" | "yml" => Self::Yaml,
+            "calendar" => Self::Calendar,
             "graphql" => Self::GraphQl,
             other if other.contains("json") => Self::Json,
             _ => Self::Unknown,
@@ -87,23 +91,6 @@ impl BodyType {
                      body as a text")
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Webhooks often take JSON or XML as `text/plain`, or under a type of their own.
-    fn judged_by(self, template: &str) -> Self {
-        let start = template.trim_start();
-        let first_key = start.trim_start_matches(|c: char| c.is_whitespace() || "[{".contains(c));
-        match self {
-            Self::Plain | Self::Unknown
-                if start.starts_with(['{', '[']) && first_key.starts_with('"')
-                    || json::is_list(template) =>
-            {
-                Self::Json
-            }
-            Self::Plain if start.starts_with("<?xml") => Self::Xml,
-            Self::Unknown if start.starts_with('<') => Self::Xml,
-            known => known,
         }
     }
 }
@@ -141,7 +128,7 @@ impl<'a> BodyValue<'a> {
     }
 }
 
-trait Syntax {
+pub(crate) trait Syntax {
     /// Notes the author's text.
     fn read(&mut self, _literal: &str) {}
 
@@ -162,6 +149,7 @@ fn syntax_of(content_type: &str, template: &str) -> Box<dyn Syntax> {
         BodyType::Xml => Box::new(Markup::new(false)),
         BodyType::Html => Box::new(Markup::new(true)),
         BodyType::Csv => Box::new(Csv::new(template)),
+        BodyType::Calendar => Box::new(Calendar::default()),
         BodyType::Yaml => Box::new(Yaml::default()),
         BodyType::Multipart => Box::new(Multipart::new(content_type)),
         without_places => Box::new(without_places),
@@ -182,7 +170,8 @@ impl Syntax for BodyType {
             }
             Self::Unknown if !is_word_like(text, " .-_@/+:") => {
                 Err("a text with punctuation or control characters, and the escapes of this \
-                     `Content-Type` are not known: pass the whole body as one value")
+                     `Content-Type` are not known: write `raw(x)` if the text is safe there, or \
+                     pass the whole body as one value")
             }
             _ => Ok(text.into()),
         }

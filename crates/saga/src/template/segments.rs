@@ -98,6 +98,11 @@ impl<'a> Placeholder<'a> {
         }
     }
 
+    /// Whether it is `raw(x)`, which is not escaped for the text around it.
+    pub fn is_raw(self) -> bool {
+        matches!(self.expression(), Ok(Some(expression)) if expression.is_raw())
+    }
+
     /// Whether it is `response(step).location`: a path, and not a value in one.
     pub fn is_location(self) -> bool {
         let step = self.0.strip_prefix("response(").and_then(|it| it.strip_suffix(").location"));

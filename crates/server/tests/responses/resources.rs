@@ -284,3 +284,19 @@ fn wrong_settings_of_a_service_are_all_named() {
         .concat()
     );
 }
+
+#[tokio::test]
+async fn settings_say_which_headers_are_secret() {
+    let output = json!(["/north-shop-eu/pay/17", "open-sesame", "Zk9-Lm4-Tw7"]);
+    let service = Service::start(move |_| (200, output.clone())).await;
+    let headers = "X-Project-Key: north-shop-eu\nX-Access-Code: open-sesame\nX-Key: Zk9-Lm4-Tw7";
+    let world = World::new(&[
+        ("resources.svc.url", &service.url),
+        ("resources.svc.headers", headers),
+        ("resources.svc.public_headers", "x-project-key"),
+        ("resources.svc.secret_headers", "X-Other, X-Access-Code"),
+    ]);
+    let answer = run(&world, "a", &[step("a", json!({}))]).await.body;
+    let shown = json!(["/north-shop-eu/pay/17", "[hidden]", "[hidden]"]);
+    assert_eq!(answer["branches"][0]["output"], shown, "{answer}");
+}

@@ -297,3 +297,37 @@ async fn a_text_stays_in_its_string_of_promql() {
         }
     }
 }
+
+#[tokio::test]
+async fn json_and_raw_say_how_a_text_is_inserted() {
+    let service = answering("", 200, Json::Null).await;
+    let world = world(&service);
+    let input = json!({ "who": "O'Neil", "note": "a\"&b", "ids": "1,2" });
+    let object = json!({
+        "expr": "up{job={{json(input.note)}}}", "query": "{ a(b: {{json(input.note)}}) { c } }",
+        "inner": "{\"a\":{{json(input.note)}}}", "prose": "[\"{{raw(input.note)}}\"] is out",
+        "ids": "[{{raw(input.ids)}}]", "plain": "[VIP] \"{{input.note}}\"",
+    });
+    let branches = [
+        step("a", json!({ "do": { "call": "POST /?q={{raw(input.note)}}", "body": object } })),
+        step("b", json!({ "do": typed("text/calendar", &json!("SUMMARY:{{input.who}}")) })),
+        step("c", json!({ "do": typed("text/x-own", &json!("to {{raw(input.who)}}")) })),
+        step("d", json!({ "do": typed(FORM, &json!("q={{raw(input.note)}}")) })),
+    ];
+    let answer = send(&world, &input, &branches).await;
+    assert_eq!(answer.body["outcome"], "committed", "{}", answer.body);
+    let heard = service.heard();
+    let filled = json!({
+        "expr": r#"up{job="a\"&b"}"#, "query": r#"{ a(b: "a\"&b") { c } }"#,
+        "inner": r#"{"a":"a\"&b"}"#, "prose": r#"["a"&b"] is out"#,
+        "ids": "[1,2]", "plain": r#"[VIP] "a"&b""#,
+    });
+    assert_eq!(heard[0].body, filled);
+    assert_eq!(heard[0].call, "POST /?q=a%22%26b");
+    let texts = Vec::from_iter(heard[1..].iter().map(|it| &*it.text));
+    assert_eq!(texts, ["SUMMARY:O'Neil", "to O'Neil", "q=a%22%26b"]);
+
+    let unknown = step("a", json!({ "do": typed("text/x-own", &json!("to {{input.who}}")) }));
+    let refusal = send(&world, &input, &[unknown]).await.body.to_string();
+    assert!(refusal.contains("`raw(x)`"), "{refusal}");
+}

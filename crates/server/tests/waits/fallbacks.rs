@@ -78,3 +78,25 @@ async fn what_could_never_work_is_refused() {
         says(&answer, words);
     }
 }
+
+#[tokio::test]
+async fn a_step_ran_if_it_was_done_whatever_its_output() {
+    let (world, service) = over(declining).await;
+    let report = "POST /{{ran(card)}}/{{ran(invoice)}}";
+    let card = json!({ "on_refusal": "continue", "responses": { "refused": [402] } });
+    let branches = json!([
+        with(step("card"), card),
+        with(step("invoice"), json!({ "if": "!ran(card)" })),
+        deliver("thanks", json!({ "if": "ran(card) || ran(invoice)", "do": report })),
+        deliver("sorry", json!({ "when": "aborted", "do": report })),
+    ]);
+    for (gid, state, last_call) in [
+        ("good", "committed", "POST /true/false"),
+        ("declined", "committed", "POST /false/true"),
+        ("poor", "aborted", "POST /false/false"),
+    ] {
+        begin(&world, gid, branches.clone()).await;
+        ended(&world, gid, state).await;
+        assert_eq!(service.heard().last().unwrap().call, last_call);
+    }
+}

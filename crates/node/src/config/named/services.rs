@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use handfast_core::plan::Responses;
-use handfast_participants::{http::OutboundProxy, service::OAuth2Settings};
+use handfast_participants::{
+    http::{HeaderSecrecy, OutboundProxy},
+    service::OAuth2Settings,
+};
 use handfast_saga::responses::{check_rules, rules_in};
 use handfast_wire::{ResponseRule, duration_ms};
 
@@ -15,6 +18,7 @@ use crate::config::proxy;
 #[non_exhaustive]
 pub struct CallSettings {
     pub(super) oauth2: Option<OAuth2Settings>,
+    pub(super) header_secrecy: HeaderSecrecy,
     pub(super) responses: Responses,
     pub(super) interval: Option<Duration>,
     /// Whether a 429 pauses the other calls too. `None` leaves that to `interval`.
@@ -44,7 +48,8 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
         keys.filter(is_in).collect()
     };
     if !is_service {
-        let of_services = ["rate", "pause_on_429", "responses.", "oauth2."];
+        let of_services =
+            ["rate", "pause_on_429", "secret_headers", "public_headers", "responses.", "oauth2."];
         for key in of_services.map(|table| given(from, table)).concat() {
             from.fault(&key, "only a service has this setting: remove it");
         }
@@ -54,6 +59,7 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
     let paused = from.choice(&key("pause_on_429")).filter(|word| word != "auto");
     CallSettings {
         oauth2: has_oauth2.then(|| oauth2(from, name)).flatten(),
+        header_secrecy: header_secrecy(from, name),
         responses: responses(from, name),
         interval: from.parsed(&key("rate"), |rate| interval(rate).map(Some)),
         pauses_resource: paused.map(|word| word == "resource"),
@@ -67,6 +73,25 @@ pub(super) fn read(from: &mut Layers, name: &str, is_service: bool) -> CallSetti
 pub(super) fn read_for_workers(from: &mut Layers, name: &str) -> CallSettings {
     let lease = Duration::from_millis(from.number(&format!("resources.{name}.lease_ms")));
     CallSettings { lease: Some(lease), ..read(from, name, false) }
+}
+
+fn header_secrecy(from: &mut Layers, name: &str) -> HeaderSecrecy {
+    let public_key = format!("resources.{name}.public_headers");
+    let secret = from.parsed(&format!("resources.{name}.secret_headers"), header_names);
+    let public = from.parsed(&public_key, header_names);
+    if let Some(both) = public.iter().find(|header| secret.contains(header)) {
+        from.fault(&public_key, format!("`{both}` is also in `secret_headers`: remove one"));
+    }
+    HeaderSecrecy { secret, public }
+}
+
+fn header_names(list: &str) -> Result<Vec<String>, &'static str> {
+    let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    match names.clone().all(|name| name.bytes().all(is_in_name)) {
+        true => Ok(names.map(str::to_ascii_lowercase).collect()),
+        false => Err("not a list of header names: the values belong in `headers_file`"),
+    }
 }
 
 /// The time between two calls at a rate such as `25/s`. A number alone is for a second.

@@ -122,6 +122,20 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Services: a file that holds the headers, as an alternative to `headers`.",
     ),
     text(
+        "resources.<name>.secret_headers",
+        "a header's name, or a list of them",
+        "",
+        "Services: those of `headers` whose values are hidden if a response repeats them, besides \
+         the ones that look like credentials.",
+    ),
+    text(
+        "resources.<name>.public_headers",
+        "a header's name, or a list of them",
+        "",
+        "Services: those of `headers` whose values stay in responses, even if they look like \
+         credentials.",
+    ),
+    text(
         "resources.<name>.signing_secret_file",
         "a file",
         "",

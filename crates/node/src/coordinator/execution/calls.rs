@@ -340,12 +340,14 @@ impl ReplyOnce<'_> {
         }
         let received = Received { response: &response, branch, filling };
         let mut meant = received.interpret(&resource.responses, options.later.is_some());
-        // Otherwise it is recorded as it is, and only its views lose the credentials.
         if let Some(Reply::Done(output)) = &mut meant.reply
             && let Some(hidden) = service.without_credentials(&output.0)
-            && filling.can_replace_output(branch, &output.0, &hidden)
         {
-            output.0 = hidden;
+            warn_of_hidden_output(resource, gid);
+            // Otherwise it is recorded as it is, and only its views lose the credentials.
+            if filling.can_replace_output(branch, &output.0, &hidden) {
+                output.0 = hidden;
+            }
         }
         if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
@@ -425,4 +427,15 @@ impl Drop for ReplyOnce<'_> {
             self.answer(Reply::Unknown("the call was stopped before it answered".into()));
         }
     }
+}
+
+fn warn_of_hidden_output(resource: &Resource, gid: &str) {
+    resource.hidden_output_warning.call_once(|| {
+        tracing::warn!(
+            resource = &*resource.name,
+            gid,
+            "an output repeats a credential of its resource, so callers get `[hidden]` in its \
+             place; if that is a header and no secret, name it in `public_headers`"
+        );
+    });
 }

@@ -87,6 +87,8 @@ impl ResourceChange {
         for (participant, Settings { name, service, .. }) in headers {
             if let Err(why) = participant.set_headers(&service.headers) {
                 tracing::warn!(resource = name, why, "its new headers are not used");
+            } else {
+                service.log_secret_headers(&name);
             }
         }
         let added = new.iter().map(|(_, one, _)| (one.name.clone(), Arc::clone(&one.participant)));

@@ -18,7 +18,7 @@ use super::{
     filling::Filling,
     marked_calls::{UNMARKED, needs_mark},
 };
-use crate::{platform::stored_texts::rule_fails, template::Strictness};
+use crate::{platform::stored_texts, template::Strictness};
 
 /// What a response means for the machine.
 pub(crate) struct Interpreted {
@@ -249,14 +249,15 @@ impl Received<'_> {
                 Reply::RetryAfter(RetryAfter { detail, after_ms, may_be_done, is_worked_on })
             }
         };
+        let unmatched = |why| unknown(stored_texts::unmatched(self.response.status(), why));
         let is_act = matches!(self.response.verb(), Verb::Do | Verb::Try | Verb::Ask);
         match found {
             // Another call would get the same response, so an operator must judge it.
             Match::Failed(rule, why) if self.fails_only_for_amounts(*rule) => {
                 Reply::Broken(self.described(&format!("the rule `{rule}` is undecided: {why}")))
             }
-            Match::Failed(rule, why) => unknown(rule_fails(rule, why)),
-            Match::Unconfirmed(rule) => unknown(rule.not_confirmed()),
+            Match::Failed(rule, why) => unmatched(format!("the rule `{rule}` fails: {why}")),
+            Match::Unconfirmed(rule) => unmatched(rule.not_confirmed()),
             Match::Rule(rule) => match rule.meaning {
                 Meaning::Done => self.response.as_done(),
                 Meaning::Refused if is_act => self.response.as_refusal(),

@@ -71,6 +71,8 @@ pub(crate) struct Resource {
     pub(crate) call_within: Duration,
     /// The rules for the responses of a service.
     pub(crate) responses: Responses,
+    /// Only the first output that repeats a credential is logged, since every response may.
+    pub(crate) hidden_output_warning: std::sync::Once,
     /// The versions of sagas whose functions mark their responses, in runs that do not require it.
     pub(crate) unprotected_sagas: Mutex<std::collections::BTreeSet<String>>,
     /// Limits how many calls leave in a second.
@@ -202,6 +204,7 @@ impl Resource {
             times,
             call_within,
             responses: service.responses,
+            hidden_output_warning: std::sync::Once::new(),
             unprotected_sagas: Mutex::default(),
             pace: new.pace,
             may_decide: new.may_decide,

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use serde_json::value::RawValue;
 
-use super::{BodyValue, EmbeddedJson, Syntax, Unfit, graphql, is_word_like};
-use crate::template::strings_in;
+use super::{BodyValue, EmbeddedJson, Syntax, Unfit, is_word_like};
+use crate::frozen::graphql;
 
 const NEEDS_QUOTES: Unfit = "a text, and stands outside of quotes: put quotes around it";
 const CHANGES_QUERY: Unfit =
@@ -46,31 +46,7 @@ impl Json {
     }
 }
 
-/// Whether all of the author's text is a list of JSON with several items. `[1] {{note}}` and
-/// `[{{tag}}]` are ordinary texts.
-pub(super) fn is_list(template: &str) -> bool {
-    // The space in `[1, 2] {{note}}` is all that shows a value beside the list.
-    let has_string = template.contains('"');
-    let list = template.trim_matches(|it: char| it.is_whitespace() && (has_string || it != ' '));
-    if !list.starts_with('[') || !list.ends_with(']') {
-        return false;
-    }
-    let (mut without_strings, mut rest) = (String::new(), 0);
-    for place in strings_in(list) {
-        without_strings.extend([&list[rest..place.start], "0"]);
-        rest = place.end;
-    }
-    without_strings += &list[rest..];
-    let words = without_strings.split(|it: char| it.is_whitespace() || "[]{},:".contains(it));
-    let mut words = words.filter(|word| !word.is_empty()).peekable();
-    let is_scalar = |word: &str| {
-        matches!(word, "true" | "false" | "null")
-            || word.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))
-    };
-    without_strings.contains(',') && words.peek().is_some() && words.all(is_scalar)
-}
-
-pub(super) fn outside_of_quotes(value: BodyValue<'_>, is_graphql: bool) -> Result<String, Unfit> {
+pub(crate) fn outside_of_quotes(value: BodyValue<'_>, is_graphql: bool) -> Result<String, Unfit> {
     let text = value.text();
     // Amounts come as texts, and may be put together, as in `{{euros}}.{{cents}}`.
     let is_digits = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.".contains(&byte));
@@ -151,7 +127,7 @@ fn may_end_block(text: &str) -> bool {
 }
 
 /// A text as it stands between double quotes in JSON, GraphQL and YAML.
-pub(super) fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {

@@ -1,17 +1,19 @@
-//! Refusals and aborts as values: `refusal(step)`, and `reason`.
+//! The results of steps and aborts as values: `ran(step)`, `refusal(step)`, and `reason`.
 
 use handfast_core::{
-    transaction::{Decision, Known},
+    transaction::{Decision, Index, Known, Voted},
     vote::Proof,
 };
-use handfast_saga::{REASON, refusal_name, response_name};
+use handfast_saga::{REASON, ran_name, refusal_name, response_name};
 use serde_json::{Value, json, value::RawValue};
 
 use crate::coordinator::model::replies::{SERVICE_REFUSED, refusal_text};
 
-/// The refusal of each branch that may go on after one, and the reason of an abort.
+/// Whether each step was done, the refusal of each branch that may go on after one, and the reason
+/// of an abort.
 pub(super) fn values(known: &Known) -> Vec<(String, Proof)> {
-    let mut values = Vec::new();
+    let mut values =
+        Vec::from_iter((0..).take(known.branches.len()).filter_map(|at| ran(known, at)));
     let rules = known.plan.iter().flat_map(|plan| &plan.terms.rules);
     for (at, _) in rules.clone().filter(|(_, rules)| rules.continues_on_refusal) {
         let name = &known.branches[usize::from(*at)].name;
@@ -25,6 +27,17 @@ pub(super) fn values(known: &Known) -> Vec<(String, Proof)> {
         values.push((REASON.into(), value(branch, &refusal.code, &refusal.message)));
     }
     values
+}
+
+/// `None` if no branch uses the step, or while it may yet be done: conditions are also evaluated
+/// ahead of their turn.
+fn ran(known: &Known, at: Index) -> Option<(String, Proof)> {
+    let is_used = known.plan.as_ref()?.branches.iter().any(|it| it.uses.contains(&at));
+    let step = &known.branches[usize::from(at)];
+    let is_left_out = known.has_null_output(at);
+    let is_done = step.vote == Voted::Yes && !is_left_out;
+    let is_settled = is_done || is_left_out || known.decision.is_some();
+    (is_used && is_settled).then(|| (ran_name(&step.name), Proof(is_done.to_string())))
 }
 
 /// After an abort, any output or response may be missing. A delivery must leave all the same.

@@ -1,5 +1,8 @@
 //! Syntax that only the whole template of a field shows: a query language in a URL or a form, and
 //! a list of JSON that has a value before its first quote, as in `ids=[{{input.id}}]`.
+//!
+//! These are guesses on which released definitions rely, and this module gets no new case. A
+//! template states its meaning with `json(x)` or `raw(x)`.
 
 use std::collections::BTreeMap;
 
@@ -130,8 +133,12 @@ impl Values<'_> {
                     let (json, start) = (self.value_for_text(it)?, query.text().len());
                     let text = json.as_deref().map(as_text).unwrap_or_default();
                     let value = body_value(json.as_deref(), &text);
-                    let pushed = query.push_value(value, literal_at(segments, at + 1));
-                    pushed.map_err(|why| TemplateError::unfit(it, why))?;
+                    if it.is_raw() {
+                        query.push_literal(&text);
+                    } else {
+                        let pushed = query.push_value(value, literal_at(segments, at + 1));
+                        pushed.map_err(|why| TemplateError::unfit(it, why))?;
+                    }
                     values.push(percent_encoded(&query.text()[start..]));
                 }
             }
@@ -161,9 +168,9 @@ impl Values<'_> {
                     Some(escaped) => list += &escaped,
                     None => {
                         let text = as_text(&self.value_or_empty(it)?).into_owned();
-                        let is_joined =
-                            matches!(it.expression(), Ok(Some(it)) if it.is_joined_list());
-                        if text.contains([',', '"', '[', ']']) && !is_json(&text) && !is_joined {
+                        let is_meant = it.is_raw()
+                            || matches!(it.expression(), Ok(Some(it)) if it.is_joined_list());
+                        if text.contains([',', '"', '[', ']']) && !is_json(&text) && !is_meant {
                             several = several.or(Some(it));
                         }
                         list += &text;

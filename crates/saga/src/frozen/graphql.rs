@@ -25,7 +25,7 @@ pub fn is_graphql(template: &str) -> bool {
 
 /// Whether a text is only fields, as `id buyer { name }` is. It then has no argument or alias, and
 /// does not end the selection around it.
-pub(super) fn is_selection(text: &str) -> bool {
+pub(crate) fn is_selection(text: &str) -> bool {
     let depth = text.chars().try_fold(0_usize, |depth, letter| match letter {
         '{' => Some(depth + 1),
         '}' => depth.checked_sub(1),
@@ -37,6 +37,6 @@ pub(super) fn is_selection(text: &str) -> bool {
 }
 
 /// Whether a field is complete before this text, and gets no arguments or other name from it.
-pub(super) fn ends_field(next: &str) -> bool {
+pub(crate) fn ends_field(next: &str) -> bool {
     !next.starts_with(is_in_name) && !next.trim_start().starts_with([':', '('])
 }

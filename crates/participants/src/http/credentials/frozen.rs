@@ -1,4 +1,7 @@
 //! Which headers are credentials, and which of their parts a service may repeat.
+//!
+//! These are guesses on which released settings rely, and this module gets no new case. The
+//! settings `secret_headers` and `public_headers` state what it cannot know.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 
@@ -151,7 +154,7 @@ fn looks_random(text: &str) -> bool {
 }
 
 /// The credentials in the headers of a resource's settings.
-pub(crate) fn credentials_in_headers(headers: &[(String, String)]) -> Vec<Credential> {
+pub(super) fn credentials_in_headers(headers: &[(String, String)]) -> Vec<Credential> {
     let mut all = Vec::new();
     for (name, value) in headers {
         let name = name.to_ascii_lowercase();
@@ -178,7 +181,7 @@ fn is_plain_word(value: &str) -> bool {
 }
 
 /// Adds a value without its scheme, the login in it, and the values of its parameters or cookies.
-fn add_parts(value: &str, has_scheme: bool, all: &mut Vec<Credential>) {
+pub(super) fn add_parts(value: &str, has_scheme: bool, all: &mut Vec<Credential>) {
     let is_scheme = |word: &str| has_scheme || SCHEMES.contains(&&*word.to_ascii_lowercase());
     let split = value.split_once(' ').filter(|(word, _)| is_scheme(word));
     let (scheme, value) = split.map_or(("", value), |(scheme, rest)| (scheme, rest.trim()));

@@ -4,25 +4,25 @@
 //! and a broad rule matches these by accident. So the further a status is from the rule's meaning,
 //! the more exactly the rule must describe the response.
 
-use super::{Form, Meaning, Response, Rule, evaluated, is_inconclusive};
-use crate::expression::{ContentTest, Grounds, StatusTest};
+use super::grounds::{ContentTest, Grounds, StatusTest};
+use crate::responses::{Form, Meaning, Response, Rule, evaluated, is_inconclusive};
 
 /// How a rule describes a response that it matches.
-pub(super) struct Evidence {
+pub(crate) struct Evidence {
     /// It names the status.
     is_named: bool,
     /// It tests the status in some way.
-    pub(super) has_status: bool,
+    pub(crate) has_status: bool,
     /// It takes a range of statuses, whatever the body is.
     is_class: bool,
     /// It finds a field or header.
-    pub(super) has_field: bool,
+    pub(crate) has_field: bool,
     /// It finds a certain value there.
     has_value: bool,
 }
 
 impl Evidence {
-    pub(super) fn of(rule: Rule<'_>, response: &dyn Response, input: &str) -> Self {
+    pub(crate) fn of(rule: Rule<'_>, response: &dyn Response, input: &str) -> Self {
         let Grounds { status, content } = match rule.form() {
             Form::Status(_) => Grounds { status: StatusTest::Named, ..Grounds::default() },
             Form::Class(_) => Grounds { status: StatusTest::Range, ..Grounds::default() },
@@ -46,12 +46,12 @@ impl Evidence {
 
 /// Whether a `done` rule counts although a `refused` one holds too, which is too broad to count.
 /// A poll that waits for a deletion may have `done: [404]` and `refused: ["has(body.error)"]`.
-pub(super) fn names_end_of_job(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
+pub(crate) fn names_end_of_job(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
     response.is_poll() && response.status() != 202 && Evidence::of(rule, response, input).is_named
 }
 
 /// Whether a rule that matches a response may give it its meaning.
-pub(super) fn is_enough(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
+pub(crate) fn is_enough(rule: Rule<'_>, response: &dyn Response, input: &str) -> bool {
     let (status, is_poll) = (response.status(), response.is_poll());
     let is_done = match rule.meaning {
         Meaning::InProgress | Meaning::Retry => return true,

@@ -5,16 +5,13 @@
 
 use handfast_wire::template::Name;
 
-use super::{
-    tree::{Each, Node},
-    value::Value,
-};
+use crate::expression::{search::any_part, tree::Node, value::Value};
 
 /// Whether `has(of.field)` is false for null in this rule.
 ///
 /// If the rule also reads the field, `has` only guards that test, which judges null itself. But
 /// `body.error != ''` was not written with null in mind.
-pub(super) fn counts_as_absent(rule: &Node, of: &Node, field: &str) -> bool {
+pub(crate) fn counts_as_absent(rule: &Node, of: &Node, field: &str) -> bool {
     let is_input = |it: &Node| matches!(it, Node::Root(root) if root == Name::INPUT);
     let is_field = |it: &Node| matches!(it, Node::Value(Value::Text(key)) if **key == *field);
     let is_read = any_part(rule, &|it| matches!(it, Node::At(_, key) if is_field(key)));
@@ -27,22 +24,4 @@ fn names_null(node: &Node) -> bool {
         Node::Value(Value::List(items)) => items.iter().any(|it| matches!(it, Value::Null)),
         _ => matches!(node, Node::Value(Value::Null)),
     }
-}
-
-fn any_part(node: &Node, is_wanted: &dyn Fn(&Node) -> bool) -> bool {
-    let has = |part: &Node| any_part(part, is_wanted);
-    is_wanted(node)
-        || match node {
-            Node::Value(_) | Node::Root(_) | Node::Item(_) => false,
-            Node::At(of, at) => has(of) || has(at),
-            Node::Has(of, _) | Node::Matches(of, _) => has(of),
-            Node::List(parts) | Node::Call(_, parts) => parts.iter().any(has),
-            Node::Object(fields) => fields.iter().any(|(_, field)| has(field)),
-            Node::Either(_, sides) => sides.iter().any(has),
-            Node::Choice(parts) => parts.iter().any(has),
-            Node::Each(over, each) => match &**each {
-                Each::Until(_, test) | Each::ExistsOne(test) => has(over) || has(test),
-                Each::Map(test, becomes) => has(over) || has(becomes) || test.iter().any(has),
-            },
-        }
 }

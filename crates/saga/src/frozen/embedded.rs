@@ -1,6 +1,6 @@
 //! JSON that is written inside of one value: of a form's field, a header, or a string of JSON.
 
-use super::{
+use crate::template::body::{
     BodyValue, Syntax, Unfit,
     json::{escaped, outside_of_quotes},
     percent_encoded,
@@ -74,7 +74,7 @@ impl EmbeddedJson {
         literal.bytes().for_each(|byte| self.read_byte(byte));
     }
 
-    pub(super) fn read_byte(&mut self, byte: u8) {
+    pub(crate) fn read_byte(&mut self, byte: u8) {
         use Position::{
             AfterBackslash, AfterOperator, BeforeFirstKey, InLiteral, InOtherQuotes, InString,
             InText, Outside, Start,
@@ -120,7 +120,7 @@ impl EmbeddedJson {
     }
 
     /// Notes the character that follows a backslash in the string around it.
-    pub(super) fn read_escaped(&mut self, byte: u8) {
+    pub(crate) fn read_escaped(&mut self, byte: u8) {
         self.read_byte(if b"nrt".contains(&byte) { b' ' } else { byte });
     }
 

@@ -4,7 +4,7 @@
 //! holds only for the response that its author had in mind. The result alone does not tell the two
 //! apart, but the tests that lead to it do.
 
-use super::{
+use crate::expression::{
     Stop,
     evaluate::Run,
     functions::Function,
@@ -67,7 +67,7 @@ impl Grounds {
 
 impl Run<'_> {
     /// The grounds of a node whose result is `truth`.
-    pub(super) fn grounds(&mut self, node: &Node, truth: bool) -> Result<Grounds, Stop> {
+    pub(crate) fn grounds(&mut self, node: &Node, truth: bool) -> Result<Grounds, Stop> {
         let mut all = Grounds::default();
         match node {
             Node::Call(Function::Not, args) => all = self.grounds(&args[0], !truth)?,
