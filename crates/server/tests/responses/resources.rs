@@ -300,3 +300,18 @@ async fn settings_say_which_headers_are_secret() {
     let shown = json!(["/north-shop-eu/pay/17", "[hidden]", "[hidden]"]);
     assert_eq!(answer["branches"][0]["output"], shown, "{answer}");
 }
+
+#[test]
+fn wrong_lists_of_headers_are_refused_and_show_no_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("handfast.toml");
+    for (lists, cure) in [
+        ("secret_headers = ['X-Code: hush']", "`headers_file`"),
+        ("secret_headers = ['X-Code']\npublic_headers = ['x-code']", "remove one"),
+    ] {
+        let settings = format!("[resources.s]\nurl = 'service+http://127.0.0.1:1'\n{lists}");
+        std::fs::write(&file, settings).unwrap();
+        let said = Config::load(Some(&file), std::iter::empty(), &[]).unwrap_err().to_string();
+        assert!(said.contains(cure) && !said.contains("hush"), "{said}");
+    }
+}

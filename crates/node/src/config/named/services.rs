@@ -77,21 +77,25 @@ pub(super) fn read_for_workers(from: &mut Layers, name: &str) -> CallSettings {
 
 fn header_secrecy(from: &mut Layers, name: &str) -> HeaderSecrecy {
     let public_key = format!("resources.{name}.public_headers");
-    let secret = from.parsed(&format!("resources.{name}.secret_headers"), header_names);
-    let public = from.parsed(&public_key, header_names);
+    let secret = header_names(from, &format!("resources.{name}.secret_headers"));
+    let public = header_names(from, &public_key);
     if let Some(both) = public.iter().find(|header| secret.contains(header)) {
         from.fault(&public_key, format!("`{both}` is also in `secret_headers`: remove one"));
     }
     HeaderSecrecy { secret, public }
 }
 
-fn header_names(list: &str) -> Result<Vec<String>, &'static str> {
+fn header_names(from: &mut Layers, key: &str) -> Vec<String> {
+    let list = from.text(key).unwrap_or_default();
     let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
     let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    match names.clone().all(|name| name.bytes().all(is_in_name)) {
-        true => Ok(names.map(str::to_ascii_lowercase).collect()),
-        false => Err("not a list of header names: the values belong in `headers_file`"),
+    if names.clone().all(|name| name.bytes().all(is_in_name)) {
+        return names.map(str::to_ascii_lowercase).collect();
     }
+    from.fault(key, "not a list of header names: the values belong in `headers_file`");
+    // The likely mistake is a whole header, with its secret.
+    from.hide_value_of_last_fault();
+    Vec::new()
 }
 
 /// The time between two calls at a rate such as `25/s`. A number alone is for a second.
