@@ -243,6 +243,9 @@ fn a_read_only_directory_or_file_is_named() {
         &[("owner", 0o444), ("log.db", 0o444), ("watermark", 0o444), ("", 0o555)],
         &[("owner", 0o666), ("log.db", 0o444), ("watermark", 0o666), ("", 0o777)],
     ];
+    let is_root = rustix::process::geteuid().is_root();
+    // If others can read a file, its owner's log sets the mode 0600, which would make it writable.
+    let mask = if is_root { 0o777 } else { 0o700 };
     for modes in cases {
         let scratch = Scratch::new();
         let parent = scratch.dir.parent().unwrap();
@@ -250,7 +253,7 @@ fn a_read_only_directory_or_file_is_named() {
         busy_log(&scratch).close().unwrap();
         for (file, mode) in modes {
             let path = if file.is_empty() { scratch.dir.clone() } else { scratch.path(file) };
-            fs::set_permissions(path, fs::Permissions::from_mode(*mode)).unwrap();
+            fs::set_permissions(path, fs::Permissions::from_mode(mode & mask)).unwrap();
         }
         // Beside the data, where nobody can read it.
         let program = parent.join("tests");
@@ -258,7 +261,7 @@ fn a_read_only_directory_or_file_is_named() {
         let mut child = Command::new(&program);
         child.args(["--exact", "opening::a_read_only_directory_or_file_is_named", "--nocapture"]);
         child.env("HANDFAST_TEST_READ_ONLY", &scratch.dir).current_dir("/");
-        if rustix::process::geteuid().is_root() {
+        if is_root {
             child.uid(65534).gid(65534);
         }
         let said = String::from_utf8(child.output().unwrap().stdout).unwrap();
