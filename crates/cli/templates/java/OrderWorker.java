@@ -4,6 +4,7 @@ import dev.handfast.saga.SagaCall;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.Refused;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
 
@@ -12,7 +13,7 @@ public class OrderWorker {
   public record Order(String card, long amount, String item, String address) {}
 
   public static void main(String[] args) {
-    Saga<Order> purchase = Saga.of("purchase", 1, Order.class);
+    Saga<Order> purchase = Saga.of("purchase", 1, Order.class).deadline(Duration.ofDays(1));
     purchase.external("charge", OrderWorker::charge).undo(call -> revert(call, "refunded"));
     purchase.external("reserve", OrderWorker::reserve).undo(call -> revert(call, "released"));
     purchase.external("book", OrderWorker::book).undo(call -> revert(call, "cancelled"));

@@ -22,7 +22,9 @@ type Order struct {
 type Call = handfast.SagaCall[Order]
 
 func main() {
-	purchase := handfast.NewSaga[Order](handfast.SagaConfig{Name: "purchase", Version: 1})
+	purchase := handfast.NewSaga[Order](handfast.SagaConfig{
+		Name: "purchase", Version: 1, Deadline: 24 * time.Hour,
+	})
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "charge"}, charge, refund)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "reserve"}, reserve, release)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "book"}, book, cancel)
