@@ -55,6 +55,7 @@ class Step(Generic[P, T]):
         self.name = name
         self._sources, self._is_external, self._database = sources, is_external, database
         self._functions = {"do": Function(work, name, sources)}
+        self._functions["do"].is_external = is_external
         self._branch: dict[str, Any] = {}
         self._in_workers = in_workers
         self._timeout: Duration | None = None

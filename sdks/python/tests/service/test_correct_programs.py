@@ -1,6 +1,8 @@
 """A guess may warn, but it neither repeats nor stops a correct program."""
 
+import sqlite3
 import uuid
+from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import date, timedelta
 from types import SimpleNamespace
@@ -10,7 +12,7 @@ import pytest
 from pydantic import BaseModel, Field
 from recorder import ended, eventually
 
-from handfast import Aborted, Handfast, Saga
+from handfast import Aborted, Handfast, Refused, Saga
 from handfast.testing import Node
 
 ONCE = {"retry": {"attempts": 1}}
@@ -87,6 +89,27 @@ def test_an_undo_that_needs_a_missing_part_waits_for_an_operator(hf, saga, caplo
     assert seen == ["charged"] and warnings_with(caplog, "pin: Field required")
 
 
+@pytest.mark.parametrize(("is_read", "outcome"), [(True, "aborted"), (False, "committed")])
+def test_a_transaction_rolls_back_if_its_undo_would_lack_the_row(
+    hf, saga, caplog, tmp_path, is_read, outcome
+):
+    def connect():
+        return sqlite3.connect(tmp_path / "shop.db")
+
+    @saga.transaction(**ONCE)
+    def book(db):
+        db.execute("INSERT INTO booking VALUES (7)")
+        return SimpleNamespace(id=7)
+
+    book.undo((lambda output: None) if is_read else lambda: None)
+    with closing(connect()) as db:
+        db.execute("CREATE TABLE booking (id int)")
+        with hf.worker(saga, database=connect):
+            assert ended(hf, hf.start_saga(saga).gid) == outcome
+        assert db.execute("SELECT id FROM booking").fetchall() == ([] if is_read else [(7,)])
+    assert "such as an id" in caplog.text
+
+
 @dataclass
 class Report:
     status: int
@@ -95,11 +118,12 @@ class Report:
 
 def test_only_a_returned_failure_fails_a_step(hf, saga):
     failures = [httpx.Response(402), (httpx.Response(200), 409), Report(1, {"a": OSError()})]
+    failures += [Refused("declined"), Refused]
     data = [{"status": 404, "error": "none"}, Report(500), ("EUR", 450), {1, 2}]
     saga.external(lambda input: [*failures, *data][input["at"]], name="charge", **ONCE)
     with hf.worker(saga):
-        outcomes = [ended(hf, hf.start_saga(saga, {"at": at}).gid) for at in range(7)]
-    assert outcomes == ["aborted"] * 3 + ["committed"] * 4
+        outcomes = [ended(hf, hf.start_saga(saga, {"at": at}).gid) for at in range(9)]
+    assert outcomes == ["aborted"] * 5 + ["committed"] * 4
 
 
 def with_literal(input):

@@ -54,6 +54,7 @@ class Function:
         self.returns = self._hint("return", signature.return_annotation, Any)
         self.readers: list[values.Reader] = []
         self.is_delivery = False
+        self.is_external = False
         self.input_schema: _types.Schema | None = None
         """Set if no other function may have checked the input before this one."""
         self.saga_branches: Callable[[], Any] | None = None
@@ -136,6 +137,12 @@ class Function:
         if call.kind == "undo" or self.is_delivery:
             return outputs.write_unread(self.returns, result, place, is_undo=call.kind == "undo")
         written = outputs.write(self.returns, result, self.readers, place)
+        if not written.has_json and not self.is_external and self.readers:
+            # A rollback leaves no effect, while a commit would leave one that nobody can find.
+            raise Misuse(
+                f"`{place}`, a {type(result).__name__}, has no JSON, and another function takes "
+                "it: return plain data, such as an id"
+            )
         if written.loss:
             self._warn_once("output", f"an output travels as its JSON, and {written.loss}")
         return written.body

@@ -20,6 +20,7 @@ class Output(NamedTuple):
     body: bytes
     loss: str | None
     """Names the parts that are left out or changed."""
+    has_json: bool = True
 
 
 def write(hint: Any, value: Any, readers: abc.Iterable[values.Reader], place: str) -> Output:
@@ -41,7 +42,8 @@ def write(hint: Any, value: Any, readers: abc.Iterable[values.Reader], place: st
         # A condition would take null for a step that has not run.
         body = json.dumps(nothing.MARK).encode()
     names = ", ".join(f"`{name}`" for name in left_out[:10])
-    return Output(body, f"JSON cannot hold {names}, so None takes its place: convert it to a str")
+    loss = f"JSON cannot hold {names}, so None takes its place: return plain data, such as an id"
+    return Output(body, loss, has_json=tree is not None)
 
 
 def write_unread(hint: Any, value: Any, place: str, *, is_undo: bool) -> bytes:
@@ -72,7 +74,8 @@ def _is_writable(value: Any) -> bool:
 
 def _check_finished(value: Any, place: str) -> None:
     is_failure = results.has_error_status(value) or results.may_be_unfinished(value, is_undo=False)
-    if is_failure or value is LATER:
+    is_error_class = isinstance(value, type) and issubclass(value, BaseException)
+    if is_failure or is_error_class or value is LATER:
         raise _unfinished(value, place)
 
 
