@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"reflect"
 	"regexp"
+	"slices"
+	"strings"
 
 	"handfast/internal/frozen"
 	"handfast/internal/wire"
@@ -40,8 +42,13 @@ func (d *declaration) warnOfNullTests(logger *slog.Logger) {
 	conditions := d.conditions()
 	for _, branch := range d.branches {
 		served, isFunction := d.functions[branch.Name]
-		if isFunction && served.output.mayBeNil() && frozen.TestsForNull(conditions, branch.Name) {
-			logger.Warn(fmt.Sprintf(format, nameInCondition(branch.Name)), "saga", d.label())
+		name := nameInCondition(branch.Name)
+		// Beside ran(step), null clearly means the step's value.
+		unclear := slices.DeleteFunc(slices.Clone(conditions), func(condition string) bool {
+			return strings.Contains(condition, "ran("+name+")")
+		})
+		if isFunction && served.output.mayBeNil() && frozen.TestsForNull(unclear, branch.Name) {
+			logger.Warn(fmt.Sprintf(format, name), "saga", d.label())
 		}
 	}
 }

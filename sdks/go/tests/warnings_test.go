@@ -233,6 +233,7 @@ func TestRanAndRefusedTellNilFromARefusal(t *testing.T) {
 	fallback := branch{Name: "invoice", If: "refused(card)"}
 	invoice := handfast.WorkerStep(saga, fallback, returning(1), nil)
 	ship := handfast.WorkerStep(saga, branch{Name: "ship", If: "ran(card)"}, returning(1), nil)
+	addReturning(saga, branch{Name: "ask", If: "ran(card) && card == null"}, 1)
 	config, lines := loggedWorker()
 	node.Worker(t, config, saga)
 	result := must(saga.Run(t.Context(), hf, name, order{}))
