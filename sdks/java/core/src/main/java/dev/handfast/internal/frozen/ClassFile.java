@@ -22,11 +22,16 @@ final class ClassFile {
   private static final byte INVOKE_VIRTUAL = (byte) 0xb6;
   private static final byte INVOKE_STATIC = (byte) 0xb8;
   private static final byte INVOKE_INTERFACE = (byte) 0xb9;
+  private static final byte INVOKE_DYNAMIC = (byte) 0xba;
 
   /** These methods of Netty's futures wait, throw the failure, and return the same future. */
   private static final Set<String> WAITING_METHODS = Set.of("sync", "syncUninterruptibly");
 
+  /** A method, with its class as in a class file. */
+  record MethodReference(String owner, String name, String descriptor) {}
+
   private final ByteBuffer bytes;
+  private final Integer bootstrapsOffset;
   private final int[] constantOffsets;
   private final Map<String, Integer> codeOffsets = new HashMap<>();
 
@@ -39,10 +44,11 @@ final class ClassFile {
     skip(2 * bytes.getChar()); // The interfaces.
     readMembers(); // The fields.
     readMembers(); // The methods.
+    bootstrapsOffset = readAttributes().get("BootstrapMethods");
   }
 
-  /** Returns the descriptor of the call in a lambda of one expression that drops its result. */
-  Optional<String> droppedCall(String method) {
+  /** Returns the call in a lambda of one expression that drops its result. */
+  Optional<MethodReference> droppedCall(String method) {
     Integer code = codeOffsets.get(method);
     if (code == null) {
       return Optional.empty();
@@ -54,10 +60,39 @@ final class ClassFile {
       return Optional.empty();
     }
     if (bytes.get(pop - 5) == INVOKE_INTERFACE && bytes.get(pop - 1) == 0) {
-      return descriptorOf(bytes.getChar(pop - 4));
+      return methodOf(bytes.getChar(pop - 4));
     }
     boolean isCall = bytes.get(pop - 3) >= INVOKE_VIRTUAL && bytes.get(pop - 3) <= INVOKE_STATIC;
-    return isCall ? descriptorOf(bytes.getChar(pop - 2)) : Optional.empty();
+    return isCall ? methodOf(bytes.getChar(pop - 2)) : Optional.empty();
+  }
+
+  /** Returns the inferred descriptor of the last lambda of this type that a method creates. */
+  Optional<String> lambdaIn(String method, Class<?> type) {
+    int start = codeOffsets.get(method) + 8;
+    for (int at = start + bytes.getInt(start - 4) - 5; at >= start; at--) {
+      int constant = bytes.getChar(at + 1);
+      if (bytes.get(at) == INVOKE_DYNAMIC
+          && bytes.getChar(at + 3) == 0
+          && constant < constantOffsets.length
+          && bytes.get(constantOffsets[constant]) == DYNAMIC_CALL) {
+        int nameAndType = bytes.getChar(constantOffsets[constant] + 3);
+        if (text(bytes.getChar(constantOffsets[nameAndType] + 3))
+            .endsWith(")" + type.descriptorString())) {
+          return Optional.of(inferredDescriptor(bytes.getChar(constantOffsets[constant] + 1)));
+        }
+      }
+    }
+    return Optional.empty();
+  }
+
+  private String inferredDescriptor(int bootstrap) {
+    bytes.position(bootstrapsOffset + 2);
+    for (int left = bootstrap; left > 0; left--) {
+      skip(2); // The factory.
+      skip(2 * bytes.getChar()); // Its arguments.
+    }
+    skip(8); // The factory, the count, the erased descriptor and the implementation.
+    return text(bytes.getChar(constantOffsets[bytes.getChar()] + 1));
   }
 
   /** A block returns on a line of its own. Its last statement may leave work running on purpose. */
@@ -74,7 +109,7 @@ final class ClassFile {
     return bytes.getChar(last) == codeLength - 1 && isLaterLine;
   }
 
-  private Optional<String> descriptorOf(int constant) {
+  private Optional<MethodReference> methodOf(int constant) {
     int tag = constant < constantOffsets.length ? bytes.get(constantOffsets[constant]) : 0;
     if (tag != METHOD && tag != INTERFACE_METHOD) {
       return Optional.empty();
@@ -85,7 +120,7 @@ final class ClassFile {
     String name = text(bytes.getChar(constantOffsets[nameAndType] + 1));
     String descriptor = text(bytes.getChar(constantOffsets[nameAndType] + 3));
     boolean hasWaited = WAITING_METHODS.contains(name) && descriptor.equals("()L" + owner + ";");
-    return hasWaited ? Optional.empty() : Optional.of(descriptor);
+    return hasWaited ? Optional.empty() : Optional.of(new MethodReference(owner, name, descriptor));
   }
 
   private void readConstants() throws IOException {

@@ -1,21 +1,21 @@
 package dev.handfast.internal.frozen;
 
 import dev.handfast.internal.barrier.Outputs;
+import dev.handfast.internal.frozen.ClassFile.MethodReference;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.Serializable;
-import java.lang.invoke.MethodType;
 import java.lang.invoke.SerializedLambda;
 import java.lang.reflect.Method;
 import java.util.Objects;
+import java.util.Optional;
 
 /**
  * Refuses a function such as {@code call -> provider.refundAsync(call.key())}. For a void
  * interface, the compiler drops the future, so the call would be done before or without its work.
  *
  * <p>An overload cannot catch that, because it would make every such lambda ambiguous. So the void
- * interfaces are serializable, which lets a lambda name its method. Nothing is serialized. Only the
- * called method's declared return type counts, and no type argument is inferred.
+ * interfaces are serializable, which lets a lambda name its method. Nothing is serialized.
  */
 public final class DroppedResult {
   private DroppedResult() {}
@@ -23,7 +23,15 @@ public final class DroppedResult {
   /** Returns the function, or throws IllegalArgumentException. */
   public static <F extends Serializable> F check(F function, String step) {
     Class<?> dropped = typeOf(Objects.requireNonNull(function, "function"));
-    if (Outputs.isAsynchronous(dropped)) {
+    if (dropped == ResultType.Erased.class) {
+      String message =
+          "a function of `%s` drops the result of another function, which may be a future:"
+                  .formatted(step)
+              + " wait for it, as with join(), or put the call in a block on a line of its own if"
+              + " it is none";
+      // No type shows a future here, so the function may be correct.
+      System.getLogger("dev.handfast").log(System.Logger.Level.WARNING, message);
+    } else if (Outputs.isAsynchronous(dropped)) {
       throw new IllegalArgumentException(
           "a function of `%s` returns a %s, for which nobody waits: wait for it in the function,"
                   .formatted(step, dropped.getSimpleName())
@@ -44,16 +52,19 @@ public final class DroppedResult {
     }
   }
 
-  private static Class<?> typeOf(SerializedLambda lambda, ClassLoader loader) throws IOException {
+  private static Class<?> typeOf(SerializedLambda lambda, ClassLoader loader)
+      throws IOException, ClassNotFoundException {
     String name = lambda.getImplMethodName();
-    String descriptor = lambda.getImplMethodSignature();
+    var own = new MethodReference(lambda.getImplClass(), name, lambda.getImplMethodSignature());
     if (name.startsWith("lambda$")) {
-      try (InputStream bytes = loader.getResourceAsStream(lambda.getImplClass() + ".class")) {
+      try (InputStream bytes = loader.getResourceAsStream(own.owner() + ".class")) {
         if (bytes != null) {
-          descriptor = new ClassFile(bytes.readAllBytes()).droppedCall(name).orElse(descriptor);
+          var file = new ClassFile(bytes.readAllBytes());
+          return ResultType.of(
+              file.droppedCall(name).orElse(own), loader, type -> file.lambdaIn(name, type));
         }
       }
     }
-    return MethodType.fromMethodDescriptorString(descriptor, loader).returnType();
+    return ResultType.of(own, loader, type -> Optional.empty());
   }
 }

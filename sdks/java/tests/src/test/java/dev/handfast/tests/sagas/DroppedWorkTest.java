@@ -66,6 +66,8 @@ class DroppedWorkTest extends WorkerTestBase {
     assertEquals(2, seen.stream().distinct().count());
   }
 
+  private interface Mailer extends Function<String, CompletableFuture<Void>> {}
+
   private static <T> T retry(Callable<? extends T> work, int times) throws Exception {
     return work.call();
   }
@@ -75,7 +77,20 @@ class DroppedWorkTest extends WorkerTestBase {
   }
 
   @Test
-  void genericResultsMayBeDropped() {
+  void aTypeVariableDoesNotHideAFuture() {
+    Mailer mailer = key -> new CompletableFuture<>();
+    List<Executable> declarations =
+        List.of(
+            () -> saga.external("a", call -> retry(() -> sendAsync(call), 3)),
+            () -> saga.afterCommit("a", unused, (db, call) -> retry(() -> sendAsync(call), 3)),
+            () -> saga.afterCommit("a", unused, (db, call) -> mailer.apply(call.key())));
+    for (Executable declare : declarations) {
+      assertHas(assertThrows(IllegalArgumentException.class, declare), "wait for it");
+    }
+  }
+
+  @Test
+  void otherGenericResultsMayBeDropped() {
     Map<String, CompletableFuture<Void>> pending = new HashMap<>();
     Function<String, Boolean> note = seen::add;
     saga.external("a", call -> retry(() -> sendAsync(call).join(), 3));
