@@ -351,6 +351,7 @@ export class Handfast {
       const path = `/v1/sagas/${escape(name)}:run`;
       return submit(transport, path, exactRequest(run, transport.strings), all);
     };
-    return typeof saga === "string" ? send(saga, given) : startInCode(transport, saga, given, send);
+    if (typeof saga === "string") return send(saga, given);
+    return startInCode(transport, saga, given, send, options);
   }
 }

@@ -3,6 +3,7 @@
  * gets no new case: give users a way to say what they mean, and name that way in a warning.
  */
 
+export { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "./clock-defaults.js";
 export { LockedRows } from "./locked-rows.js";
 export { outputForNothing, unmarked } from "./nothing.js";
-export { mayTakeOutput } from "./undo-source.js";
+export { mayTakeOutput, readsOnlyOtherFields } from "./undo-source.js";

@@ -2,7 +2,7 @@
 
 import type { Pool } from "../database.js";
 import { msOf } from "../durations.js";
-import { mayTakeOutput, outputForNothing } from "../frozen/index.js";
+import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
@@ -21,7 +21,7 @@ import type {
   WorkerSagaSettings,
 } from "./types.js";
 import { fieldLostInUnion } from "./unions.js";
-import { writeOutput } from "./values.js";
+import { isOmitted, refusePromises, writeOutput } from "./values.js";
 
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
@@ -174,12 +174,21 @@ export class Declaration {
   outputFor(name: string, result: unknown): unknown {
     if (result === undefined) return this.outputForUndefined(name);
     const { output, losses } = writeOutput(result, name);
+    // A result that nobody reads may be a by-product, such as a client that caches a promise.
+    if (losses.length > 0 && !isOmitted(output) && this.#isRead(name)) refusePromises(result, name);
     if (losses.length > 0 && !this.#stepsWithLosses.has(name)) {
       this.#stepsWithLosses.add(name);
       const rule = "outputs travel as their JSON, which leaves out or changes these parts";
       warn("HANDFAST_OUTPUT", `saga ${this.label}: ${rule}. ${losses.join("; ")}`);
     }
     return output;
+  }
+
+  /** Whether a function may get this step's output. */
+  #isRead(name: string): boolean {
+    const undo = this.functions.get(name)?.undo;
+    if (undo && mayTakeOutput(undo) && !readsOnlyOtherFields(String(undo))) return true;
+    return [...this.functions.values()].some(({ needs }) => needs.includes(name));
   }
 
   /** Whether a function has accepted the input in every run that reaches the next branch. */

@@ -1,8 +1,6 @@
-/**
- * The defaults of a library's schema. A schema shows a default's value and hides its function, so
- * only two readings that differ prove that a default is generated.
- */
+/** The defaults of a library's schema. Those that vary are made once for each run. */
 
+import { FROM_CLOCK, hasCurrentDate, markClockDefaults } from "../frozen/index.js";
 import { stringifyJson } from "../json.js";
 import { type Schema, type StandardSchema, describe, isStandard, parse } from "./schema.js";
 import { type Path, differences, isTree, partAt, withPart } from "./trees.js";
@@ -10,9 +8,11 @@ import { type Path, differences, isTree, partAt, withPart } from "./trees.js";
 /** So many that a default with two random values shows both, except once in 2³² starts. */
 const SAMPLES = 32;
 const DATE_TEXT = /^(?:\d{4}-\d\d(?!\d)|\d\d?[./]\d\d?[./]\d{4}|\d\d?:\d\d)/;
+/** Stands for the field of a default that belongs to a type, as in `$defs`. */
+const UNNAMED = "input.*";
 const YEAR_MS = 366 * 86_400_000;
 
-const namesWithDefaults = new WeakMap<StandardSchema, Set<string> | undefined>();
+const namesToFill = new WeakMap<StandardSchema, Set<string> | undefined>();
 
 /** Lets a millisecond end, so that two readings of the time differ. A test's clock may not run. */
 export function passClockTick(): void {
@@ -38,6 +38,7 @@ export function jsonSchemaOf(schema: Schema | undefined): object | undefined {
   if (!first || !stringifyJson(first).includes('"default":')) return first;
   passClockTick();
   const others = Array.from({ length: SAMPLES }, () => describe(schema));
+  others.push(markClockDefaults(schema));
   const paths = others.flatMap((other) => differences(first, other ?? first));
   return paths.reduce<unknown>(withoutDefault, first) as object;
 }
@@ -60,7 +61,7 @@ function indexOfDefault(path: Path): number {
 /** The name of the field to which a path in a JSON Schema leads. */
 function fieldAt(path: Path): string {
   const at = path.lastIndexOf("properties");
-  return (at < 0 ? undefined : path[at + 1]) ?? "input";
+  return (at < 0 ? undefined : path[at + 1]) ?? UNNAMED;
 }
 
 /** Each default of a JSON Schema, with the name of its field. */
@@ -85,17 +86,27 @@ export function outdatedDefaults(own: unknown, stored: unknown): string[] | unde
     : presentIn(stored).map(fieldAt);
 }
 
-/** Tells a default from a field that a transform adds to the result, and that is no input. */
-async function isDefault(schema: StandardSchema, json: unknown, path: Path): Promise<boolean> {
-  if (!namesWithDefaults.has(schema)) {
-    const described = describe(schema, true);
-    namesWithDefaults.set(
-      schema,
-      described && new Set(defaultsIn(described).map(({ field }) => field)),
-    );
-  }
-  const names = namesWithDefaults.get(schema);
-  if (names) return names.has(path.at(-1) ?? "");
+/** Without a JSON Schema constants are not sent, so that a start by name finds the same run. */
+function fieldsToFill(schema: StandardSchema): Set<string> | undefined {
+  const checked = describe(schema);
+  const marked = markClockDefaults(schema);
+  if (!checked && !marked) return undefined;
+  const named = defaultsIn(checked).filter(({ field }) => field !== UNNAMED);
+  const fromClock = defaultsIn(marked).filter(({ value }) => value === FROM_CLOCK);
+  return new Set([...named, ...fromClock].map(({ field }) => field));
+}
+
+/** Whether a start fills in this field. One that a transform adds to the result is no input. */
+async function isFilled(
+  schema: StandardSchema,
+  json: unknown,
+  path: Path,
+  value: unknown,
+): Promise<boolean> {
+  if (!namesToFill.has(schema)) namesToFill.set(schema, fieldsToFill(schema));
+  const names = namesToFill.get(schema);
+  if (names?.has(path.at(-1) ?? "")) return true;
+  if ((names && !names.has(UNNAMED)) || !hasCurrentDate(value)) return false;
   // A library without JSON Schema shows that it reads a field by refusing a value of no type.
   return parse(schema, withPart(json, path, Symbol()), "").then(
     () => false,
@@ -129,8 +140,8 @@ export async function steadyDefaults(
   const fill = (whole: unknown, path: Path) => withPart(whole, path, write(partAt(parsed, path)));
   let result = { json, paths: [] as Path[] };
   for (const paths of missingFields(json, parsed)) {
-    if (!(await isDefault(schema, json, paths[0]))) continue;
     try {
+      if (!(await isFilled(schema, json, paths[0], write(partAt(parsed, paths[0]))))) continue;
       const filled = paths.reduce(fill, result.json);
       const arriving = await parse(schema, filled, "");
       const isKept = (path: Path) =>

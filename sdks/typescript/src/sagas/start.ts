@@ -3,7 +3,7 @@
 import { ProblemError } from "../errors.js";
 import { stringifyJson } from "../json.js";
 import { type Outcome, pathOf } from "../outcome.js";
-import { type Transport, escape } from "../transport.js";
+import { type CallOptions, type Transport, escape } from "../transport.js";
 import type * as wire from "../wire.js";
 import { defaultsIn, isTime } from "./defaults.js";
 import type { AnySaga } from "./saga.js";
@@ -25,10 +25,12 @@ export async function startInCode(
   { declaration: { name, settings } }: AnySaga,
   run: wire.RunSaga,
   send: (name: string, run: wire.RunSaga) => Promise<Outcome>,
+  limits: CallOptions,
 ): Promise<Outcome> {
   let input: WrittenInput = { json: run.input, made: [], steady: [] };
   const requestFor = async (json: unknown, version: number): Promise<wire.RunSaga> => {
-    const stored = input.steady.length > 0 ? await storedDefaults(transport, name, version) : [];
+    const stored =
+      input.steady.length > 0 ? await storedDefaults(transport, name, version, limits) : [];
     const own = without(
       json,
       input.steady.filter((path) => isStored(stored, json, path)),
@@ -76,6 +78,7 @@ async function storedDefaults(
   transport: Transport,
   name: string,
   version: number,
+  limits: CallOptions,
 ): Promise<Defaults> {
   const known = knownDefaults.get(transport) ?? new Map<string, Defaults>();
   knownDefaults.set(transport, known);
@@ -84,6 +87,7 @@ async function storedDefaults(
     const path = `/v1/sagas/${escape(name)}`;
     try {
       const { definition } = await transport.request<wire.Saga>("GET", path, {
+        ...limits,
         query: { version },
       });
       known.set(label, defaultsIn(definition.input));

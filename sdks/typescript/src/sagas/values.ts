@@ -182,6 +182,17 @@ export function writeOutput(value: unknown, name: string): WrittenOutput {
   }
 }
 
+/** Throws for a promise also in a class, a Map or a Set, since its work may still be refused. */
+export function refusePromises(value: unknown, name: string): void {
+  const loss = findLoss(value, [], (part, path) => {
+    const written = afterToJson(part, path.at(-1));
+    const isCollection = types.isMap(written) || types.isSet(written);
+    if ((isCollection ? [...written.values()] : [part]).some(isThenable)) return UNAWAITED;
+    return typeof written === "object" && written !== null ? written : undefined;
+  });
+  if (loss) throw new UsageError(describeLoss(name, loss));
+}
+
 function omittedOutput(losses: string[]): WrittenOutput {
   return { output: { [OMITTED]: true }, losses: [...losses, "none of the output is kept"] };
 }

@@ -28,7 +28,7 @@ const Order = z.object({
 });
 const Booking = z.object({
   id: z.string().default(() => randomUUID()),
-  at: z.string().default(() => new Date().toISOString()),
+  day: z.string().default(() => new Date().toISOString().slice(0, 10)),
   guests: z.array(z.object({ token: z.string().default(() => randomUUID()) })),
   notes: z.array(z.string()).default(() => []),
 });
@@ -92,20 +92,30 @@ test("a response of axios is not kept, and is no success with an error status", 
 });
 
 test("a start fills in only the defaults that are valid input", async () => {
+  const day = new Date().toISOString().slice(0, 10);
   const Typed = z
     .object({
-      count: z.int().default(1),
+      day: z.string().default(() => day),
       note: z.string().min(1).default(""),
       cents: z
         .number()
         .transform((euros) => euros * 100)
         .default(500),
     })
-    .transform((order) => ({ ...order, derived: true }));
+    .transform((order) => ({ ...order, derived: day }));
   const withoutJsonSchema = { "~standard": { validate: Typed["~standard"].validate } };
   for (const schema of [Typed, withoutJsonSchema]) {
-    assert.deepEqual((await writeInput(schema, {})).json, { count: 1 });
+    assert.deepEqual((await writeInput(schema, {})).json, { day });
   }
+});
+
+test("a start fixes today's date also in a named type", async () => {
+  const day = new Date().toISOString().slice(0, 10);
+  const Day = z
+    .string()
+    .default(() => day)
+    .meta({ id: "Day" });
+  assert.deepEqual((await writeInput(z.object({ day: Day }), {})).json, { day });
 });
 
 test("a definition has only the defaults that are the same at each start", () => {
@@ -116,11 +126,11 @@ test("a definition has only the defaults that are the same at each start", () =>
     type: "object",
     properties: {
       id: text,
-      at: text,
+      day: text,
       guests: { type: "array", items: guest },
       notes: { type: "array", items: text, default: [] },
     },
-    required: ["at", "guests", "id"],
+    required: ["day", "guests", "id"],
   });
 });
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { z } from "zod";
 
-import { Refusal, type Schema, saga, type wire } from "../../src/index.js";
+import { Handfast, Refusal, type Schema, saga, type wire } from "../../src/index.js";
 import { type TestNode, startNode } from "../../src/testing.js";
 import { until } from "../support/http.js";
 import { collectWarnings } from "../support/warnings.js";
@@ -249,7 +249,7 @@ test("without a JSON Schema, a repeated start finds a run that sent fewer defaul
   const since = new Date(Date.now() - 90 * 86_400_000);
   const order = echoing(
     "fewer",
-    z.object({ since: z.date().default(since), count: z.int().default(1) }),
+    z.object({ since: z.date().default(() => since), count: z.int().default(1) }),
   );
   await node.worker(order);
   for (const [gid, input] of Object.entries({ "sent-none": {}, "sent-date": { since } })) {
@@ -260,23 +260,87 @@ test("without a JSON Schema, a repeated start finds a run that sent fewer defaul
 });
 
 for (const name of ["daily", "daily-required"]) {
-  test(`a start fixes today's date, and a worker starts on the next day: ${name}`, async (t) => {
+  test(`a start fixes a default that changes unseen, and a worker still starts: ${name}`, async (t) => {
     const warnings = collectWarnings(t, "HANDFAST_DEFAULT");
-    let today = "2030-01-01";
+    let today = "2001-01-01";
     const order = echoing(name, z.object({ day: z.string().default(() => today) }));
     // Version 0.4.0 has stored such a field as required.
     if (name !== "daily")
       await (await node.worker(echoing(name, z.object({ day: z.string() })))).stop();
     await (await node.worker(order)).stop();
     assert.equal(warnings.length, name === "daily" ? 1 : 0);
-    today = "2030-01-02";
+    today = "2001-01-02";
     await node.client.startSaga(order, { gid: name, input: {} });
-    today = "2030-01-03";
+    today = "2001-01-03";
     await node.worker(order);
     assert.equal(/another default of `day`/.test(warnings.join()), name === "daily");
     const repeated = await node.client.saga(order, { gid: name, input: {} });
-    assert.deepEqual(repeated.output("echo"), { day: "2030-01-02" });
+    assert.deepEqual(repeated.output("echo"), { day: "2001-01-02" });
     const changed = echoing(name, z.object({ day: z.int().default(1) }));
     await assert.rejects(node.worker(changed), { code: "saga_version_taken" });
   });
 }
+
+test("only a function's date is required in a start by name", async () => {
+  const day = new Date().toISOString().slice(0, 10);
+  const input = z.object({
+    day: z
+      .string()
+      .default(() => day)
+      .describe("The day of the booking"),
+    month: z.int().default(() => new Date().getMonth()),
+    launch: z.string().default(day),
+    epoch: z.string().default(() => new Date(0).toISOString()),
+    currency: z.string().default(() => "EUR"),
+  });
+  const order = echoing("today", input);
+  await node.worker(order);
+  for (const partial of [{ day }, { month: 1 }]) {
+    await assert.rejects(node.client.saga("today", { input: partial }), { code: "bad_input" });
+  }
+  await node.client.saga("today", { input: { day, month: 1 } });
+  await node.client.saga(order, { input: {} });
+});
+
+test("without a JSON Schema, a start sends today's date and no constant", async () => {
+  const day = new Date();
+  const input = z.object({
+    day: z.date().default(() => day),
+    since: z.date().default(new Date(Date.now() - 90 * 86_400_000)),
+    count: z.int().default(1),
+  });
+  const order = echoing("unsent", input);
+  await node.worker(order);
+  await node.client.saga(order, { gid: "unsent", input: {} });
+  await node.client.saga("unsent", { gid: "unsent", input: { day } });
+});
+
+class PendingReceipt {
+  charge = Promise.resolve("declined");
+}
+
+for (const result of [new PendingReceipt(), new Map([["book", Promise.resolve("declined")]])]) {
+  const name = `unawaited-${result.constructor.name.toLowerCase()}`;
+  test(`a promise fails its step only within an output that is read: ${name}`, async () => {
+    const step = { retry: { attempts: 1 }, do: () => result };
+    const read = saga(name, V1).external("pay", { ...step, undo: ({ output }) => output });
+    const unread = saga(`${name}-unread`, V1).external("pay", {
+      ...step,
+      undo: (call) => call.key,
+    });
+    await node.worker([read, unread], QUIET);
+    await assert.rejects(node.client.saga(read, { input: {} }), /a Promise: await it/);
+    await node.client.saga(unread, { input: {} });
+  });
+}
+
+test("a start with defaults waits for the node as long as any other", async () => {
+  const order = echoing("patient", z.object({ count: z.int().default(1) }));
+  await node.worker(order);
+  let calls = 0;
+  const client = new Handfast(node.url, {
+    timeoutMs: 0,
+    fetch: (...request) => (calls++ === 0 ? Promise.reject(new Error("away")) : fetch(...request)),
+  });
+  await client.saga(order, { input: {} }, { timeoutMs: 60_000 });
+});
