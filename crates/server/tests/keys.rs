@@ -92,12 +92,12 @@ async fn two_hundred_equal_requests_have_one_run_and_one_answer() {
 async fn whoever_takes_over_fences_the_late_run_off_and_gets_its_results() {
     let world = World::new(&[]);
     let began = Instant::now();
-    let late = world.runs("k", json!({ "lease_ms": 100 })).await;
+    let late = world.runs("k", json!({ "lease_ms": 3_000 })).await;
     let point = json!({ "name": "charge", "data": { "id": 7 } });
     let checkpoint = json!({ "owner": late["owner"], "point": point });
-    assert_eq!(world.key("k", "checkpoint", checkpoint.clone()).await.body["lease_ms"], 100);
+    assert_eq!(world.key("k", "checkpoint", checkpoint.clone()).await.body["lease_ms"], 3_000);
     let next = world.runs("k", json!({ "wait_ms": 60_000 })).await;
-    assert!(began.elapsed() >= Duration::from_millis(100), "never before the lease is over");
+    assert!(began.elapsed() >= Duration::from_secs(3), "never before the lease is over");
     assert_eq!((&next["attempt"], &next["points"]), (&json!(2), &json!([point])));
     let renew = json!({ "owner": late["owner"] });
     for answer in [

@@ -68,8 +68,10 @@ async fn waiters_are_served_in_order_and_a_gone_one_is_passed_over() {
     let world = World::new(&[]);
     let first = world.acquire("l", json!({ "owner": "a" })).await.body;
     let wait = |owner: &str| world.acquire("l", json!({ "owner": owner, "wait_ms": 60_000 }));
-    let gone = tokio::time::timeout(Duration::from_millis(50), wait("gone")).await;
-    assert!(gone.is_err());
+    tokio::select! {
+        response = wait("gone") => panic!("it has not waited: {}", response.body),
+        _ = world.waiting("l", 1) => {}
+    }
     let second = async {
         world.waiting("l", 1).await;
         wait("b").await

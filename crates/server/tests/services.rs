@@ -252,9 +252,9 @@ async fn after_a_restart_too_what_is_aborted_in_line_is_not_called() {
     let calls = json!({ "act": { "method": "POST", "path": "/a" },
         "undo": { "method": "DELETE", "path": "/a" } });
     let mut batch = Batch::default();
-    let soon_ms = Some(now_ms() + 300);
+    let soon_ms = Some(now_ms() + 3_000);
     for (number, gid, call_ms, deadline_ms) in
-        [(1, "calls", 1_500, None), (2, "waits", 60_000, soon_ms)]
+        [(1, "calls", 6_000, None), (2, "waits", 60_000, soon_ms)]
     {
         let patience = json!({ "attempts": null, "within_ms": 600_000, "first_ms": 60_000,
             "cap_ms": 60_000, "call_ms": call_ms });

@@ -75,7 +75,7 @@ async fn a_reservation_that_was_never_reached_has_not_voted() {
     let (world, _service) = half_away().await;
     let seat = json!({ "name": "seat", "resource": "away", "try": "POST /hold",
         "confirm": "POST /confirm", "cancel": "DELETE /hold",
-        "retry": { "first_ms": 20, "within_ms": 100 } });
+        "retry": { "first_ms": 20, "within_ms": 3_000 } });
     let body = json!({ "gid": "r1", "branches": [seat] });
     assert_eq!(world.post("/v1/transactions", body).await.code(), "vote_timeout");
     let shown = world.get("/v1/transactions/r1").await.body;

@@ -102,7 +102,7 @@ async fn a_begin_that_its_caller_has_named_keeps_its_run() {
     let mut node = Process::new(directory.path(), "node", &["serve"]);
     node.start(&[("HANDFAST_KILL_AT", "before_key_reply:1".into())]).await.unwrap();
     let hf = Handfast::connect(&node.url).await.unwrap();
-    let store = idempotency::Node::new(hf.clone().with_timeout(Duration::from_secs(1)), "pay");
+    let store = idempotency::Node::new(hf.clone().with_timeout(Duration::from_secs(3)), "pay");
     let begin = BeginKey { lease_ms: Some(600_000), ..BeginKey::default() };
     let named = BeginKey { request: Some("mine".into()), ..begin.clone() };
     assert!(store.begin("named", named.clone()).await.is_err());

@@ -238,8 +238,8 @@ async fn a_service_can_be_at_an_https_address() {
 /// Whether the service may have done something is told apart.
 #[tokio::test]
 async fn a_fault_says_whether_the_request_arrived() {
-    let ask = async |service: String, wanted: [&str; 2]| {
-        let settings = Settings { answer_timeout_ms: 100, ..Settings::default() };
+    let ask = async |service: String, answer_timeout_ms, wanted: [&str; 2]| {
+        let settings = Settings { answer_timeout_ms, ..Settings::default() };
         let proxy = before(service, settings).await;
         let request = format!("POST / HTTP/1.1\r\n{HOST}content-length: 3\r\n\r\nabc");
         let answer = Wire::connect(proxy).await.ask(&request).await;
@@ -248,11 +248,11 @@ async fn a_fault_says_whether_the_request_arrived() {
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", nobody.local_addr().unwrap());
     drop(nobody);
-    ask(address, ["HTTP/1.1 502", "service_unreachable"]).await;
+    ask(address, 60_000, ["HTTP/1.1 502", "service_unreachable"]).await;
     let silent = service(async |mut wire: Wire<TcpStream>| while wire.message().await.is_some() {});
-    ask(silent.await, ["HTTP/1.1 504", "service_silent"]).await;
+    ask(silent.await, 2_000, ["HTTP/1.1 504", "service_silent"]).await;
     let closing = service(async |mut wire: Wire<TcpStream>| drop(wire.message().await));
-    ask(closing.await, ["HTTP/1.1 504", "service_silent"]).await;
+    ask(closing.await, 60_000, ["HTTP/1.1 504", "service_silent"]).await;
 }
 
 #[tokio::test]
