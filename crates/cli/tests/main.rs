@@ -79,6 +79,12 @@ fn linux() -> Option<()> {
     if cfg!(target_os = "linux") { Some(()) } else { handfast_testkit::skip("it needs Linux") }
 }
 
+#[cfg(all(feature = "kill-points", not(target_os = "linux")))]
+#[test]
+fn the_kill_tests_are_reported_as_not_run() {
+    assert_eq!(linux(), None);
+}
+
 /// Its exit code, stdout and stderr.
 fn ended(output: Output) -> (i32, String, String) {
     let text = |bytes| String::from_utf8(bytes).unwrap();

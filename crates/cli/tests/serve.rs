@@ -37,6 +37,7 @@ fn with_files(ulimit: &str, kind: &str, directory: &tempfile::TempDir) -> Node {
 
 #[test]
 fn silent_connections_keep_nobody_from_asking_how_it_is() {
+    handfast_testkit::allow_many_files().unwrap();
     let directory = tempfile::tempdir().unwrap();
     for kind in ["serve", "shard"] {
         // All that it ever gets: fewer than those who connect and say nothing.

@@ -17,7 +17,7 @@ pub use self::{
     environment::{NOT_RUN, all_tests_are_required, server_url, server_urls, skip},
     node::Node,
     ports::{free_address, free_port},
-    process::{Process, system_command},
+    process::{Process, allow_many_files, system_command},
     relay::{Fault, Flow, Relay, host_and_port},
     wait::{PATIENCE, until, within},
 };

@@ -43,8 +43,14 @@ impl Session {
         shell.env("HANDFAST_SERVER", &node.url).env("ASK", PROMPT);
         let stream = || far.try_clone().unwrap();
         shell.stdin(stream()).stdout(stream()).stderr(stream());
-        // SAFETY: both are plain system calls.
-        unsafe { shell.pre_exec(move || Ok(setsid().and_then(|_| ioctl_tiocsctty(&far))?)) };
+        // SAFETY: all three are plain system calls.
+        unsafe {
+            shell.pre_exec(move || {
+                // Tests that a script has started in the background inherit an ignored Ctrl-C.
+                libc::signal(libc::SIGINT, libc::SIG_DFL);
+                Ok(setsid().and_then(|_| ioctl_tiocsctty(&far))?)
+            })
+        };
         Self { shell: shell.spawn().unwrap(), terminal, shown: String::new() }
     }
 
