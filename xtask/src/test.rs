@@ -39,7 +39,8 @@ const ABOUT_MAIN: &str = "\
 These are the main tests: the state machines, the storage, the API on a directory, and both demos.
 They leave out the SDKs, the console, the command line, the databases' adapters, brokers, clusters,
 unit tests, examples, the manual, the kills at every stop, and the model checker.
-To run everything: cargo xtask test --before-release --install";
+To run everything: cargo xtask test --before-release
+On Debian and Ubuntu, add --install to install the servers that are missing.";
 
 /// The most failed jobs that run again alone. If more fail, load is hardly the cause.
 const RERUNS_MAX: usize = 3;
@@ -113,6 +114,7 @@ pub fn workers(chosen: Option<NonZeroUsize>) -> usize {
 /// Runs the tests. Fails if one has failed, and in CI also if one did not run.
 pub fn run(options: &Options) -> Result<()> {
     let interrupt = Interrupt::listen()?;
+    handfast_testkit::allow_many_files()?;
     let mut variables = variables()?;
     let mut summary = Summary::default();
     let (mut jobs, mut missing) = prepare_jobs(options, &interrupt, &mut summary)?;
@@ -140,23 +142,25 @@ pub fn run(options: &Options) -> Result<()> {
     let settings = queue::Settings {
         workers: workers(options.jobs),
         keep: options.keep,
+        has_pooler: options.scope() != Scope::Main,
         databases: missing.usable_databases(),
         variables,
     };
     let repeated = vec![jobs.clone(); options.repeat.get()].concat();
-    queue::run(repeated, &settings, &interrupt, &mut summary)?;
-    if all_tests_are_required() {
-        rerun_failed_jobs(jobs, &settings, &interrupt, &mut summary)?;
+    let mut ran = queue::run(repeated, &settings, &interrupt, &mut summary);
+    if ran.is_ok() && all_tests_are_required() {
+        ran = rerun_failed_jobs(jobs, &settings, &interrupt, &mut summary);
     }
+    summary.leave_out(ran.as_ref().err().map(|why| format!("the remaining jobs: {why}")));
     fs::write(target.join("test-times.tsv"), times::table(&summary.results, 0))?;
-    if options.record_times {
+    if options.record_times && ran.is_ok() {
         SlowTests::record(&summary.results)?;
     }
     let verdict = summary.print(started.elapsed(), all_tests_are_required());
     if options.scope() == Scope::Main {
         println!("\n{ABOUT_MAIN}");
     }
-    verdict
+    ran.and(verdict)
 }
 
 /// Says what this machine must leave out, builds the rest, and returns the jobs in their order.

@@ -96,6 +96,7 @@ pub fn check(filter: Filter<'_>, options: &Options, list: &mut Corrections) -> R
     let settings = Settings {
         workers: test::workers(options.jobs),
         keep: false,
+        has_pooler: false,
         databases: DATABASES.into(),
         variables,
     };

@@ -31,6 +31,8 @@ pub struct Settings {
     pub keep: bool,
     /// The databases of each worker, in all rounds but that on the newest ones.
     pub databases: Vec<&'static Kind>,
+    /// Whether each worker gets PgBouncer, which makes the tests on clusters quicker.
+    pub has_pooler: bool,
     /// Environment variables of every job.
     pub variables: Vec<(&'static str, String)>,
 }
@@ -103,7 +105,7 @@ fn work(
                 Entry::Vacant(free) => {
                     let wanted = Options { keep: settings.keep, ..Options::for_tests(kinds) };
                     let mut servers = Servers::start(&wanted, interrupt)?;
-                    if !is_newest {
+                    if !is_newest && settings.has_pooler {
                         servers.add_pooler()?;
                     }
                     for server in &servers.0 {
