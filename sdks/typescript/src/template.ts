@@ -34,6 +34,9 @@ export class Template {
   }
 
   /** The text that is sent to the node. `encode` writes the inserted values for their place. */
+  source(encode?: (value: string) => string): string;
+  /** The same, for a format whose escapes depend on the text before a value. */
+  source(encode?: (value: string, before: string) => string): string;
   source(encode: (value: string, before: string) => string = String): string {
     let [source, literal] = ["", ""];
     // The text so far, without its expressions.
