@@ -12,7 +12,7 @@ _log = logging.getLogger("handfast")
 
 _READS = re.compile(
     r"[(\s]*(SELECT|WITH|VALUES|TABLE|SHOW|EXPLAIN|DESCRIBE|PRAGMA|"
-    r"SET|RESET|BEGIN|SAVEPOINT|RELEASE|ROLLBACK)\b",
+    r"SET|RESET|BEGIN|SAVEPOINT|RELEASE|ROLLBACK|COMMIT|PREPARE|XA)\b",
     re.IGNORECASE,
 )
 # A procedure counts as a write, because its work would otherwise be lost while its step is done.
