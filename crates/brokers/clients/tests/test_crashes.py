@@ -22,7 +22,11 @@ def private(kind):
     command = [Path(HANDFAST).with_name("xtask"), "servers", "--brokers", kind]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as servers:
         try:
-            said = "".join(servers.stdout.readline() for _ in range(3))
+            said = ""
+            for line in servers.stdout:
+                said += line
+                if line.startswith("export"):
+                    break
             yield re.search(r"'(\w+://.*)'", said)[1], Path(re.search(r" in (.*)", said)[1])
         finally:
             servers.send_signal(signal.SIGINT)
