@@ -1,6 +1,7 @@
 //! After a restore, or with parts that do not fit, nothing is done twice in silence.
 
 mod branches;
+mod events;
 mod held;
 mod load;
 mod open;

@@ -25,7 +25,7 @@ fn events(site: &Site, stream: &str) -> usize {
 #[test]
 fn an_operator_ends_the_prepared_branches_of_a_lost_run() {
     let mut site = Site::new();
-    let [[yes, _], [_, no]] = ["yes", "no"].map(|gid| hold(&site, transfer(gid)));
+    let [[yes, told], [_, no]] = ["yes", "no"].map(|gid| hold(&site, transfer(gid)));
     site.backup("backup");
     site.restore("backup", "restored");
     site.start("restored");
@@ -48,7 +48,8 @@ fn an_operator_ends_the_prepared_branches_of_a_lost_run() {
     }
     assert_eq!(["yes", "no", "live"].map(|stream| events(&site, stream)), [1, 0, 0]);
     assert!(end(&site, &no, "committed").2.contains("[no_such_branch]"));
-    assert_eq!(site.api.get("/v1/loss")["branches"], json!([]));
+    let committed = json!({ "resource": "events", "id": told, "committed": true });
+    assert_eq!(site.api.get("/v1/loss")["branches"], json!([committed]));
     assert!(!site.run(&["resource", "check", "events"]).1.contains("lost_branches"));
     assert_eq!(site.run(&["resource", "reconcile", "events"]).0, 0);
 }
@@ -80,6 +81,9 @@ fn a_committed_branch_is_evidence_for_the_others_of_its_run() {
     assert!(code != 0 && err.contains(&proof), "{err}");
     assert_eq!(end(&site, &tell, "committed").0, 0);
     assert_eq!(events(&site, "paid"), 1);
+    let listed = json!({ "resource": "events", "id": tell, "committed": true, "gid": "paid" });
+    let loss = site.api.get("/v1/loss");
+    assert!(loss["branches"].as_array().unwrap().contains(&listed), "{loss}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! What flows read from the event store: who caused an event, and what it belongs to.
+//! Events without their data: who caused an event, and what it belongs to.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
+use handfast_core::id::BranchId;
 use handfast_events::{
     query::Filter,
     store::{Append, Command, Position, Recorded},
@@ -25,9 +26,21 @@ pub(crate) struct Head {
     pub causationid: Option<String>,
 }
 
+impl Head {
+    /// The branch that its id names. A branch gives `<branch>/<index>` to events without an id.
+    pub(crate) fn branch(&self) -> Option<BranchId> {
+        let (branch, index) = self.id.split_once('/')?;
+        index.parse::<usize>().ok().and_then(|_| BranchId::parse(branch))
+    }
+}
+
 impl Events {
     pub(crate) fn last_position(&self) -> Result<Position, Problem> {
         Ok(self.open_store()?.last_position())
+    }
+
+    pub(crate) async fn last_position_before(&self, at_ms: u64) -> Result<Position, Problem> {
+        Ok(self.with_store(move |store| store.position_before(at_ms)).await??)
     }
 
     /// Waits until there is an event after this position.

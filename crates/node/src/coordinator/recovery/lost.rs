@@ -1,6 +1,7 @@
 //! Finds branches at the resources that are missing from the log, or belong to another cluster.
 
 mod ending;
+mod events;
 pub(super) mod held;
 mod repeats;
 
@@ -98,6 +99,7 @@ impl Recovery {
         }
         add_prepared(self, loss, prepared, &marked).await;
         loss.branches.extend(committed);
+        events::add_committed(self, loss, &marked).await?;
         loss.incomplete.extend(held::warnings(self, loss.held.clone()).await?);
         if loss.held.len() == LISTED_MAX {
             loss.incomplete.push("more may be held: see `handfast tx ls --state stuck`".into());

@@ -56,7 +56,8 @@ impl Resources {
         question.at((events, &resource.participant)).await
     }
 
-    fn own_store(&self) -> Result<(&Resource, &Events), Problem> {
+    /// The event store, if this node has it and no resource of the same name hides it.
+    pub(crate) fn own_store(&self) -> Result<(&Resource, &Events), Problem> {
         match self.get(EVENTS).map(|it| (it, &it.receiver)) {
             Some((resource, Some(MessageReceiver::Store(events)))) => Ok((resource, events)),
             _ => {
