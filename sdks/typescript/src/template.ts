@@ -36,6 +36,7 @@ export class Template {
   /** The text that is sent to the node. `encode` writes the inserted values for their place. */
   source(encode?: (value: string) => string): string;
   /** The same, for a format whose escapes depend on the text before a value. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the first one is released
   source(encode?: (value: string, before: string) => string): string;
   source(encode: (value: string, before: string) => string = String): string {
     let [source, literal] = ["", ""];
