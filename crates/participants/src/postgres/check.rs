@@ -1,8 +1,11 @@
 //! Checks whether a server can take part, and whether something would harm it.
 
+mod access;
+
 use handfast_core::id::{BranchId, Cluster};
 use tokio_postgres::Client;
 
+use self::access::TableKind;
 use super::{
     application,
     connect::refuse_shared_sessions,
@@ -51,7 +54,11 @@ pub(super) async fn check(pool: &Pool, connections_max: usize) -> Vec<Finding> {
     ] {
         findings.extend(looked.unwrap_or_else(|fault| vec![failed(fault)]));
     }
-    findings.extend(steps.as_ref().map(crate::step::finding));
+    match &steps {
+        Some(Ok(table)) => findings.extend(access::check(client, table, TableKind::Steps).await),
+        Some(unusable) => findings.push(crate::step::finding(unusable)),
+        None => {}
+    }
     if findings.iter().all(|one| one.level != Error && one.code != PREPARED_OFF) {
         let looked = application::check(client, &pool.shared, &mut findings).await;
         findings.extend(looked.err().map(failed));
@@ -196,6 +203,9 @@ async fn marks(client: &Client, marks: &Marks) -> Result<Vec<Finding>, Fault> {
     }
     let table = marks.resolve(client, true).await?;
     let mut found = Vec::from_iter(confirmation(client, &user, table.is_ok()).await?);
+    if let Ok(table) = &table {
+        found.extend(access::check(client, table, TableKind::Marker).await);
+    }
     let Err(why) = table else { return Ok(found) };
     let message = format!(
         "branches leave no mark, since {why}; after a crash, a restore or a fail-over of the \

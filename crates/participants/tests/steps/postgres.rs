@@ -1,7 +1,7 @@
 //! What only PostgreSQL has.
 
 use handfast_core::vote::Reply;
-use handfast_participants::{Level, Pending, Settings};
+use handfast_participants::{Finding, Level, Pending, Settings};
 
 use super::{StepBed, act, allow_steps, code, done, undo};
 use crate::{
@@ -113,6 +113,64 @@ async fn a_missing_right_and_a_read_only_database_refuse_no_step() {
     bed.admin(&format!("ALTER ROLE {user} RESET default_transaction_read_only")).await;
     assert_eq!(db.run_step(take).await, done("{}"));
     assert_eq!(bed.value(1).await, Some(70));
+}
+
+async fn findings(bed: &Postgres, code_prefix: &str) -> Vec<Finding> {
+    let mut found = bed.participant(2).check().await;
+    assert!(found.iter().all(|one| one.code != "check_failed"), "{found:?}");
+    found.retain(|one| one.code.starts_with(code_prefix));
+    found
+}
+
+#[tokio::test]
+async fn a_check_reports_the_rights_of_other_roles_and_revokes_none() {
+    let Some(bed) = bed("a_check_reports_the_rights_of_other_roles").await else { return };
+    let user = bed.table();
+    let steps = bed.steps();
+    bed.admin(&format!(
+        "CREATE ROLE {user}_anon; GRANT ALL ON {user}_marks, {steps} TO {user}_anon; \
+         GRANT SELECT (value) ON {steps} TO PUBLIC; \
+         CREATE ROLE {user}_shop; GRANT INSERT ON {user}_marks TO {user}_shop"
+    ))
+    .await;
+    let found = findings(&bed, "marks_exposed").await;
+    let [of_marker, of_steps] = &found[..] else { panic!("{found:?}") };
+    assert!(of_marker.message.ends_with(&format!(": {user}_anon")), "{of_marker:?}");
+    assert!(of_steps.message.contains("PUBLIC"), "{of_steps:?}");
+    assert_eq!(findings(&bed, "marks_exposed").await.len(), 2);
+    for Finding { level, cure, .. } in found {
+        assert_eq!(level, Level::Warning);
+        bed.admin(&cure[cure.find("GRANT").unwrap()..]).await;
+    }
+    bed.admin(&format!(
+        "CREATE ROLE {user}_nodes ROLE {user}; GRANT ALL ON {user}_marks TO {user}_nodes; \
+         REVOKE ALL ON {user}_marks FROM {user}"
+    ))
+    .await;
+    let found = findings(&bed, "marks_").await;
+    assert!(found.is_empty(), "{found:?}");
+}
+
+#[tokio::test]
+async fn a_check_says_that_steps_work_only_if_row_security_lets_them() {
+    let Some(bed) = bed("a_check_says_that_steps_work_only_if").await else { return };
+    let db = bed.participant(2);
+    for (change, works) in [
+        ("ALTER TABLE ? ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY", false),
+        ("CREATE POLICY others ON ? TO pg_monitor USING (true)", false),
+        ("CREATE POLICY reads ON ? FOR SELECT USING (true)", false),
+        ("CREATE POLICY everything ON ? USING (true)", true),
+        ("CREATE POLICY narrow ON ? AS RESTRICTIVE USING (gid = 'other')", false),
+        ("ALTER TABLE ? DISABLE ROW LEVEL SECURITY", true),
+    ] {
+        bed.admin(&change.replace('?', &bed.steps())).await;
+        let reply = db.run_step(act(&branch(&bed), [bed.add(1, -1)])).await;
+        assert_eq!(reply == done("{}"), works, "{change}: {reply:?}");
+        let codes = Vec::from_iter(findings(&bed, "sql_steps").await.iter().map(|one| one.code));
+        assert_eq!(codes, [if works { "sql_steps_work" } else { "sql_steps_off" }], "{change}");
+    }
+    bed.admin(&format!("ALTER TABLE {}_marks ENABLE ROW LEVEL SECURITY", bed.table())).await;
+    assert_eq!(findings(&bed, "marks_restricted").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
