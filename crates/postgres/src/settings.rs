@@ -21,8 +21,10 @@ pub struct StoreSettings {
     pub schema: String,
     /// The cluster that the store must belong to. If absent, any; a new store gets a random name.
     pub cluster: Option<Cluster>,
-    /// Whether to accept a store that can lose acknowledged commits: one without a standby.
+    /// Whether to accept a store without a synchronous standby.
     pub accept_unreplicated: bool,
+    /// Whether the operator has declared that the storage below PostgreSQL replicates each commit.
+    pub has_replicated_storage: bool,
     /// How long an owner may be silent before a standby takes over.
     pub takeover_after: Duration,
     /// The key that encrypts the keys of subjects. It is kept outside the store.
@@ -42,6 +44,7 @@ impl StoreSettings {
             schema: "handfast".into(),
             cluster: None,
             accept_unreplicated: false,
+            has_replicated_storage: false,
             takeover_after: Duration::from_millis(1_500),
             subjects_key: None,
             old_subjects_key: None,

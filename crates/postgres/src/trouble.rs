@@ -93,7 +93,8 @@ impl Trouble {
             "HF003" => refused(
                 "Give it a synchronous standby and keep that setting filled (Patroni: \
                  `synchronous_mode_strict`), or accept such a loss with `store.durability = \
-                 \"single\"`.",
+                 \"single\"`. If its storage replicates each commit, as on Amazon Aurora, set \
+                 `store.durability = \"replicated_storage\"`.",
             ),
             "HF004" => refused(
                 "Run: ALTER ROLE <the node's role> SET default_transaction_isolation = 'read \

@@ -88,6 +88,7 @@ pub fn store_settings(config: &StoreConfig) -> StoreSettings {
     settings.schema.clone_from(&config.schema);
     settings.cluster.clone_from(&config.cluster);
     settings.accept_unreplicated = config.accept_unreplicated;
+    settings.has_replicated_storage = config.has_replicated_storage;
     settings.takeover_after = config.takeover_after;
     settings.subjects_key = config.subjects_key.as_ref().map(secret);
     settings.old_subjects_key = config.old_subjects_key.as_ref().map(secret);

@@ -44,8 +44,10 @@ pub struct StoreConfig {
     pub schema: String,
     /// The name that the cluster must have.
     pub cluster: Option<Cluster>,
-    /// Whether a store is accepted that can lose acknowledged commits.
+    /// Whether a store without a synchronous standby is accepted.
     pub accept_unreplicated: bool,
+    /// Whether the operator has declared that the storage below PostgreSQL replicates each commit.
+    pub has_replicated_storage: bool,
     /// How long an owner may be silent before a standby takes over.
     pub takeover_after: Duration,
     /// The key that encrypts the keys of subjects.
@@ -141,13 +143,16 @@ impl StoreConfig {
         } else if let Some(why) = named::misread(&url) {
             from.fault("store.url", why);
         }
+        let durability = from.choice("store.durability");
+        let has_replicated_storage = durability.as_deref() == Some("replicated_storage");
         Self {
             secret: secrets::read(from, "store.secret_file", "store.secret_env"),
             ca_file: from.text("store.ca_file").map(PathBuf::from),
             tls: named::tls_mode(from, "store.tls", &url),
             schema: from.text("store.schema").unwrap_or_default(),
             cluster,
-            accept_unreplicated: from.choice("store.durability").as_deref() == Some("single"),
+            accept_unreplicated: has_replicated_storage || durability.as_deref() == Some("single"),
+            has_replicated_storage,
             takeover_after: Duration::from_millis(from.number("store.takeover_after_ms")),
             subjects_key: key(from, "store.subjects_key"),
             old_subjects_key: key(from, "store.old_subjects_key"),

@@ -241,10 +241,12 @@ const OF_NODE: &[Setting] = &[
     ),
     choice(
         "store.durability",
-        &["replicated", "single"],
+        &["replicated", "replicated_storage", "single"],
         "replicated",
         "`replicated` refuses a store whose commits do not wait for a synchronous standby. \
-         `single` accepts it: a fail-over or a lost disk can then lose acknowledged data.",
+         `replicated_storage` declares that the storage below PostgreSQL replicates each commit, \
+         which the node cannot check. \
+         `single` accepts any store: a fail-over or a lost disk can then lose acknowledged data.",
     ),
     number(
         "store.takeover_after_ms",

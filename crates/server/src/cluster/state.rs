@@ -53,6 +53,7 @@ pub(super) struct State {
     pub reloader: Reloader,
     pub takeover_after: Duration,
     pub needs_replication: bool,
+    pub has_replicated_storage: bool,
     /// For other nodes.
     pub tls: ClientConfig,
     pub store: OnceLock<Store>,
@@ -100,6 +101,7 @@ impl State {
             reloader,
             takeover_after: store.takeover_after,
             needs_replication: !store.accept_unreplicated,
+            has_replicated_storage: store.has_replicated_storage,
             tls,
             store: OnceLock::new(),
             seat: watch::Sender::new(Seat::Vacant),

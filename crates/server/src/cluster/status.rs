@@ -158,7 +158,7 @@ impl State {
             let help = "Calls that this node has made to other nodes; each attempt counts";
             registry.register("cluster_calls", help, self.calls.clone());
         }
-        register(&status, &mut registry);
+        register(&status, self.has_replicated_storage, &mut registry);
         if of_node.is_none() {
             self.reloader.last().register(&mut registry);
         }
@@ -174,7 +174,7 @@ async fn store_fault_of(peer: Arc<Peer>) -> Option<String> {
     is_store_fault(&problem.code).then(|| peer.describe(&problem.detail))
 }
 
-fn register(status: &ClusterStatus, registry: &mut Registry) {
+fn register(status: &ClusterStatus, has_replicated_storage: bool, registry: &mut Registry) {
     let store = status.store.as_ref().filter(|store| store.is_up);
     let mut gauge = |name, help, value: u32| registry.register(name, help, ConstGauge::new(value));
     gauge("cluster_owner", "1 if this node is the owner", (status.role == NodeRole::Owner).into());
@@ -192,9 +192,12 @@ fn register(status: &ClusterStatus, registry: &mut Registry) {
     }
     let Some(primary) = store.and_then(|store| store.primary.as_ref()) else { return };
     gauge("store_read_only", "1 if the store refuses to write", primary.is_read_only.into());
-    gauge("store_standbys", "Servers that replicate the store", primary.standbys);
-    if let Some(count) = primary.synchronous_standbys {
-        gauge("store_synchronous_standbys", "Servers that confirm each commit", count);
+    // PostgreSQL cannot count the copies of its storage, and a zero would raise a false alert.
+    if !has_replicated_storage || !primary.synchronous_standby_names.is_empty() {
+        gauge("store_standbys", "Servers that replicate the store", primary.standbys);
+        if let Some(count) = primary.synchronous_standbys {
+            gauge("store_synchronous_standbys", "Servers that confirm each commit", count);
+        }
     }
     let latency = ConstGauge::new(primary.latency_ms / 1e3);
     registry.register("store_latency_seconds", "The time that the store took to answer", latency);

@@ -88,6 +88,8 @@ fn section(place: &Place) -> String {
             text,
             "# Keep a copy of this key outside the store. Without it, no node starts.\n\
              subjects_key_file = \"{SUBJECTS_KEY}\"\n\
+             # If the storage below PostgreSQL replicates each commit, as on Amazon Aurora:\n\
+             # durability = \"replicated_storage\"\n\
              # For a trial only: accepts a store without a synchronous standby.\n\
              # durability = \"single\"\n"
         );
