@@ -89,9 +89,11 @@ fn tutorials_and_guides_work() {
     let databases = [("5432", port(&servers[0].url)), ("3306", port(&servers[1].url))];
     let root = tempfile::tempdir().unwrap();
     let mut setup = "export POSTGRES=postgres://postgres@127.0.0.1:5432/bank\n\
+                     ADMINISTRATOR=postgres://administrator@127.0.0.1:5432/bank\n\
                      MARIADB='mariadb --no-defaults -h 127.0.0.1 -P 3306 -u root'\n"
         .to_owned();
-    let create = "psql \"${POSTGRES%bank}\" -c 'CREATE DATABASE bank'\n\
+    let create = "psql \"${POSTGRES%bank}\" -c 'CREATE USER administrator CREATEDB CREATEROLE' \
+                  -c 'CREATE DATABASE bank OWNER administrator'\n\
                   $MARIADB -e 'CREATE DATABASE bank'\n";
     run(&root.path().join("setup"), &with_ports(&format!("{setup}{create}"), &databases));
     setup.push_str(PRELUDE);

@@ -14,6 +14,7 @@ use xtask::{
 use crate::{handfast, run};
 
 const PAGE: &str = include_str!("../../../docs/tutorials/first-transaction.md");
+const SESSIONS_PAGE: &str = include_str!("../../../docs/tutorials/own-code.md");
 
 /// The code blocks of the page that are in this language.
 fn blocks(language: &str) -> impl Iterator<Item = &'static str> {
@@ -27,10 +28,14 @@ async fn postgres(url: &str) -> Client {
 }
 
 /// Runs the SQL of the page, and returns a connection of the administrator to each database.
+/// PostgreSQL's administrator is no superuser, as on a managed database.
 async fn prepare_databases(servers: &Servers) -> (Client, Conn) {
     let [first, second] = &servers.0[..] else { panic!("two were started") };
-    postgres(&first.url).await.batch_execute("CREATE DATABASE bank").await.unwrap();
-    let checking = postgres(&format!("{}/bank", first.url.rsplit_once('/').unwrap().0)).await;
+    let superuser = postgres(&first.url).await;
+    superuser.batch_execute("CREATE USER administrator CREATEDB CREATEROLE").await.unwrap();
+    let url = first.url.replace("postgres@", "administrator@");
+    postgres(&url).await.batch_execute("CREATE DATABASE bank").await.unwrap();
+    let checking = postgres(&format!("{}/bank", url.rsplit_once('/').unwrap().0)).await;
     let mut savings = Conn::from_url(format!("{}?prefer_socket=false", second.url)).await.unwrap();
     savings.query_drop("CREATE DATABASE bank").await.unwrap();
     for sql in blocks("sql") {
@@ -39,6 +44,7 @@ async fn prepare_databases(servers: &Servers) -> (Client, Conn) {
         }
         match sql.contains("'handfast'@") {
             true => savings.query_drop(sql.trim()).await.unwrap(),
+            false if sql.contains("ALTER SYSTEM") => superuser.batch_execute(sql).await.unwrap(),
             false => checking.batch_execute(sql).await.unwrap(),
         }
     }
@@ -114,6 +120,12 @@ async fn the_transfer_commits_with_the_documented_rights() {
     let answer = node.post(json!({ "gid": "lists", "branches": lists }));
     assert_eq!(answer["outcome"], "committed", "{answer}");
 
+    let session_grants = SESSIONS_PAGE.split("```").find_map(|block| block.strip_prefix("sql"));
+    checking.batch_execute(session_grants.unwrap()).await.unwrap();
+    let terms = json!({ "resources": ["checking"], "deadline_ms": 30_000 });
+    let lease = node.server.send("POST /v1/session-leases", &terms.to_string()).unwrap().body;
+    assert!(lease["sessions"]["checking"].is_object(), "{lease}");
+
     let freeze = "ALTER DATABASE bank SET default_transaction_read_only = on";
     checking.batch_execute(freeze).await.unwrap();
     // The manual gives the node so long to notice it.
@@ -124,7 +136,8 @@ async fn the_transfer_commits_with_the_documented_rights() {
     let (code, out) = node.check();
     assert!(code == 1 && out.contains("[read_only]"), "{out}");
 
-    let alice: i64 = checking.query_one_scalar("SELECT balance FROM account", &[]).await.unwrap();
+    let balance = "SELECT balance FROM account WHERE id = 'alice'";
+    let alice: i64 = checking.query_one_scalar(balance, &[]).await.unwrap();
     let bob: Option<i64> = savings.query_first("SELECT balance FROM bank.account").await.unwrap();
     assert_eq!((alice, bob), (901, Some(1101)));
 }

@@ -1,4 +1,6 @@
 //! What `init` writes, on real servers: an administrator runs the SQL, and a node uses the result.
+//!
+//! PostgreSQL's administrator is no superuser, as on a managed database.
 
 use std::{
     fs::{self, File},
@@ -43,14 +45,16 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Makes a bank in each server, and returns the administrator's connections to them.
+/// Makes a bank in each server, and returns a superuser's connections to them.
 async fn banks(first: &Server, second: &Server) -> (Client, Conn) {
     let table = "(id int PRIMARY KEY, balance int)";
     let odd = format!("\"{}\"", ODD.replace('"', "\"\""));
     let admin = connect(first, "postgres", "postgres").await.unwrap();
-    admin.batch_execute(&format!("CREATE DATABASE {odd}")).await.unwrap();
+    admin.batch_execute("CREATE USER administrator CREATEDB CREATEROLE").await.unwrap();
+    admin.batch_execute(&format!("CREATE DATABASE {odd} OWNER administrator")).await.unwrap();
     admin.batch_execute("CREATE ROLE stranger LOGIN").await.unwrap();
-    let rules = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n";
+    let rules = "host all postgres,administrator 127.0.0.1/32 trust\n\
+                 host all all 127.0.0.1/32 scram-sha-256\n";
     fs::write(first.directory().join("data/pg_hba.conf"), rules).unwrap();
     admin.batch_execute("SELECT pg_reload_conf()").await.unwrap();
     until("passwords count", async || connect(first, "stranger", "postgres").await.is_none()).await;
@@ -61,8 +65,11 @@ async fn banks(first: &Server, second: &Server) -> (Client, Conn) {
         )
     };
     let checking = connect(first, "postgres", ODD).await.unwrap();
+    checking.batch_execute("SET ROLE administrator").await.unwrap();
     checking.batch_execute(&tables(odd)).await.unwrap();
     checking.batch_execute("ALTER TABLE account ADD number serial").await.unwrap();
+    let defaults = "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO stranger, PUBLIC; RESET ROLE";
+    checking.batch_execute(defaults).await.unwrap();
     let mut savings = Conn::from_url(format!("{}?prefer_socket=false", second.url)).await.unwrap();
     let odd = format!("`{}`", ODD.replace('`', "``"));
     savings.query_drop(format!("CREATE DATABASE {odd}; USE {odd}")).await.unwrap();
@@ -75,7 +82,7 @@ fn runs(server: &Server, database: &str, file: &Path) -> Result<(), String> {
     let is_postgres = server.url.starts_with("postgres");
     let mut client = Command::new(if is_postgres { "psql" } else { "mariadb" });
     match is_postgres {
-        true => client.args(["-Xq", "-vON_ERROR_STOP=1", "-Upostgres", "-d", database, "-p"]),
+        true => client.args(["-Xq", "-vON_ERROR_STOP=1", "-Uadministrator", "-d", database, "-p"]),
         false => client.args(["--no-defaults", "-uroot", "-P"]),
     };
     client.args([port(server), "-h127.0.0.1"]).stdin(File::open(file).unwrap());
@@ -95,7 +102,8 @@ struct Node {
 impl Node {
     fn start(directory: &Path) -> Self {
         let mut serve = handfast(&["serve", "--config=handfast.toml", "--listen=127.0.0.1:0"]);
-        serve.args(["--set=store.durability=single", "--set=store.takeover_after_ms=30000"]);
+        serve.arg("--set=store.durability=replicated_storage");
+        serve.arg("--set=store.takeover_after_ms=30000");
         serve.current_dir(directory);
         let server = handfast_testkit::Node::start(serve);
         let token = fs::read_to_string(directory.join("operator.token")).unwrap();
@@ -165,8 +173,11 @@ async fn a_cluster_works_with_the_printed_rights_and_no_others() {
     let (checking, mut savings) = banks(first, second).await;
     let directory = tempfile::tempdir().unwrap();
     init(directory.path(), first, second);
+    only_default_privileges_are_revoked(directory.path(), first, &checking).await;
     let owner = Node::start(directory.path());
     until("it is ready", async || owner.has_metric("cluster_owner 1\n")).await;
+    until("the store is up", async || owner.has_metric("store_up 1\n")).await;
+    assert!(!owner.has_metric("store_standbys"));
     let server = format!("--server={}", owner.server.url);
     let check = ["resource", "check", "--token-file=operator.token", &server];
     let (code, out, err) = run_in(directory.path(), &check);
@@ -194,6 +205,30 @@ async fn a_cluster_works_with_the_printed_rights_and_no_others() {
     }
     a_standby_tells_of_itself(&standby, &owner);
     a_mixed_outcome_counts_until_it_is_resolved(&owner, &checking, &transfer).await;
+    drop((standby, owner));
+    the_administrator_creates_and_spreads_stores(directory.path(), first);
+}
+
+async fn only_default_privileges_are_revoked(directory: &Path, server: &Server, bank: &Client) {
+    bank.batch_execute("GRANT INSERT ON handfast_marker TO stranger").await.unwrap();
+    runs(server, ODD, &directory.join("checking.sql")).unwrap();
+    let look = "SELECT string_agg(name || ' ' || privilege, ', ') \
+        FROM unnest(ARRAY['handfast_marker', 'handfast_marker_steps']) AS name, \
+        unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) AS privilege \
+        WHERE has_table_privilege('stranger', name, privilege)";
+    let granted: String = bank.query_one_scalar(look, &[]).await.unwrap();
+    assert_eq!(granted, "handfast_marker INSERT");
+}
+
+/// The nodes' role owns the database, and the tables that are spread.
+fn the_administrator_creates_and_spreads_stores(directory: &Path, server: &Server) {
+    let file = directory.join("schema.sql");
+    for flag in ["--schema=second", "--spread"] {
+        let (code, sql, err) = run_in(directory, &["store", "schema", flag]);
+        assert_eq!(code, 0, "{err}");
+        fs::write(&file, sql).unwrap();
+        runs(server, &format!("{ODD}2"), &file).unwrap();
+    }
 }
 
 fn a_standby_tells_of_itself(standby: &Node, owner: &Node) {

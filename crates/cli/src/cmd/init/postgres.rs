@@ -8,6 +8,7 @@ pub fn resource(place: &Place, database: &Database, password: &Secret) -> String
     let (name, create_role) = (&place.name, create_role(place, database, password));
     let [user, schema, here] = [&database.user, &database.schema, &database.name].map(|it| id(it));
     let expected = literal(&database.name);
+    let create_tables = create_tables(&schema);
     let grants: String = match place.tables.as_slice() {
         [] => format!("-- GRANT SELECT, INSERT, UPDATE, DELETE ON your_table TO {user};\n"),
         tables => tables.iter().map(|table| grant(table, database)).collect(),
@@ -25,22 +26,21 @@ GRANT CONNECT ON DATABASE {here} TO {user};
 GRANT USAGE ON SCHEMA {schema} TO {user};
 
 -- Marks prove what became of a branch or a step. Never empty these tables.
-CREATE TABLE IF NOT EXISTS {schema}.handfast_marker (
-    branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
-CREATE TABLE IF NOT EXISTS {schema}.handfast_marker_steps (
-    branch text, op text, gid text NOT NULL, value bytea,
-    at timestamptz NOT NULL DEFAULT now(), ended_s bigint NOT NULL DEFAULT 0,
-    PRIMARY KEY (branch, op));
-CREATE INDEX IF NOT EXISTS handfast_marker_steps_ended_s_branch_idx
-    ON {schema}.handfast_marker_steps (ended_s, branch);
+{create_tables}
 GRANT SELECT, INSERT, DELETE ON {schema}.handfast_marker TO {user};
 GRANT SELECT, INSERT, UPDATE, DELETE ON {schema}.handfast_marker_steps TO {user};
 
 -- Your tables. Leave out the rights that your statements do not need.
-{grants}COMMIT;
+{grants}
+-- For sessions, in which your application's own connection takes part:
+-- GRANT INSERT ON {schema}.handfast_marker TO your_user;
+-- GRANT your_user TO {user};
+-- GRANT CREATE ON SCHEMA {schema} TO {user};
+COMMIT;
 
 -- Branches that prepare need this setting, and a restart after it. Change and restart standbys
--- first: one with a lower value than its primary stops replaying.
+-- first: one with a lower value than its primary stops replaying. On a managed database, set it
+-- in the provider's parameters. SQL steps do not need it.
 -- ALTER SYSTEM SET max_prepared_transactions = 100;
 DO $$ BEGIN
     IF current_setting('max_prepared_transactions')::int < 32 THEN
@@ -55,6 +55,7 @@ END $$;
 pub fn store(place: &Place, database: &Database, password: &Secret) -> String {
     let create_role = create_role(place, database, password);
     let (user, here) = (id(&database.user), id(&database.name));
+    let role = literal(&database.user);
     format!(
         "-- The store, PostgreSQL. Run this in any database of its primary.
 {create_role}
@@ -66,7 +67,15 @@ pub fn store(place: &Place, database: &Database, password: &Secret) -> String {
 DO $$ BEGIN
     IF current_setting('synchronous_standby_names') = '' THEN
         RAISE WARNING 'synchronous_standby_names is empty' USING HINT =
-            'Attach a synchronous standby; for a trial, set store.durability = \"single\".';
+            'Attach a synchronous standby, or set store.durability: \"replicated_storage\" if the '
+            'storage replicates each commit, or \"single\" for a trial.';
+    END IF;
+END $$;
+
+-- Only a superuser or a member of a role can give it a database, and maintain its tables.
+DO $$ BEGIN
+    IF NOT pg_has_role({role}::name, 'USAGE') THEN
+        EXECUTE format('GRANT %I TO %I', {role}, current_user);
     END IF;
 END $$;
 
@@ -74,6 +83,34 @@ END $$;
 -- GRANT CREATE ON DATABASE {here} TO {user};
 CREATE DATABASE {here} OWNER {user};
 "
+    )
+}
+
+/// A table that exists keeps its grants, since the sessions of applications depend on them.
+fn create_tables(schema: &str) -> String {
+    format!(
+        "DO $$ DECLARE
+    tables name[] := ARRAY['handfast_marker', 'handfast_marker_steps'];
+    existing oid[] := ARRAY(SELECT oid FROM pg_class WHERE relname = ANY (tables));
+    revocation text;
+BEGIN
+    CREATE TABLE IF NOT EXISTS {schema}.handfast_marker (
+        branch text PRIMARY KEY, gid text NOT NULL, at timestamptz NOT NULL DEFAULT now());
+    CREATE TABLE IF NOT EXISTS {schema}.handfast_marker_steps (
+        branch text, op text, gid text NOT NULL, value bytea,
+        at timestamptz NOT NULL DEFAULT now(), ended_s bigint NOT NULL DEFAULT 0,
+        PRIMARY KEY (branch, op));
+    CREATE INDEX IF NOT EXISTS handfast_marker_steps_ended_s_branch_idx
+        ON {schema}.handfast_marker_steps (ended_s, branch);
+    -- Default privileges may have granted the new tables to other roles.
+    FOR revocation IN SELECT DISTINCT format('REVOKE ALL ON %s FROM %s', c.oid::regclass,
+            CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+        FROM pg_class c, aclexplode(relacl)
+        WHERE relname = ANY (tables) AND c.oid <> ALL (existing) AND grantee <> relowner
+    LOOP
+        EXECUTE revocation;
+    END LOOP;
+END $$;"
     )
 }
 
