@@ -61,6 +61,8 @@ pub enum Trouble {
     Restore,
     /// The node loses its log.
     LostLog,
+    /// An operator makes a database read-only, waits for its transactions, and promotes a standby.
+    SwitchOver,
 }
 
 /// A mistake of the node or of the application.
@@ -86,6 +88,8 @@ pub enum Mistake {
     GateIsHeard,
     /// A report without a mark is recorded without a look for a second branch.
     ReportHasNoSecond,
+    /// A `begin` on an open connection does not see that its database was made read-only.
+    BeginsAtOldPrimary,
 }
 
 /// A case, as a model.
@@ -121,6 +125,19 @@ struct Database {
     row: Option<Row>,
     /// It has lost commits, and takes no `begin` of this lease.
     is_restored: bool,
+    primary: Primary,
+}
+
+/// The server to which the application is connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Primary {
+    #[default]
+    Writable,
+    ReadOnly,
+    /// The database is at another server now.
+    Replaced,
+    /// A session has begun after that. Its statements succeed, and never reach the database.
+    ReplacedWithSession,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -192,6 +209,10 @@ pub enum Action {
     Lose(usize),
     /// A database loses the commit of a prepared branch.
     LoseCommit(usize),
+    /// A switch-over makes a database read-only.
+    MakeReadOnly(usize),
+    /// It promotes a standby that has all commits.
+    Promote(usize),
 }
 
 impl Way {
@@ -240,6 +261,16 @@ impl State {
 
     fn has_lease(&self) -> bool {
         !matches!(self.lease, Lease::Ended | Lease::Lost)
+    }
+
+    /// Whether a step is a statement of a session that has begun at a replaced server.
+    fn is_at_old_primary(&self, step: Step) -> bool {
+        let at = match step {
+            Step::CheckTime(at) | Step::Prepare(at) | Step::Commit(at) => at,
+            Step::Decide => 0,
+            _ => return false,
+        };
+        self.databases[at].primary == Primary::ReplacedWithSession
     }
 
     fn is_held_at_gate(&self, at: usize) -> bool {
@@ -300,6 +331,9 @@ impl Model for Check {
             add(state.calls[at].is_some() && !is_held, Action::Answer(at));
             add(state.cut.closed[at] && (!commits || is_held), Action::Snapshot(at));
             add(database.is_open(), Action::End(at));
+            add(self.may_have(state, Trouble::SwitchOver), Action::MakeReadOnly(at));
+            let is_drained = database.primary == Primary::ReadOnly && database.work == Work::None;
+            add(is_drained, Action::Promote(at));
             if self.may_have(state, Trouble::Restore) {
                 add(database.has_mark() || database.work == Work::Prepared, Action::Lose(at));
                 let was_prepared = at > 0 || !self.case.way.decides();
@@ -337,8 +371,14 @@ impl Model for Check {
             Action::Lose(at) | Action::LoseCommit(at) => {
                 state.have(Trouble::Restore);
                 let work = if *action == Action::Lose(at) { Work::None } else { Work::Prepared };
-                state.databases[at] = Database { work, row: None, is_restored: true };
+                state.databases[at] =
+                    Database { work, row: None, is_restored: true, ..state.databases[at] };
             }
+            Action::MakeReadOnly(at) => {
+                state.have(Trouble::SwitchOver);
+                state.databases[at].primary = Primary::ReadOnly;
+            }
+            Action::Promote(at) => state.databases[at].primary = Primary::Replaced,
         }
         self.simplify(&mut state);
         state
@@ -357,7 +397,11 @@ impl Model for Check {
     fn is_fault(&self, action: &Action) -> bool {
         match action {
             Action::Take(role, _) => matches!(role, Role::Application | Role::GiveUp | Role::Abort),
-            Action::Crash | Action::LoseLog | Action::Lose(_) | Action::LoseCommit(_) => true,
+            Action::Crash
+            | Action::LoseLog
+            | Action::Lose(_)
+            | Action::LoseCommit(_)
+            | Action::MakeReadOnly(_) => true,
             _ => false,
         }
     }

@@ -9,19 +9,20 @@ use handfast_sim::{
         Action, Case, Check,
         Mistake::{self, Early, Skips},
         NAMES, Role, Step,
-        Trouble::{self, Abort, Crash, Cut, GiveUp, LostLog, Restore},
+        Trouble::{self, Abort, Crash, Cut, GiveUp, LostLog, Restore, SwitchOver},
         Way::{self, FirstDecides, Leased, OneDecides, Opened, OpenedMidway},
     },
 };
 
 use crate::page;
 
-const CASES: [(&str, Way, &[Trouble]); 12] = [
+const CASES: [(&str, Way, &[Trouble]); 14] = [
     ("opened", Opened, &[Crash, Cut]),
     ("opened", Opened, &[Crash, Restore]),
     ("leased", Leased, &[Crash, Abort, GiveUp]),
     ("leased", Leased, &[Crash, Cut]),
     ("leased", Leased, &[Crash, Restore]),
+    ("leased", Leased, &[SwitchOver]),
     ("opened midway", OpenedMidway, &[Crash, Abort]),
     ("opened midway", OpenedMidway, &[Cut]),
     ("one database", OneDecides, &[Crash, Abort, GiveUp, Restore]),
@@ -29,12 +30,13 @@ const CASES: [(&str, Way, &[Trouble]); 12] = [
     ("the first decides", FirstDecides, &[Crash, GiveUp, Restore]),
     ("the first decides", FirstDecides, &[Crash, Cut]),
     ("the first decides", FirstDecides, &[Crash, LostLog]),
+    ("the first decides", FirstDecides, &[SwitchOver]),
 ];
 
 type Mutant = (&'static str, Way, &'static [Trouble], Mistake);
 
 #[rustfmt::skip]
-const MUTANTS: [Mutant; 23] = [
+const MUTANTS: [Mutant; 25] = [
     ("An abort does not prevent the decision.",
         FirstDecides, &[Abort], Skips(Role::Abort, Step::Prevent)),
     ("An abort reads the marks before it prevents.",
@@ -73,6 +75,10 @@ const MUTANTS: [Mutant; 23] = [
         OneDecides, &[Abort], Skips(Role::Abort, Step::Read(0))),
     ("Nobody ends a branch that a restore brings back.",
         Opened, &[Restore], Skips(Role::SecondOrphan, Step::Finish(1))),
+    ("A session begins at an old primary, and the node decides.",
+        Leased, &[SwitchOver], Mistake::BeginsAtOldPrimary),
+    ("A session begins at an old primary, and a database decides.",
+        FirstDecides, &[SwitchOver], Mistake::BeginsAtOldPrimary),
 ];
 
 fn explored(case: Case) -> Explored<Action> {
@@ -100,6 +106,7 @@ fn words(trouble: Trouble) -> &'static str {
         Cut => "cut",
         Restore => "restore",
         LostLog => "lost log",
+        SwitchOver => "switch-over",
     }
 }
 

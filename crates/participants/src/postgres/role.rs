@@ -23,17 +23,31 @@ const ASK_AHEAD: Duration = Duration::from_millis(15);
 /// The setting that makes a database read-only.
 pub(super) const READ_ONLY: &str = "default_transaction_read_only";
 
-/// Null resets the setting, for this statement only, to the value without our override.
+/// The setting without the session's own override. Null resets it, for this transaction only.
+const WITHOUT_OVERRIDE: &str =
+    "CAST(set_config('default_transaction_read_only', NULL, true) AS bool)";
 const SETTINGS: &str = "SELECT current_setting('synchronous_standby_names') <> '', \
-                        current_setting('max_prepared_transactions') <> '0', \
-                        set_config('default_transaction_read_only', NULL, true)::bool";
-/// What `ALTER ROLE` and `ALTER DATABASE` give a new session, in the server's order of precedence.
-const CATALOG: &str = "coalesce((SELECT split_part(setting, '=', 2)::bool \
-    FROM pg_db_role_setting, unnest(setconfig) AS setting \
-    WHERE starts_with(setting, 'default_transaction_read_only=') \
-    AND setrole IN (0, (SELECT quote_ident(session_user)::regrole::oid)) \
-    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
-    ORDER BY setrole = 0, setdatabase = 0 LIMIT 1), false)";
+                        current_setting('max_prepared_transactions') <> '0'";
+
+/// An expression for whether the database is read-only for this session, or for a new one of the
+/// user with this oid. `ALTER ROLE` and `ALTER DATABASE` count in the server's order of precedence.
+pub(super) fn is_read_only(user: &str) -> String {
+    format!(
+        "{WITHOUT_OVERRIDE} OR coalesce((SELECT CAST(split_part(setting, '=', 2) AS bool) \
+         FROM pg_db_role_setting, unnest(setconfig) AS setting \
+         WHERE starts_with(setting, '{READ_ONLY}=') AND setrole IN (0, {user}) \
+         AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
+         ORDER BY setrole = 0, setdatabase = 0 LIMIT 1), false)"
+    )
+}
+
+/// A quicker expression, which is true whenever [`is_read_only`] is.
+pub(super) fn may_be_read_only(user: &str) -> String {
+    format!(
+        "{WITHOUT_OVERRIDE} OR EXISTS (SELECT FROM pg_db_role_setting WHERE setrole IN (0, {user}) \
+         AND strpos(CAST(setconfig AS text), '{READ_ONLY}=') > 0)"
+    )
+}
 
 /// The last answer of a server that takes writes.
 pub(super) struct TookWrites {
@@ -61,9 +75,10 @@ impl Role {
             let role = Self::ask(client, &query).await?;
             Ok::<_, Fault>((query, role))
         };
-        match run(&format!("{SETTINGS} OR {CATALOG}")).await {
+        let is_read_only = is_read_only("(SELECT quote_ident(session_user)::regrole::oid)");
+        match run(&format!("{SETTINGS}, {is_read_only}")).await {
             // The right to read the catalog was revoked.
-            Err(Fault::Refused { .. }) => run(SETTINGS).await,
+            Err(Fault::Refused { .. }) => run(&format!("{SETTINGS}, {WITHOUT_OVERRIDE}")).await,
             prepared => prepared,
         }
     }

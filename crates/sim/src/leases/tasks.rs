@@ -1,7 +1,7 @@
 //! When a role can take its next step, and what that does.
 
 use super::{
-    Action, Check, Cut, Lease, Memory, Mistake, Row, State, Step, Trouble, Way, Work,
+    Action, Check, Cut, Lease, Memory, Mistake, Primary, Row, State, Step, Trouble, Way, Work,
     machine::Event,
 };
 
@@ -97,8 +97,12 @@ impl Check {
     fn can_take(&self, state: &State, step: Step) -> bool {
         let (databases, node) = (state.databases, &state.node);
         match step {
+            _ if state.is_at_old_primary(step) => true,
             Step::Begin(at) => {
-                !state.is_late && databases[at].row.is_none() && !databases[at].is_restored
+                let database = databases[at];
+                let may_write = database.primary == Primary::Writable
+                    || self.is_wrong(Mistake::BeginsAtOldPrimary);
+                may_write && !state.is_late && database.row.is_none() && !database.is_restored
             }
             Step::CheckTime(at) => {
                 let is_held = at == 0 && self.case.way.decides() && state.cut.holds_decisions;
@@ -122,6 +126,10 @@ impl Check {
                 let is_active = node.is_undecided() || state.calls[at].is_some();
                 let may_judge = !is_active && (may_presume || node.commits().is_some());
                 databases[at].work == Work::Prepared && may_judge
+            }
+            // The node writes no gate to a read-only database.
+            Step::Prevent => {
+                databases[0].primary != Primary::ReadOnly || databases[0].work == Work::Prepared
             }
             Step::FindLost => databases.iter().any(|one| one.work == Work::Prepared),
             Step::Hold => databases[0].work != Work::InTime || !self.case.way.decides(),
@@ -205,6 +213,10 @@ impl Check {
 
     fn as_application(&self, state: &mut State, (role, task): (Role, &mut Task), step: Step) {
         match step {
+            _ if state.is_at_old_primary(step) => {}
+            Step::Begin(at) if state.databases[at].primary == Primary::Replaced => {
+                state.databases[at].primary = Primary::ReplacedWithSession;
+            }
             Step::Begin(at) => state.databases[at].work = Work::Open,
             Step::CheckTime(at) => state.databases[at].work = Work::InTime,
             Step::Prepare(at) => state.databases[at].work = Work::Prepared,

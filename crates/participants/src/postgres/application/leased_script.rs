@@ -12,6 +12,7 @@ use super::{
 use crate::{
     SessionSql,
     leasing::{DEADLINE, SECOND, Unguarded, WITH},
+    postgres::role::{READ_ONLY, is_read_only, may_be_read_only},
     session::{ELSEWHERE, GATE_END, LATE},
 };
 
@@ -26,6 +27,9 @@ const IN_PROCEDURE: Values = Values { id: "id", clock: "clock", deadline: "deadl
 const BOUND: Values =
     Values { id: "CAST($1 AS text)", clock: "CAST($2 AS bigint)", deadline: "CAST($3 AS int)" };
 
+/// The oid of the node's user, in the routines that begin a branch.
+const NODE_USER: &str = "CAST(node AS oid)";
+
 /// As [`super::checks::NO_COMMIT`], with the query that is quickest to plan.
 const GUARD: &str = "NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('Handfast: only the \
                      node commits a session branch; send BEGIN first, and no COMMIT')";
@@ -37,10 +41,12 @@ pub(super) fn procedures(table: &str, has_transaction_timeout: bool) -> Procedur
     let values = [("id", "text"), ("clock", "bigint"), ("deadline", "int")];
     let with = |more: &[(&'static str, &'static str)]| [&values[..], more].concat();
     let (is_guarded, instance) = (("is_guarded", "bool"), ("instance", "bigint"));
-    let of_begin = with(&[is_guarded, ("gid", "text"), instance]);
+    let node = ("node", "text");
+    let of_begin = with(&[is_guarded, ("gid", "text"), instance, node]);
     let of_end = with(&[is_guarded, ("node_or_lock", "text"), ("second_letter", "text")]);
     let (begin, end) = ((of_begin, begin(table, has_transaction_timeout)), (of_end, end(table)));
-    let functions = [(with(&[instance]), unusual_begin()), end.clone()];
+    let begin_function = format!("{}; {}", unusual_begin(), refuse_read_only());
+    let functions = [(with(&[instance, node]), begin_function), end.clone()];
     Procedures::with_functions(table, [begin, end], functions)
 }
 
@@ -58,7 +64,7 @@ pub(super) fn statements(
         let end = |rest: &str| format!("CALL {end}({both}, {rest})");
         let decide = |lock| vec![end(&format!("'{lock}', '{SECOND}'")), "COMMIT".into()];
         (
-            vec!["BEGIN".into(), format!("CALL {begin}({both}, {gid}, {instance})")],
+            vec!["BEGIN".into(), format!("CALL {begin}({both}, {gid}, {instance}, '{node}')")],
             vec![end(&format!("'{node}', NULL")), format!("PREPARE TRANSACTION '{id}'")],
             lock.map(decide).unwrap_or_default(),
         )
@@ -90,11 +96,13 @@ fn bound_statements(
         (text, Vec::from_iter(params.into_iter().map(String::from)))
     };
     let is_unusual = BOUND.begin_unless_unusual("$4", server.has_transaction_timeout);
+    let may_be_read_only = may_be_read_only("CAST($7 AS oid)");
     let mark = format!(
         "INSERT INTO {table} (branch, gid) VALUES \
-         ($5, CASE WHEN {is_unusual} THEN {begin}($1, $2, $3, $4) ELSE '' END), ($1, $6)"
+         ($5, CASE WHEN {may_be_read_only} OR {is_unusual} \
+         THEN {begin}($1, $2, $3, $4, CAST($7 AS text)) ELSE '' END), ($1, $6)"
     );
-    let mark = bound(mark, &[&server.instance, &format!("{id}{GATE_END}"), gid]);
+    let mark = bound(mark, &[&server.instance, &format!("{id}{GATE_END}"), gid, &server.node]);
     let check = |is_usual: String, second_letter: &str| {
         format!(
             "SELECT WHERE CASE WHEN {is_usual} THEN false \
@@ -178,11 +186,13 @@ fn share_lock(lock: &str) -> String {
 
 fn begin(table: &str, has_transaction_timeout: bool) -> String {
     format!(
-        "BEGIN IF {} THEN {}; END IF; \
+        "BEGIN IF {} THEN {}; END IF; IF {} THEN {}; END IF; \
          INSERT INTO {table} (branch, gid) VALUES (id || '{GATE_END}', ''), (id, gid); \
          IF is_guarded THEN EXECUTE format({}, id); END IF; END",
         IN_PROCEDURE.begin_unless_unusual("instance", has_transaction_timeout),
         unusual_begin(),
+        may_be_read_only(NODE_USER),
+        refuse_read_only(),
         quoted(&format!("DECLARE %I {GUARD}"))
     )
 }
@@ -195,6 +205,16 @@ fn unusual_begin() -> String {
         IN_PROCEDURE.left_ms(),
         timeouts(),
         IN_PROCEDURE.set_name()
+    )
+}
+
+/// The node is not asked before a leased branch begins, so the branch itself must notice a
+/// switch-over. The server would let a connection that was open before write to the old primary.
+fn refuse_read_only() -> String {
+    format!(
+        "IF {} THEN RAISE read_only_sql_transaction USING MESSAGE = 'Handfast: the database is \
+         read-only ({READ_ONLY} is on); after a switch-over, connect to the new primary'; END IF",
+        is_read_only(NODE_USER)
     )
 }
 

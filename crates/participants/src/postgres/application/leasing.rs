@@ -131,6 +131,10 @@ impl Session {
         if !server.has_procedures {
             return Ok(Err(not_leased("the node may not create procedures there")));
         }
+        if !server.has_public_settings {
+            let why = "PUBLIC lacks SELECT on `pg_db_role_setting`, which shows a switch-over";
+            return Ok(Err(not_leased(why)));
+        }
         // Nobody could prove that a server which hides its identity has not decided.
         let lock = terms.lock.filter(|_| self.server.is_kin(&self.server.to_string()));
         let (id, gid) = terms.id_and_gid(&self.shared.marks.cluster);

@@ -43,6 +43,8 @@ pub(in crate::postgres) struct ServerFacts {
     pub(super) has_transaction_timeout: bool,
     /// Whether the database has the procedures.
     pub(super) has_procedures: bool,
+    /// Whether every user may read what `ALTER DATABASE` and `ALTER ROLE` have set.
+    pub(super) has_public_settings: bool,
 }
 
 impl ServerFacts {
@@ -53,7 +55,8 @@ impl ServerFacts {
              'YYYYMMDD\"T\"HH24MISS.US\"Z\"'), {DATABASE}, \
              CAST(CAST(quote_ident(session_user) AS regrole) AS oid), {MAY_SET}, \
              current_setting('transaction_timeout', true) IS NOT NULL, \
-             current_setting('max_prepared_transactions'), {}, {}, {INSTANCE}",
+             current_setting('max_prepared_transactions'), {}, {}, {INSTANCE}, \
+             has_table_privilege('public', 'pg_catalog.pg_db_role_setting', 'select')",
             procedures.exist(),
             procedures.may_be_made()
         );
@@ -77,6 +80,7 @@ impl ServerFacts {
             may_set,
             has_transaction_timeout,
             has_procedures,
+            has_public_settings: told(10) == "t",
         })
     }
 }
