@@ -1,6 +1,7 @@
 //! Sessions under leased names, and sessions that their application commits.
 
 mod ending;
+mod outages;
 mod refusals;
 
 use handfast_client::wire::{Session, SessionLease};

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use handfast_core::{
     id::RunId,
-    lease::NUMBERS,
+    lease::{LeasedName, NUMBERS},
     transaction::Reason,
     vote::{Cause, Proof, Refusal},
 };
@@ -69,6 +69,21 @@ impl Call for AskLease {
     type Response = Option<Vec<String>>;
 }
 
+/// Leaves a name to the searches if its request ends without a record. It acts on drop, because a
+/// caller may give up while the database hangs.
+struct RetryOnDrop<'a> {
+    lease: &'a Lease,
+    name: LeasedName,
+}
+
+impl Drop for RetryOnDrop<'_> {
+    fn drop(&mut self) {
+        if self.lease.is_unheard(self.name.number) {
+            self.lease.unanswered.lock().insert(self.name.number, self.name.first);
+        }
+    }
+}
+
 impl Leases {
     pub(crate) async fn check(&self, call: CheckLeased) -> Result<CheckedWork, Problem> {
         self.role.run_at_owner(call.clone(), self.check_here(call)).await
@@ -88,6 +103,7 @@ impl Leases {
                 true => too_late(),
                 false => Refusal { code: "caller_abort".into(), message, cause: Cause::Business },
             };
+            let _retry = RetryOnDrop { lease: &lease, name };
             if let Err(why) = self.end_name(&lease, (number, name.first), why).await {
                 tracing::debug!(gid, why, "its database has not told its decision");
             }

@@ -53,7 +53,9 @@ impl Leases {
         due.retain(|lease| lease.age_ms(now_ms) >= lease.deadline_ms);
         due.iter().filter(|it| it.age_ms(now_ms) >= it.lasts_ms()).for_each(|lease| lease.close());
         let found = self.unfinished(&due, Lease::unheard).await;
-        let late = self.late_runs(&due, &found, prepared_before);
+        let mut late = self.late_runs(&due, &found, prepared_before);
+        // These keep the reason of their first try, which is in `aborting`.
+        late.extend(self.unanswered_runs(now_ms));
         let prepared = found.values().flat_map(|found| &found.prepared);
         *prepared_before = prepared.cloned().collect();
         let mut unended = BTreeSet::new();
@@ -109,8 +111,29 @@ impl Leases {
         late
     }
 
+    /// The runs whose first databases can be asked again for a decision. Their applications have
+    /// given them up, so their rows need not stay locked until the deadline.
+    fn unanswered_runs(&self, now_ms: u64) -> Vec<RunId> {
+        let mut runs = Vec::new();
+        for lease in self.all() {
+            let is_retained = Duration::from_millis(lease.age_ms(now_ms)) < self.retention;
+            let mut unanswered = lease.unanswered.lock();
+            unanswered.retain(|number, _| is_retained && lease.is_unheard(*number));
+            for (&number, &first) in &*unanswered {
+                let resource = lease.resource(first).and_then(|it| self.resources.get(&it.name));
+                if !resource.is_some_and(|it| it.is_down()) {
+                    runs.push(lease.name(number, first).run());
+                }
+            }
+        }
+        runs
+    }
+
     /// Whether a closed lease without late branches has nothing left to record.
     async fn is_over(&self, lease: &Arc<Lease>, found: &BTreeMap<String, Unfinished>) -> bool {
+        if !lease.unanswered.lock().is_empty() {
+            return false;
+        }
         if self.missing_decider(lease).is_some() && self.may_have_prepared(lease).await {
             return false;
         }
@@ -285,7 +308,11 @@ impl Leases {
             why = match asked.await {
                 Ok(Prevented::Yes) => return Ok(()),
                 Ok(Prevented::NotYet) => continue,
-                Ok(Prevented::Unprovable(why)) => format!("resource `{}`: {why}", first.name),
+                Ok(Prevented::Unprovable(why)) => {
+                    // This may last for ever, and a lease that never ends would keep cuts out.
+                    lease.unanswered.lock().remove(&name.number);
+                    format!("resource `{}`: {why}", first.name)
+                }
                 Err(why) => why,
             };
             break;

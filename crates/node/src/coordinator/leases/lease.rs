@@ -71,6 +71,9 @@ pub(super) struct Lease {
     /// Why the node is aborting names. Their applications may see the ended connection, and send an
     /// abort of their own, before that is recorded.
     pub(super) aborting: Mutex<BTreeMap<u16, Refusal>>,
+    /// The names whose applications have asked in vain for their database's decision, each with its
+    /// first resource. The searches ask again.
+    pub(super) unanswered: Mutex<BTreeMap<u16, Option<u8>>>,
     /// It takes no more requests.
     is_closed: AtomicBool,
     /// Once it is closed: the resources at which all that is left of it has a record.
@@ -89,9 +92,9 @@ impl Deref for Lease {
 
 impl Lease {
     pub(super) fn new(stored: StoredLease) -> Self {
-        let (reported, aborting, is_closed, cleared, stuck) = Default::default();
+        let (reported, aborting, unanswered, is_closed, cleared, stuck) = Default::default();
         let unheard = Mutex::new([NUMBERS.into_inner()].into());
-        Self { stored, unheard, reported, aborting, is_closed, cleared, stuck }
+        Self { stored, unheard, reported, aborting, unanswered, is_closed, cleared, stuck }
     }
 
     /// A quarter of the deadline at most. A prepared branch does not show its own deadline, so it
