@@ -1,7 +1,7 @@
 """Brings a program into a block with a leased gid.
 
-On a starved machine, a lease may come late or lack a resource. So blocks are repeated, each with
-accounts of its own, until one has begun its sessions without a request.
+A lease may lack a database just after the node's start, and a pool may have a connection that an
+earlier scenario has cut. So `begin` repeats a block that such a fault has opened; `run` does not.
 """
 
 import itertools
@@ -61,7 +61,8 @@ class Caller:
         self.reset()
 
     def reset(self) -> None:
-        """Another timeout gives a new client, which has no pause after an earlier fault."""
+        """Another timeout gives a new client, which has neither a lease nor a refusal."""
+        self._refused_begins: list[Request] = []
         self.timeout_ms, self.network.rule = next(self._timeouts_ms), self.pass_on
         for relay in self.world.relays.values():
             relay.lose(None)
@@ -75,12 +76,18 @@ class Caller:
         response = request.send(self.world.node.url)
         if request.path == LEASES and response.is_success:
             self._lease = response.json()
+        if response.status_code == 409 and response.json().get("code") == "take_lease":
+            self._refused_begins.append(request)
         return response
 
     def requests(self) -> list[str]:
         """Those about the last block, each as its last word, such as `commit`."""
-        paths = [one.path for one in self.network.requests if not one.path.startswith(LEASES)]
+        sent = [one for one in self.network.requests if one not in self._refused_begins]
+        paths = [one.path for one in sent if not one.path.startswith(LEASES)]
         return [path.replace(":", "/").split("/")[-1] for path in paths]
+
+    def sent_to(self, path_end: str) -> list[Request]:
+        return [one for one in self.network.requests if one.path.endswith(path_end)]
 
     def join(self, resource: str, *sql: str) -> Any:
         """Adds 10 to a new account."""

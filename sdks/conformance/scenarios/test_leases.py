@@ -18,6 +18,8 @@ BOOKS = {"committed": {110}, "aborted": {100}}
 PAIRS = ["ledger shop", "shop ledger", "stock depot"]
 # If the program stalls, the node commits its sessions first, and that costs it more.
 TRIES = 5
+TRACE_ID = "1" * 32
+SAMPLED = f"00-{TRACE_ID}-{'2' * 16}-01"
 
 
 @pytest.fixture(scope="module")
@@ -73,8 +75,8 @@ def lose(caller, resource, what, **text):
         ("shop stock", []),
         ("stock", ["commit"]),
         ("depot", ["commit"]),
-        ("stock shop", ["commit"]),
-        ("ledger shop stock", ["commit"]),
+        ("stock shop", ["commit", "commit"]),
+        ("ledger shop stock", ["commit", "commit"]),
     ],
 )
 def test_a_leased_block_commits_with_the_fewest_requests(caller, resources, requests):
@@ -87,6 +89,44 @@ def test_a_leased_block_commits_with_the_fewest_requests(caller, resources, requ
         if is_lean:
             break
     assert (caller.requests(), shown) == (requests, {110})
+
+
+@pytest.mark.parametrize(("resources", "own"), [("stock ledger", []), ("stock depot", ["depot"])])
+def test_the_node_commits_postgresql_if_it_decides(caller, resources, own):
+    caller.begin(resources.split())
+    expect(caller, caller.go(), "committed")
+    assert json.loads(caller.sent_to(":commit")[0].body).get("own_commits", []) == own
+
+
+def test_a_notify_trigger_commits_in_every_block(caller, name):
+    caller.world.databases["ledger"].run(f"""
+        CREATE TABLE {name} (n int);
+        CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql
+            AS $$BEGIN NOTIFY {name}; RETURN NULL; END$$;
+        CREATE TRIGGER tell AFTER INSERT ON {name} EXECUTE FUNCTION {name}()""")
+
+    def shorten_leases(request):
+        response = caller.pass_on(request)
+        if request.path == LEASES and response.is_success:
+            return httpx.Response(201, json=response.json() | {"usable_ms": 1})
+        return response
+
+    caller.network.rule = shorten_leases
+    # These are a client's first block, one after its lease has run out, and a traced one.
+    for fields in [{}, {}, {"traceparent": SAMPLED}]:
+        ended = caller.run(["ledger"], sql=[f"INSERT INTO {name} VALUES (1)"], **fields)
+        expect(caller, ended, "committed")
+        assert caller.requests() == []
+        assert caller.sent_to(LEASES)
+
+
+def test_an_empty_after_differs_from_none(caller, service):
+    delivery = {"resource": "service", "kind": "deliver", "message": {"type": "Moved"}}
+    branches = [{**delivery, "name": "late"}, {**delivery, "name": "early", "after": []}]
+    expect(caller, caller.run(["ledger"], branches=branches), "committed")
+    sent = [json.loads(one.body) for one in caller.sent_to("/branches")]
+    after = {one["name"]: one.get("after", "absent") for one in sent}
+    assert (after["late"], after["early"]) == ("absent", [])
 
 
 def test_what_a_database_has_decided_is_reported(caller):
@@ -205,7 +245,6 @@ def test_a_leased_begin_that_fails_is_made_anew(caller, resources, text):
         ("shop ledger", "shop", "request", "aborted"),
         ("shop ledger", "shop", "response", "committed"),
         ("shop ledger", "ledger", "request", "committed"),
-        ("stock depot", "stock", "request", "committed"),
         ("stock depot", "depot", "request", "committed"),
     ],
 )
@@ -262,12 +301,13 @@ def test_an_operator_aborts_a_running_leased_block(caller, world, resources):
     assert ended["gid"] == gid
 
 
-def test_a_sampled_trace_takes_no_leased_gid(caller):
-    caller.begin(["ledger"])
-    caller.go()
-    ended = caller.run(["ledger"], traceparent=f"00-{'1' * 32}-{'2' * 16}-01")
-    expect(caller, ended, "committed")
-    assert IN_LEASED_GIDS not in ended["gid"]
+@pytest.mark.parametrize(("action", "outcome"), [("commit", "committed"), ("abort", "aborted")])
+def test_a_sampled_trace_takes_a_leased_gid_and_reaches_the_node(caller, action, outcome):
+    caller.begin(["stock"], traceparent=SAMPLED, fail=outcome == "aborted")
+    ended = caller.go()
+    expect(caller, ended, outcome)
+    assert IN_LEASED_GIDS in ended["gid"]
+    assert TRACE_ID in caller.sent_to(f":{action}")[0].headers["traceparent"]
 
 
 def test_a_node_that_refuses_leases_is_seldom_asked(caller):
