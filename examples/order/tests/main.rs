@@ -39,7 +39,7 @@ fn what_is_refused_at_the_end_is_undone_everywhere() {
 
 #[test]
 fn answers_that_are_lost_do_no_harm() {
-    let trouble = ["--flaky", "0.3", "--slow", "5", "--fail-rate", "0.2"];
+    let trouble = ["--flaky", "0.3", "--slow", "5", "--fail-rate", "0.2", "--seed", "7"];
     let (code, said) = order(&[&["--orders", "60", "--together"], &trouble[..]].concat());
     assert_eq!(code, 0, "{said}");
     assert!(row(&said, "payment")[1] > 0, "{said}");
