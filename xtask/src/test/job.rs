@@ -18,6 +18,10 @@ const JOB_WITHIN: Duration = Duration::from_secs(30 * 60);
 /// The same for a job at the lowest priority.
 const IDLE_JOB_WITHIN: Duration = Duration::from_secs(60 * 60);
 
+/// With AVX-512, glibc's `memcmp` takes a quarter of the time of an exploration whose states have
+/// empty texts.
+const WITHOUT_AVX_512: &str = "glibc.cpu.hwcaps=-AVX512VL";
+
 /// The servers and the topology on which a test runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Round {
@@ -137,6 +141,9 @@ impl Job {
                     true => at_lowest_priority(executable),
                     false => Command::new(executable),
                 };
+                if self.is_idle_work {
+                    command.env("GLIBC_TUNABLES", WITHOUT_AVX_512);
+                }
                 command.args(["--test-threads=1", "--exact"]).args(tests);
                 command.current_dir(directory).env("CARGO_MANIFEST_DIR", directory);
                 command
