@@ -102,7 +102,7 @@ class Postgres(Database):
                 at timestamptz NOT NULL DEFAULT now(), ended_s bigint NOT NULL DEFAULT 0,
                 PRIMARY KEY (branch, op));
             GRANT SELECT, INSERT, UPDATE, DELETE ON handfast_marker_steps TO {node};
-            GRANT CREATE ON SCHEMA public TO {app};
+            GRANT CREATE ON SCHEMA public TO {app}, {node};
             ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO {app}""")
         self.url = self.address("app")
         self.serializable_url = self.address("serial")
@@ -122,6 +122,14 @@ class Postgres(Database):
     def is_waiting(self, sql: str) -> bool:
         waiting = "SELECT query FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
         return (sql,) in self.run(waiting)
+
+    def new_store_url(self) -> str:
+        """The address of a role that may only create a cluster's schema here."""
+        user = f"store{secrets.token_hex(4)}"
+        self.run(f"""
+            CREATE USER {self.name}_{user} PASSWORD 'secret';
+            GRANT CREATE ON DATABASE {self.name} TO {self.name}_{user}""")
+        return self.address(user)
 
     def let_node_add_entries(self) -> None:
         self.run(f"GRANT SELECT, INSERT ON entry TO {self.name}_node")

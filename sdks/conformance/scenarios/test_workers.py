@@ -53,8 +53,7 @@ def crews(any_crews):
 
 @pytest.fixture(params=TOPOLOGIES)
 def topology(request, tmp_path, ledger):
-    store_url = ledger.server._replace(path=f"/{ledger.name}").geturl()
-    topology = Topology(request.param, tmp_path, store_url)
+    topology = Topology(request.param, tmp_path, ledger.new_store_url())
     yield topology
     topology.close()
 
