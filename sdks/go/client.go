@@ -63,7 +63,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, mistake("%w", err)
 	}
-	c.leases = newSessionLeases(c.transport)
+	c.leases = &sessionLeases{transport: c.transport}
 	return c, nil
 }
 

@@ -27,6 +27,7 @@ func (o *opener) commit(ctx context.Context, tx *Tx) (Result, error) {
 	}
 	response, committed := o.askToCommit(ctx, body, kept)
 	if committed != nil {
+		o.leased.moveTo(stateEnded)
 		detached, cancel := conn.Detach(ctx)
 		defer cancel()
 		err := commitAll(detached, kept)
@@ -75,7 +76,7 @@ func (o *opener) outcomeOfCommit(
 	ctx context.Context, tx *Tx, response transport.Response,
 ) (Result, error) {
 	seen, err := outcomeOf(o.gid, response)
-	o.noteSilence(ctx, seen)
+	o.leased.noteResponse(ctx, seen)
 	switch {
 	case err != nil:
 		// Without an abort, rows would stay locked until the deadline.

@@ -19,6 +19,7 @@ func TestBranchesAreWrittenAsTheAPIReadsThem(t *testing.T) {
 		expected string
 	}{
 		{Branch{After: []string{}, Delay: time.Microsecond}, false, `{"after":[],"delay_ms":1}`},
+		{Branch{Kind: Deliver}, false, `{"kind":"deliver"}`},
 		{Branch{Delay: -time.Second}, false, ""},
 		{Branch{Keys: []any{uint64(math.MaxUint64)}}, false, `{"keys":[18446744073709551615]}`},
 		{Branch{Do: Call{Body: false}}, false, `{"do":{"body":false}}`},

@@ -2,30 +2,24 @@ package handfast
 
 import (
 	"context"
-	"maps"
+	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"handfast/internal/transport"
 	"handfast/internal/wire"
 )
 
-// All SDKs share these limits, except othersWait.
-// docs/internals/session-protocol.md has the procedure.
+// All SDKs share these limits. docs/internals/session-protocol.md has the procedure.
 const (
 	leasedDeadlineMin, leasedDeadlineMax = 4 * time.Second, time.Hour
-	leasedResourcesMax                   = 26
-	// Rarer blocks would each pay for a lease.
-	sessionsAreFrequent = 10 * time.Second
-	pauseAfterFault     = 5 * time.Second
-	reportAfter         = 250 * time.Millisecond
-	reportWithin        = 2 * time.Second
-	// Blocks that opened at the node during each renewal would slow it, and each other.
-	othersWait = 50 * time.Millisecond
-	// A resource that the node no longer has would spoil every request for a lease.
-	resourceIsForgotten = time.Minute
-	deadlinesMax        = 16
+	// For so long after the node has refused a lease, blocks open at the node.
+	refusalLasts = 5 * time.Second
+	reportAfter  = 250 * time.Millisecond
+	reportWithin = 2 * time.Second
+	deadlinesMax = 16
 )
 
 // sessionLeases has a client's leases, and what tells it when to take one.
@@ -34,55 +28,71 @@ type sessionLeases struct {
 	// It is held while reports are sent, so that Close can wait for them.
 	reporting sync.Mutex
 
-	mu          sync.Mutex
-	byDeadline  map[time.Duration]*leaseDemand
-	joinedAt    map[string]time.Time
-	pausedUntil time.Time
+	mu sync.Mutex
+	// The oldest is first.
+	slots        []*leaseSlot
+	usesLeases   bool
+	refusedUntil time.Time
 	// The numbers that databases have decided, by resource.
 	unreported map[*sessionLease]map[string][]int
 }
 
-func newSessionLeases(via *transport.Transport) *sessionLeases {
-	return &sessionLeases{
-		transport:  via,
-		byDeadline: map[time.Duration]*leaseDemand{},
-		joinedAt:   map[string]time.Time{},
-	}
+// leaseSlot has the lease of the blocks with one deadline.
+type leaseSlot struct {
+	deadline time.Duration
+	lease    *sessionLease
+	// It is nil unless a block is asking for the next lease.
+	request *leaseRequest
 }
 
-// leaseDemand is about the blocks that have one deadline.
-type leaseDemand struct {
-	lastSession time.Time
-	lease       *sessionLease
-	// While a lease is asked for, it tells other blocks how long to wait for that.
-	asking context.Context
+type leaseRequest struct {
+	done chan struct{}
+	// The waiting blocks fail with it too. It is nil if the asker was cancelled, so that they ask.
+	err error
 }
 
 // sessionLease has the gids and statements with which blocks begin without a request.
 type sessionLease struct {
 	wire.SessionLease
-	arrived time.Time
-	// It has each resource that was asked for, with nil if the node has left it out.
+	arrived   time.Time
 	templates map[string]*sessionTemplate
+	isDropped atomic.Bool
 	// The mutex of the sessionLeases guards it.
 	next int
 }
 
+// readLease returns nil unless the response has a lease.
+func readLease(response transport.Response) *sessionLease {
+	lease := &sessionLease{arrived: time.Now(), templates: map[string]*sessionTemplate{}}
+	if !response.IsSuccess() || wire.Decode(response.Body, &lease.SessionLease) != nil ||
+		len(lease.Sessions) == 0 {
+		return nil
+	}
+	for resource, template := range lease.Sessions {
+		lease.templates[resource] = splitTemplate(template)
+	}
+	lease.next = lease.FirstNumber
+	return lease
+}
+
 // isUsable asks the wall clock too, because the other one stands still while the machine sleeps.
 func (l *sessionLease) isUsable(now time.Time) bool {
-	if l == nil || l.next > l.LastNumber {
+	if l == nil || l.next > l.LastNumber || l.isDropped.Load() {
 		return false
 	}
-	age := max(now.Sub(l.arrived), now.Round(0).Sub(l.arrived))
+	age := max(now.Sub(l.arrived), now.Round(0).Sub(l.arrived).Abs())
 	return age < time.Duration(l.Usable)*time.Millisecond
 }
 
-func (l *sessionLease) wasAskedFor(resources ...string) bool {
-	return !slices.ContainsFunc(resources, func(resource string) bool {
-		_, ok := l.templates[resource]
-		return !ok
-	})
+func (l *sessionLease) lacks(resource string) bool { return l.templates[resource] == nil }
+
+func (l *sessionLease) nextBlock(now time.Time) *leasedBlock {
+	l.next++
+	return newLeasedBlock(l, l.next-1, now)
 }
+
+// drop makes the next block ask for a new lease. Running blocks keep this one.
+func (l *sessionLease) drop() { l.isDropped.Store(true) }
 
 func (r *Request) mayBeLeased() bool {
 	hasOptions := r.GID != "" || len(r.Branches) > 0 || r.Input != nil || r.Timeout != 0 ||
@@ -91,132 +101,97 @@ func (r *Request) mayBeLeased() bool {
 		r.deadline() >= leasedDeadlineMin && r.deadline() <= leasedDeadlineMax
 }
 
-// begin returns nil if the block must open at the node.
-func (s *sessionLeases) begin(ctx context.Context, request *Request) *leasedBlock {
-	if !request.mayBeLeased() || transport.IsSampled(ctx) || ctx.Err() != nil {
-		return nil
-	}
+// needsBegin reports whether a block must learn from its begin if the node has leases on.
+func (s *sessionLeases) needsBegin(deadline time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	demand, now := s.byDeadline[request.deadline()], time.Now()
-	if demand == nil {
-		return nil
-	}
-	if !demand.lease.isUsable(now) || !demand.lease.wasAskedFor(request.Sessions...) {
-		if !s.renew(ctx, demand, request) {
-			return nil
-		}
-		now = time.Now()
-	}
-	lease := demand.lease
-	isLeftOut := func(resource string) bool { return lease.templates[resource] == nil }
-	if !lease.isUsable(now) || slices.ContainsFunc(request.Sessions, isLeftOut) {
-		return nil
-	}
-	lease.next++
-	return newLeasedBlock(lease, lease.next-1, now)
+	now := time.Now()
+	return !s.usesLeases && !now.Before(s.refusedUntil) && !s.slot(deadline).lease.isUsable(now)
 }
 
-// renew needs the mutex, and gives it up during its own request or that of another block.
-func (s *sessionLeases) renew(ctx context.Context, demand *leaseDemand, request *Request) bool {
-	if asking := demand.asking; asking != nil {
-		s.mu.Unlock()
-		select {
-		case <-asking.Done():
-		case <-ctx.Done():
+// slot needs the mutex.
+func (s *sessionLeases) slot(deadline time.Duration) *leaseSlot {
+	for _, slot := range s.slots {
+		if slot.deadline == deadline {
+			return slot
 		}
-		s.mu.Lock()
-		return demand.lease != nil && ctx.Err() == nil
 	}
-	if time.Now().Before(s.pausedUntil) || time.Since(demand.lastSession) > sessionsAreFrequent {
-		return false
+	if len(s.slots) == deadlinesMax {
+		s.slots = slices.Delete(s.slots, 0, 1)
 	}
-	s.forgetOld()
-	resources := slices.AppendSeq(slices.Clone(request.Sessions), maps.Keys(s.joinedAt))
-	slices.Sort(resources)
-	if resources = slices.Compact(resources); len(resources) > leasedResourcesMax {
-		return false
+	slot := &leaseSlot{deadline: deadline}
+	s.slots = append(s.slots, slot)
+	return slot
+}
+
+// take waits for a lease, so that timing does not choose how a block commits. It returns neither a
+// block nor an error if the node refuses leases.
+func (s *sessionLeases) take(ctx context.Context, deadline time.Duration) (*leasedBlock, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	slot := s.slot(deadline)
+	for {
+		switch now := time.Now(); {
+		case ctx.Err() != nil:
+			return nil, transport.Cause(ctx)
+		case slot.lease.isUsable(now):
+			return slot.lease.nextBlock(now), nil
+		case now.Before(s.refusedUntil):
+			return nil, nil
+		case slot.request == nil:
+			return s.renew(ctx, slot)
+		}
+		if err := s.await(ctx, slot.request); err != nil {
+			return nil, err
+		}
 	}
-	var lease *sessionLease
-	asking, endWait := context.WithTimeout(context.Background(), othersWait)
-	defer endWait()
-	demand.asking = asking
-	func() {
-		s.mu.Unlock()
-		// The application's RoundTripper may panic.
-		defer func() { s.mu.Lock(); demand.asking = nil }()
-		lease = s.ask(ctx, resources, request.deadline())
+}
+
+// await needs the mutex, and gives it up while it waits.
+func (s *sessionLeases) await(ctx context.Context, request *leaseRequest) error {
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	select {
+	case <-request.done:
+		return request.err
+	case <-ctx.Done():
+		return transport.Cause(ctx)
+	}
+}
+
+// renew needs the mutex. The asker gets the first number whatever the clocks say, so that it never
+// asks twice.
+func (s *sessionLeases) renew(ctx context.Context, slot *leaseSlot) (*leasedBlock, error) {
+	s.usesLeases = true
+	slot.request = &leaseRequest{done: make(chan struct{})}
+	// The application's RoundTripper may panic.
+	defer func() {
+		close(slot.request.done)
+		slot.request = nil
 	}()
-	if demand.lease = lease; lease == nil && ctx.Err() == nil {
-		s.pausedUntil = time.Now().Add(pauseAfterFault)
+	response := s.ask(ctx, slot.deadline)
+	switch slot.lease = readLease(response); {
+	case ctx.Err() != nil:
+		return nil, transport.Cause(ctx)
+	case slot.lease != nil:
+		return slot.lease.nextBlock(slot.lease.arrived), nil
+	case response.Status == 0 || response.Status >= http.StatusInternalServerError:
+		slot.request.err = failureOf(response)
+		return nil, slot.request.err
 	}
-	return lease != nil
+	s.usesLeases = false
+	s.refusedUntil = time.Now().Add(refusalLasts)
+	return nil, nil
 }
 
-func (s *sessionLeases) ask(
-	ctx context.Context, resources []string, deadline time.Duration,
-) *sessionLease {
-	response := s.transport.Do(ctx, transport.Request{
-		Method: "POST", Path: "/v1/session-leases", Timeout: transport.OneAttempt,
-		Body: wire.TakeSessionLease{Resources: resources, Deadline: milliseconds(deadline)},
+// ask needs the mutex, and gives it up during the request.
+func (s *sessionLeases) ask(ctx context.Context, deadline time.Duration) transport.Response {
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	return s.transport.Do(ctx, transport.Request{
+		Method: "POST", Path: "/v1/session-leases",
+		Body: wire.TakeSessionLease{Resources: []string{}, Deadline: milliseconds(deadline)},
 	})
-	lease := &sessionLease{arrived: time.Now(), templates: map[string]*sessionTemplate{}}
-	if !response.IsSuccess() || wire.Decode(response.Body, &lease.SessionLease) != nil ||
-		len(lease.Sessions) == 0 {
-		return nil
-	}
-	for _, resource := range resources {
-		lease.templates[resource] = splitTemplate(lease.Sessions[resource])
-	}
-	lease.next = lease.FirstNumber
-	return lease
-}
-
-func (s *sessionLeases) forgetOld() {
-	maps.DeleteFunc(s.joinedAt, func(_ string, at time.Time) bool {
-		return time.Since(at) > resourceIsForgotten
-	})
-	maps.DeleteFunc(s.byDeadline, func(_ time.Duration, demand *leaseDemand) bool {
-		return time.Since(demand.lastSession) > resourceIsForgotten
-	})
-}
-
-// note remembers the sessions of a block that has ended.
-func (s *sessionLeases) note(request *Request, sessions []*session) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.joinedAt) == leasedResourcesMax || len(s.byDeadline) == deadlinesMax {
-		s.forgetOld()
-	}
-	demand, now := s.byDeadline[request.deadline()], time.Now()
-	for _, session := range sessions {
-		if session.err != nil || (demand == nil && len(s.byDeadline) == deadlinesMax) {
-			continue
-		}
-		if demand == nil {
-			demand = &leaseDemand{}
-			s.byDeadline[request.deadline()] = demand
-		}
-		demand.lastSession = now
-		if _, ok := s.joinedAt[session.resource]; !ok && len(s.joinedAt) == leasedResourcesMax {
-			continue
-		}
-		s.joinedAt[session.resource] = now
-		if demand.lease != nil && !demand.lease.wasAskedFor(session.resource) &&
-			request.mayBeLeased() {
-			demand.lease = nil
-		}
-	}
-}
-
-// pause is for a fault that may be the lease's, or that the next leased block would meet too.
-func (s *sessionLeases) pause() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.pausedUntil = time.Now().Add(pauseAfterFault)
-	for _, demand := range s.byDeadline {
-		demand.lease = nil
-	}
 }
 
 func (s *sessionLeases) reportSoon(lease *sessionLease, resource string, number int) {

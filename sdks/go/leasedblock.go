@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -22,14 +23,39 @@ func isPlainBranchName(name string) bool {
 	return name != "" && len(name) <= 64 && strings.TrimLeft(name, allowed) == ""
 }
 
+type blockState int32
+
+const (
+	// The node has not heard of the block.
+	stateLeased blockState = iota
+	// `:open` is on its way, or was refused. No further session begins under the lease.
+	stateOpening
+	// The node has the block. If that is in doubt, the block can only abort.
+	stateOpen
+	// The first database may have committed, so the second must not be rolled back.
+	stateDeciding
+	// The outcome is known.
+	stateEnded
+)
+
+// commitPath is one of the ways to commit in docs/reference/session-leases.md.
+type commitPath int
+
+const (
+	pathOpen commitPath = iota
+	pathLeased
+	pathDatabase
+)
+
 // leasedBlock is a transaction under a leased gid. The node learns of it when it is opened or ends.
+// A nil one stands for a block that has begun at the node.
 type leasedBlock struct {
 	lease  *sessionLease
 	number int
 	// In ms after the lease's arrival.
 	deadline int64
-	// Whether the node has opened it, or may have.
-	isOpened atomic.Bool
+	// It holds a blockState.
+	current atomic.Int32
 
 	// It has a value during a begin or the opening, and protects the fields of this group. So the
 	// node gets exactly the sessions that have begun, in the order of their indexes.
@@ -45,6 +71,19 @@ func newLeasedBlock(lease *sessionLease, number int, now time.Time) *leasedBlock
 
 func (b *leasedBlock) gid() string { return b.lease.GIDPrefix + strconv.Itoa(b.number) }
 
+func (b *leasedBlock) state() blockState {
+	if b == nil {
+		return stateOpen
+	}
+	return blockState(b.current.Load())
+}
+
+func (b *leasedBlock) moveTo(state blockState) {
+	if b != nil {
+		b.current.Store(int32(state))
+	}
+}
+
 func (b *leasedBlock) awaitTurn(ctx context.Context) error {
 	select {
 	case b.turn <- struct{}{}:
@@ -58,10 +97,12 @@ func (b *leasedBlock) endTurn() { <-b.turn }
 
 // work returns what a request must tell the node, or nil if the block is an ordinary one by now.
 func (b *leasedBlock) work() *wire.LeasedWork {
-	if b == nil || b.isOpened.Load() {
+	state := b.state()
+	if state == stateOpen || state == stateEnded {
 		return nil
 	}
 	work := &wire.LeasedWork{Secret: b.lease.Secret, Deadline: b.deadline}
+	work.IsDecideSent = state == stateDeciding
 	for _, s := range b.sessions {
 		branch := wire.SessionBranch{Name: s.name, Resource: s.resource, Kind: "session"}
 		work.Sessions = append(work.Sessions, branch)
@@ -79,19 +120,21 @@ func (b *leasedBlock) template(index int) *sessionTemplate {
 	return b.sessions[index].template
 }
 
-// decider returns the session whose commit is the decision, or nil. The block must be over.
-func (b *leasedBlock) decider() *session {
-	if b == nil || b.isOpened.Load() || len(b.sessions) == 0 || len(b.sessions) > 2 ||
-		len(b.template(0).decide) == 0 {
-		return nil
+// path is for a block that is over, and whose outcome is not known yet.
+func (b *leasedBlock) path() commitPath {
+	switch state := b.state(); {
+	case state == stateOpening || state == stateOpen:
+		return pathOpen
+	case len(b.sessions) == 0 || len(b.sessions) > 2 || len(b.template(0).decide) == 0:
+		return pathLeased
 	}
-	return b.sessions[0]
+	return pathDatabase
 }
 
 // mayBeginLeased reports whether it is worth taking a connection for beginLeased.
 func (o *opener) mayBeginLeased(s *session) bool {
 	b := o.leased
-	return b != nil && !b.isOpened.Load() && b.lease.templates[s.resource] != nil &&
+	return b.state() == stateLeased && !b.lease.lacks(s.resource) &&
 		isPlainBranchName(s.name) && o.checkSessionName(s.name, s.resource) == nil
 }
 
@@ -106,7 +149,7 @@ func (o *opener) beginLeased(
 		return false, err
 	}
 	defer b.endTurn()
-	if b.isOpened.Load() || b.openError != nil || len(b.sessions) == leasedSessionsMax {
+	if b.state() != stateLeased || len(b.sessions) == leasedSessionsMax {
 		s.release()
 		return false, nil
 	}
@@ -122,11 +165,20 @@ func (o *opener) beginLeased(
 		return true, nil
 	}
 	s.template, s.values = nil, nil
-	if ctx.Err() == nil {
-		o.client.leases.pause()
-	}
+	s.hasFailedLeasedBegin = true
 	// In this turn, so that no other session gets the same index.
 	return false, o.openInTurn(ctx)
+}
+
+// noteAddedSessionBegun drops a lease that could not do what the node's statements have done. If
+// the failure itself dropped it, a wrong pool would take a new lease for each block.
+func (o *opener) noteAddedSessionBegun(s *session) {
+	if o.lease == nil {
+		return
+	}
+	if s.hasFailedLeasedBegin || slices.Contains(o.lease.Unavailable, s.resource) {
+		o.lease.drop()
+	}
 }
 
 // sendLeasedBegin gives the connection up if it fails.
@@ -193,15 +245,18 @@ func (o *opener) openLeased(ctx context.Context) error {
 
 func (o *opener) openInTurn(ctx context.Context) error {
 	b := o.leased
-	if b.isOpened.Load() || b.openError != nil {
+	if b.state() != stateLeased {
 		return b.openError
 	}
+	b.moveTo(stateOpening)
 	o.owner = rand.Text()
 	body := wire.OpenLeased{Owner: o.owner, Leased: *b.work()}
 	seen, err := outcomeOf(o.gid, o.client.post(ctx, pathOf(o.gid)+":open", body, 0))
-	o.noteSilence(ctx, seen)
-	// If that is in doubt, the block aborts, and the node finds its sessions by itself.
-	b.isOpened.Store(err == nil)
+	b.noteResponse(ctx, seen)
+	if err == nil && !seen.isKnown() {
+		// If that is in doubt, the block aborts, and the node finds its sessions by itself.
+		b.moveTo(stateOpen)
+	}
 	if err == nil && seen.isRunning() {
 		o.ticket = seen.view.Join
 	} else if b.openError = err; err == nil {
@@ -210,10 +265,13 @@ func (o *opener) openInTurn(ctx context.Context) error {
 	return b.openError
 }
 
-// noteSilence lets the next blocks find out at their start whether the node takes them.
-func (o *opener) noteSilence(ctx context.Context, seen outcome) {
-	if o.leased != nil && seen.view == nil && ctx.Err() == nil {
-		o.client.leases.pause()
+// noteResponse drops the lease if the node has not taken a request under it. So the next block
+// finds out at its start whether the node is there.
+func (b *leasedBlock) noteResponse(ctx context.Context, seen outcome) {
+	if seen.isKnown() {
+		b.moveTo(stateEnded)
+	} else if seen.view == nil && ctx.Err() == nil && b.work() != nil {
+		b.lease.drop()
 	}
 }
 
@@ -226,6 +284,7 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 	}
 	patient, cancel := outlast(blockCtx)
 	defer cancel()
+	b.moveTo(stateDeciding)
 	err := first.sendDecide(patient, b.values(0, b.template(0).letter, secondLetter))
 	isRefused := conn.IsRefusedCommit(err)
 	switch {
@@ -233,11 +292,14 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 		first.release()
 		err = commitAll(patient, others)
 	case isRefused:
+		b.moveTo(stateLeased)
 		first.rollBack(ctx)
 	default:
+		b.lease.drop()
 		first.destroy()
 	}
 	if err == nil {
+		b.moveTo(stateEnded)
 		o.client.leases.reportSoon(b.lease, first.resource, b.number)
 		view := &wire.Transaction{GID: o.gid, Outcome: "committed", State: "committed"}
 		for _, s := range b.sessions {
@@ -252,7 +314,6 @@ func (o *opener) decide(ctx, blockCtx context.Context) (Result, error) {
 		err = mistake("the session at `%s` did not commit: %w", first.resource, err)
 		return Result{GID: o.gid}, o.abort(ctx, err, conn.IsConflict(err), nil)
 	}
-	o.client.leases.pause()
 	return o.askForDecision(ctx, err)
 }
 
@@ -271,7 +332,6 @@ func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 // with the transaction tells the outcome.
 func (o *opener) askForDecision(ctx context.Context, cause error) (Result, error) {
 	body := wire.CommitTransaction{Ack: "applied", Leased: o.leased.work()}
-	body.Leased.IsDecideSent = true
 	path, end := pathOf(o.gid)+":commit", time.Now().Add(o.client.transport.Timeout)
 	var seen outcome
 	for backoff := (transport.Backoff{Next: 50 * time.Millisecond, End: end}); ; {
@@ -285,6 +345,7 @@ func (o *opener) askForDecision(ctx context.Context, cause error) (Result, error
 			break
 		}
 	}
+	o.leased.noteResponse(ctx, seen)
 	switch {
 	case seen.isCommitted() || seen.isCommitting():
 		return Result{GID: o.gid, view: seen.view}, nil

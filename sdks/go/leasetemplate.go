@@ -42,10 +42,10 @@ type sessionTemplate struct {
 	boundBegin, boundPrepare, boundDecide boundStatements
 }
 
-// splitTemplate returns nil for a resource that the node has left out.
+// splitTemplate returns nil for a template that cannot begin a session.
 func splitTemplate(given wire.SessionTemplate) *sessionTemplate {
 	session := given.Session
-	if len(session.Begin) == 0 || len(session.Commit) == 0 {
+	if len(session.Begin) == 0 {
 		return nil
 	}
 	template := &sessionTemplate{

@@ -27,6 +27,9 @@ const (
 	callNotJoined = "a call to another service has not joined"
 )
 
+// errTakeLease says that the node has opened nothing, because it has leases on.
+var errTakeLease = errors.New("handfast: the block must take a lease")
+
 // opener makes the requests of the one run that has opened a transaction.
 type opener struct {
 	client  *Client
@@ -35,6 +38,8 @@ type opener struct {
 	owner   string
 	ticket  string
 	named   map[string]wire.Session
+	// The client's lease when the block started, even if the block cannot use it. It may be nil.
+	lease *sessionLease
 	// It is nil unless the gid is leased.
 	leased *leasedBlock
 	// Whether the caller may want to read what SQL branches have written.
@@ -47,8 +52,37 @@ type opener struct {
 	isAborted bool
 }
 
+// begin gives the block a leased gid, or else is as open.
+func (o *opener) begin(ctx context.Context) (mustRun bool, _ Result, _ error) {
+	if !o.request.mayBeLeased() {
+		return o.open(ctx, nil)
+	}
+	if o.client.leases.needsBegin(o.request.deadline()) {
+		isOpen, result, err := o.open(ctx, http.Header{"Handfast-Lease": {"accept"}})
+		if err != errTakeLease {
+			return isOpen, result, err
+		}
+		o.owner = ""
+	}
+	block, err := o.client.leases.take(ctx, o.request.deadline())
+	if err != nil {
+		return false, Result{}, err
+	}
+	if block == nil {
+		return o.open(ctx, nil)
+	}
+	o.lease = block.lease
+	if slices.ContainsFunc(o.request.Sessions, o.lease.lacks) {
+		return o.open(ctx, nil)
+	}
+	o.leased = block
+	o.gid = block.gid()
+	return true, Result{}, nil
+}
+
 // open reports whether the block must run. If not, the result is that of an earlier run.
-func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
+func (o *opener) open(ctx context.Context, header http.Header) (isOpen bool, _ Result, _ error) {
+	const path = "/v1/transactions"
 	body, err := encoder{}.encode(o.request)
 	if err != nil {
 		return false, Result{}, err
@@ -67,11 +101,14 @@ func (o *opener) open(ctx context.Context) (isOpen bool, _ Result, _ error) {
 		o.noteBranch(branch)
 	}
 	var response transport.Response
-	o.gid, response = o.client.postNamed(ctx, "/v1/transactions", body, nil, o.request.stepsTime())
+	o.gid, response = o.client.postNamed(ctx, path, body, header, o.request.stepsTime())
 	if response.Err != nil && response.MayHaveArrived {
 		// It may hold locks. Only the response shows whether it is this run's to abort.
-		response = o.client.postDetached(ctx, "/v1/transactions", body, nil)
+		response = o.client.postDetached(ctx, path, body, header)
 		response.MayHaveArrived = true
+	}
+	if response.Code() == "take_lease" {
+		return false, Result{}, errTakeLease
 	}
 	var seen outcome
 	// With `differs`, the gid is not that of another run of this block, and outcomeOf refuses it.
@@ -237,7 +274,7 @@ func unreportedBranch(view *wire.Transaction, joined []string) string {
 func (o *opener) askForAbort(ctx context.Context, reason string, retryable bool) outcome {
 	body := wire.AbortTransaction{Reason: reason, Retryable: retryable, Leased: o.leased.work()}
 	seen := o.client.askForAbort(ctx, o.gid, nil, body)
-	o.noteSilence(ctx, seen)
+	o.leased.noteResponse(ctx, seen)
 	return seen
 }
 

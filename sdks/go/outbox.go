@@ -26,7 +26,7 @@ func (d *Database[T]) Outbox(
 		request.Branches[at].Kind = Deliver
 	}
 	box := &outbox[T]{database: d, opener: &opener{client: client, request: request}}
-	if isOpen, result, err := box.opener.open(ctx); !isOpen {
+	if isOpen, result, err := box.opener.open(ctx, nil); !isOpen {
 		return result, err
 	}
 	err = errPanic

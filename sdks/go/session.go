@@ -26,6 +26,8 @@ type session struct {
 	// They are nil unless the statements are from a lease.
 	template *sessionTemplate
 	values   *leasedValues
+
+	hasFailedLeasedBegin bool
 }
 
 // Join makes the database a branch of the transaction, under the name of the node's resource, and
@@ -98,6 +100,9 @@ func (d *Database[T]) begin(ctx context.Context, tx *Tx, s *session) (conn.Conn[
 		return nil, mistake("the session at `%s`, a %s database, did not begin: %w",
 			s.resource, s.statements.Database, err)
 	}
+	if tx.opener != nil {
+		tx.opener.noteAddedSessionBegun(s)
+	}
 	return taken, nil
 }
 
@@ -163,7 +168,7 @@ func beginAll(ctx context.Context, sessions []*session) error {
 	return nil
 }
 
-func prepareAll(ctx context.Context, sessions []*session, mayCommit bool) error {
+func prepareAll(ctx context.Context, sessions []*session, mayCommit func(*session) bool) error {
 	start := func(s *session) sending {
 		if raw := s.binding(); raw != nil {
 			return sending{raw.StartBound(ctx, s.template.boundPrepare.fill(s.values)), true}
@@ -174,7 +179,7 @@ func prepareAll(ctx context.Context, sessions []*session, mayCommit bool) error 
 		if s.giveUpAfter(ctx, err) != nil {
 			return mistake("the session at `%s` did not prepare: %w", s.resource, err)
 		}
-		if s.isPrepared = true; !mayCommit || len(s.statements.Commit) == 0 {
+		if s.isPrepared = true; !mayCommit(s) || len(s.statements.Commit) == 0 {
 			s.leaveToNode(ctx)
 		}
 		return nil

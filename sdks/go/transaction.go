@@ -103,23 +103,20 @@ func (o *opener) run(ctx context.Context, block func(context.Context, *Tx) error
 	if o.request.Ask.Resource != "" {
 		return Result{}, mistake("Ask is for an outbox: use Database.Outbox")
 	}
-	if o.leased = o.client.leases.begin(ctx, &o.request); o.leased != nil {
-		o.gid = o.leased.gid()
-	} else if isOpen, result, err := o.open(ctx); !isOpen {
+	if mustRun, result, err := o.begin(ctx); !mustRun {
 		return result, err
 	}
 	// A block that waits for a pool or a row must not outlast the transaction.
 	blockCtx, cancel := context.WithTimeout(ctx, o.request.deadline())
 	defer cancel()
 	tx := &Tx{gid: o.gid, member: o, opener: o, named: o.request.Sessions}
-	defer func() { o.client.leases.note(&o.request, tx.sessions) }()
 	abort := func(cause error, hasConflict bool) error {
 		return o.abort(ctx, cause, hasConflict, tx.joined)
 	}
 	if err := tx.prepare(blockCtx, block, abort); err != nil {
 		return Result{GID: o.gid}, err
 	}
-	if o.leased.decider() != nil {
+	if o.leased.path() == pathDatabase {
 		return o.decide(ctx, blockCtx)
 	}
 	return o.commit(ctx, tx)

@@ -198,6 +198,10 @@ func (tx *Tx) prepare(
 			return
 		}
 		for _, session := range tx.sessions {
+			// A late begin is not made anew, so nothing else would show that the lease is stale.
+			if raw := session.binding(); raw != nil && raw.HasFailedBegin() {
+				tx.opener.lease.drop()
+			}
 			session.rollBack(ctx)
 		}
 		hasConflict := slices.ContainsFunc(tx.guards, (*conn.Guard).HasConflict)
@@ -212,14 +216,16 @@ func (tx *Tx) prepare(
 		}
 	}
 	if tx.opener == nil {
-		return prepareAll(ctx, tx.sessions, false)
+		return prepareAll(ctx, tx.sessions, func(*session) bool { return false })
 	}
-	sessions := tx.sessions
-	if err := beginAll(ctx, sessions); err != nil {
+	if err := beginAll(ctx, tx.sessions); err != nil {
 		return err
 	}
-	if leased := tx.opener.leased; leased.decider() != nil {
-		sessions = leased.sessions[1:]
+	if leased := tx.opener.leased; leased.path() == pathDatabase {
+		return prepareAll(ctx, leased.sessions[1:], func(*session) bool { return true })
 	}
-	return prepareAll(ctx, sessions, true)
+	// The node commits PostgreSQL. Behind a pooler, the application's own commit could queue behind
+	// the sessions that wait for its rows.
+	mayCommit := func(s *session) bool { return s.dialect() != conn.Postgres }
+	return prepareAll(ctx, tx.sessions, mayCommit)
 }

@@ -35,6 +35,8 @@ func (b binding) BeginSoon(ctx context.Context, template any, statements []conn.
 	return b.BeginNow(ctx)
 }
 
+func (b binding) HasFailedBegin() bool { return b.beginError != nil }
+
 func (b binding) StartBound(ctx context.Context, statements []conn.Bound) func() error {
 	batch, err := b.cache().batchOf(ctx, statements)
 	if err != nil {

@@ -40,6 +40,10 @@ type leasing struct {
 func newLeasing(t *testing.T, at *handfasttest.Node) *leasing {
 	l := &leasing{node: at}
 	network := roundTripper(func(r *http.Request) (*http.Response, error) {
+		response, err := http.DefaultTransport.RoundTrip(r)
+		if err == nil && response.StatusCode == 409 && r.Header.Get("Handfast-Lease") != "" {
+			return response, nil
+		}
 		l.mu.Lock()
 		if strings.HasSuffix(r.URL.Path, ":report") {
 			l.reports = append(l.reports, string(must(io.ReadAll(must(r.GetBody())))))
@@ -47,46 +51,35 @@ func newLeasing(t *testing.T, at *handfasttest.Node) *leasing {
 			l.paths = append(l.paths, r.URL.Path)
 		}
 		l.mu.Unlock()
-		return http.DefaultTransport.RoundTrip(r)
+		return response, err
 	})
 	l.Client = must(handfast.New(handfast.Config{URL: at.URL, Transport: network}))
 	t.Cleanup(l.Close)
 	return l
 }
 
-// decidingNode has the same databases as the common node, with may_decide.
-func decidingNode(t *testing.T) *handfasttest.Node {
+// nodeWith has the same databases as the common node, each with this setting on.
+func nodeWith(t *testing.T, setting string) *handfasttest.Node {
 	return handfasttest.Start(t, handfasttest.Config{
 		Resources: map[string]string{"ledger": postgres.url, "stock": mysql.url},
 		Settings: map[string]string{
 			"cluster":                     "go" + strings.ToLower(rand.Text()[:6]),
-			"resources.ledger.may_decide": "true", "resources.stock.may_decide": "true",
+			"resources.ledger." + setting: "true", "resources.stock." + setting: "true",
 		},
 	})
 }
 
-// run repeats the block until it has begun under a lease, which a starved node may not give.
+// run checks that the block begins under a lease.
 func (l *leasing) run(
 	t *testing.T, ctx context.Context, resources []string, work block,
 ) (handfast.Result, error) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-		l.paths = nil
-		isLeased := false
-		request := handfast.Request{Sessions: resources}
-		try := func(ctx context.Context, tx *handfast.Tx) error {
-			if isLeased = len(l.paths) == 0; isLeased {
-				return work(ctx, tx)
-			}
-			_, err := postgres.Join(ctx, tx, "ledger")
-			return errors.Join(err, errOwn)
-		}
-		if result, err := l.Transaction(ctx, request, try); isLeased {
-			return result, err
-		}
-	}
-	t.Fatal("no block has had a lease")
-	return handfast.Result{}, nil
+	l.paths = nil
+	request := handfast.Request{Sessions: resources}
+	return l.Transaction(ctx, request, func(ctx context.Context, tx *handfast.Tx) error {
+		check(t, len(l.paths) == 0, "the block has no lease", l.paths)
+		return work(ctx, tx)
+	})
 }
 
 func (l *leasing) expect(t *testing.T, s *server, gid, state string, balances ...int) {
@@ -105,36 +98,13 @@ func insertInto(ctx context.Context, tx *handfast.Tx, s *server, name string, ba
 	return err
 }
 
-func TestBlockOutlastsAnothersRequestForALease(t *testing.T) {
-	join := func(ctx context.Context, tx *handfast.Tx) error {
-		_, err := postgres.Join(ctx, tx, "ledger")
-		return err
-	}
-	var client *handfast.Client
-	var requests int
-	network := roundTripper(func(r *http.Request) (*http.Response, error) {
-		if r.URL.Path == "/v1/session-leases" {
-			requests++
-			// The lease cannot come before this block has ended.
-			_, err := client.Transaction(t.Context(), handfast.Request{}, join)
-			check(t, err == nil, err)
-		}
-		return http.DefaultTransport.RoundTrip(r)
-	})
-	client = must(handfast.New(handfast.Config{URL: node.URL, Transport: network}))
-	t.Cleanup(client.Close)
-	for tries := 0; requests == 0 && tries < 10; tries++ {
-		must(client.Transaction(t.Context(), handfast.Request{}, join))
-	}
-	check(t, requests == 1, requests)
-}
-
 func TestLeasedBlocks(t *testing.T) {
-	deciding := decidingNode(t)
-	for name, at := range map[string]*handfasttest.Node{"node": node, "database": deciding} {
+	leased := nodeWith(t, "session_leases")
+	deciding := nodeWith(t, "may_decide")
+	for name, at := range map[string]*handfasttest.Node{"node": leased, "database": deciding} {
 		t.Run("the "+name+" decides", func(t *testing.T) {
 			onBoth(t, func(t *testing.T, s *server, _ string) {
-				testLeasedGorm(t, newLeasing(t, at), s)
+				testLeasedGorm(t, newLeasing(t, at), s, at == deciding)
 				testConnectionAfterLease(t, newLeasing(t, at), s)
 			})
 			testLeasedJoinsAtOnce(t, newLeasing(t, at))
@@ -147,13 +117,15 @@ func TestLeasedBlocks(t *testing.T) {
 			testLimitsOfFirstStatement(t, newLeasing(t, at))
 		})
 	}
+	t.Run("a shared lease", func(t *testing.T) { testSharedLease(t, leased) })
+	t.Run("a replaced lease", func(t *testing.T) { testReplacedLease(t, leased) })
 	t.Run("an abort", func(t *testing.T) { testAbortBeforeLateBegin(t, newLeasing(t, deciding)) })
 	t.Run("a refusal", func(t *testing.T) { testRefusedDecision(t, deciding) })
 	t.Run("a cancellation", func(t *testing.T) { testCancelledDecision(t, deciding) })
 	t.Run("a table lock", func(t *testing.T) { testLeasedTableLock(t, deciding) })
 }
 
-func testLeasedGorm(t *testing.T, l *leasing, s *server) {
+func testLeasedGorm(t *testing.T, l *leasing, s *server, mayDecide bool) {
 	orm := must(handfastgorm.New(s.gorm(&gorm.Config{})))
 	result := must(l.run(t, t.Context(), []string{s.resource},
 		func(ctx context.Context, tx *handfast.Tx) error {
@@ -165,7 +137,7 @@ func testLeasedGorm(t *testing.T, l *leasing, s *server) {
 		}))
 	var output any
 	check(t, result.Output(s.resource, &output) == nil && output == nil, output)
-	if l.node != node {
+	if mayDecide {
 		check(t, len(l.paths) == 0, l.paths)
 		l.Close()
 		number := fmt.Sprintf(`"%s":[%s]`, s.resource, result.GID[len(result.GID)-4:])

@@ -72,6 +72,8 @@ type Binding interface {
 	BeginSoon(ctx context.Context, template any, statements []Bound) error
 	// BeginNow sends them if they still wait, and fails unless the transaction has begun.
 	BeginNow(ctx context.Context) error
+	// HasFailedBegin reports whether the server has refused them.
+	HasFailedBegin() bool
 	// StartBound is as Starting's Start, after BeginNow.
 	StartBound(ctx context.Context, statements []Bound) (wait func() error)
 }

@@ -3,8 +3,6 @@ package transport
 import (
 	"context"
 	"net/http"
-	"strconv"
-	"strings"
 )
 
 type traceKey struct{}
@@ -29,18 +27,4 @@ func AddTrace(ctx context.Context, header http.Header) {
 	if found.state != "" {
 		header.Set("Tracestate", found.state)
 	}
-}
-
-// IsSampled reports whether the context has a trace that is being recorded.
-func IsSampled(ctx context.Context) bool {
-	found, ok := ctx.Value(traceKey{}).(trace)
-	if !ok {
-		return false
-	}
-	fields := strings.Split(found.parent, "-")
-	if len(fields) < 4 {
-		return false
-	}
-	flags, err := strconv.ParseUint(fields[3], 16, 8)
-	return err == nil && flags&1 == 1
 }

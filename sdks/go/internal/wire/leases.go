@@ -13,6 +13,7 @@ type SessionLease struct {
 	Deadline    int64                      `json:"deadline_ms"`
 	Secret      string                     `json:"secret"`
 	Sessions    map[string]SessionTemplate `json:"sessions"`
+	Unavailable []string                   `json:"unavailable"`
 }
 
 type SessionTemplate struct {

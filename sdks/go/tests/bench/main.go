@@ -58,6 +58,7 @@ func run(ctx context.Context, servers []string) (err error) {
 		all, config.Resources[resource] = append(all, db), db.url
 	}
 	config.Settings["resources.decider.may_decide"] = "true"
+	config.Settings["resources.source.session_leases"] = "true"
 	config.Settings["cluster"] = all[0].name[:12]
 	node, err := handfasttest.New(config)
 	if err != nil {
