@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
 import { promisify } from "node:util";
 
-import { AbortedError, Handfast, UnknownError } from "handfast";
+import { AbortedError, Handfast, UnknownError, UnreachableError } from "handfast";
 import mysql2 from "mysql2/promise";
 import pg from "pg";
 
@@ -22,24 +22,38 @@ function openPool({ dialect, db }) {
   return { orm: pool, put, close: () => pool.end() };
 }
 
-/** A client whose next block is leased. `rewrite` can change the text of the node's responses. */
-async function leasingClient({ node, db }, rewrite = (text) => text) {
+/** A new client that notes its requests. `rewrite` can change the text of the node's responses. */
+function leasingClient({ node }, rewrite = (text) => text) {
   const requests = [];
+  let leases = 0;
   const hf = new Handfast(node.url, {
     async fetch(url, init) {
       const [verb] = /\w+$/.exec(url);
-      if (verb !== "report") requests.push(verb);
       // On a stalled machine, a request must not miss its time limit.
       const response = await fetch(url, { ...init, signal: undefined });
-      return new Response(rewrite(await response.text(), verb) || null, response);
+      const text = await response.text();
+      if (verb === "leases") leases += 1;
+      else if (verb !== "report" && JSON.parse(text).code !== "take_lease") requests.push(verb);
+      return new Response(rewrite(text, verb) || null, response);
     },
   });
-  await hf.transaction(undefined, (tx) => tx.join("db", db.pool));
-  const run = (block) => {
+  const run = (block, options) => {
     requests.length = 0;
-    return hf.transaction(undefined, block);
+    return hf.transaction(undefined, block, options);
   };
-  return { hf, run, requests: () => requests.filter((verb) => verb !== "leases") };
+  return { hf, run, requests: () => [...requests], leases: () => leases };
+}
+
+/** Changes only the first lease. No lease runs out, so that a test can count them. */
+function inFirstLease(change) {
+  let isFirst = true;
+  return (text, verb) => {
+    if (verb !== "leases") return text;
+    const lease = { ...JSON.parse(text), usable_ms: 600_000 };
+    if (isFirst) change(lease);
+    isFirst = false;
+    return JSON.stringify(lease);
+  };
 }
 
 /** Changes the statements of the lease. */
@@ -55,7 +69,7 @@ function sharedTests(stage, requestsOfCommit) {
     test(`${open.name.slice(4)} commits and aborts`, async (t) => {
       const { orm, put, close } = await open(stage);
       t.after(close);
-      const { run, requests } = await leasingClient(stage);
+      const { run, requests } = leasingClient(stage);
       const done = await run(async (tx) => put(await tx.join("db", orm), 1));
       assert.deepEqual([requests(), await stage.ids()], [requestsOfCommit, [1]]);
       const failing = run(async (tx) => {
@@ -77,7 +91,8 @@ function sharedTests(stage, requestsOfCommit) {
       stage.dialect === "mysql"
         ? (await pool.query("SELECT CONNECTION_ID(), @@wait_timeout, @@lock_wait_timeout"))[0]
         : (await pool.query("SELECT pg_backend_pid(), current_setting('statement_timeout')")).rows;
-    const [before, { run }] = [await state(), await leasingClient(stage)];
+    const before = await state();
+    const { run } = leasingClient(stage);
     await run(async (tx) => put(await tx.join("db", pool), 1));
     await assert.rejects(run((tx) => tx.join("db", pool).then(() => assert.fail("no credit"))));
     assert.deepEqual(await state(), before);
@@ -86,7 +101,7 @@ function sharedTests(stage, requestsOfCommit) {
   test("the ORM's isolation level holds", async (t) => {
     const { orm, count, close } = openPrisma(stage, false, { isolationLevel: "ReadCommitted" });
     t.after(close);
-    const { run } = await leasingClient(stage);
+    const { run } = leasingClient(stage);
     let next;
     const written = new Promise((resolve) => (next = resolve)).then(() => put(stage.db.pool, 1));
     const { value } = await run(async (tx) => {
@@ -100,9 +115,46 @@ function sharedTests(stage, requestsOfCommit) {
   });
 }
 
+function renewalTests(stage) {
+  const join = (tx) => tx.join("db", stage.db.pool);
+
+  test("concurrent first blocks share one lease", async () => {
+    const lasting = inFirstLease(() => undefined);
+    const { run, requests, leases } = leasingClient(stage, lasting);
+    await Promise.all([run(join), run(join), run(join)]);
+    assert.deepEqual([requests(), leases()], [["commit", "commit", "commit"], 1]);
+  });
+
+  const unavailable = (lease) => Object.assign(lease, { sessions: {}, unavailable: ["db"] });
+  const failing = (lease) => lease.sessions.db.session.begin.push("SELECT no_such_column");
+  for (const [fault, change, sessions, firstRequest] of [
+    ["has run out on arrival", (lease) => (lease.usable_ms = 0), [], "commit"],
+    ["fails to begin", failing, [], "open"],
+    ["lacks a database that is back", unavailable, [], "open"],
+    ["lacks a named database that is back", unavailable, ["db"], "transactions"],
+  ]) {
+    test(`the next block replaces a lease that ${fault}`, async () => {
+      const { run, requests, leases } = leasingClient(stage, inFirstLease(change));
+      await run(join, { sessions });
+      assert.equal(requests()[0], firstRequest);
+      await run(join, { sessions });
+      assert.deepEqual([requests(), leases()], [["commit"], 2]);
+    });
+  }
+
+  test("a block does not run if the request for a lease has no response", async () => {
+    const { run } = leasingClient(stage, (text, verb) => {
+      if (verb === "leases") throw new Error("the response is lost");
+      return text;
+    });
+    await assert.rejects(run(assert.fail, { timeoutMs: 0 }), UnreachableError);
+  });
+}
+
 describe("the node decides", () => {
-  onEachDatabase((stage) => {
+  const suite = (stage) => {
     sharedTests(stage, ["commit"]);
+    if (stage.dialect === "postgres") renewalTests(stage);
 
     if (stage.dialect === "mysql") {
       test("a connection gets the quick begin while it is set up", async (t) => {
@@ -115,7 +167,7 @@ describe("the node decides", () => {
         if (!JSON.stringify(await pool.query("SELECT version()")).includes("MariaDB")) {
           return t.skip("only the leases of MariaDB have one");
         }
-        const { run } = await leasingClient(stage, (text, verb) =>
+        const { run } = leasingClient(stage, (text, verb) =>
           noteBegins(text, verb).replace(/"usable_ms":\d+/, '"usable_ms":60000'),
         );
         const sent = [];
@@ -130,7 +182,7 @@ describe("the node decides", () => {
     }
 
     test("concurrent joins and a delivery commit together", async () => {
-      const { run } = await leasingClient(stage);
+      const { run } = leasingClient(stage);
       const { transaction } = await run((tx) => {
         const write = async (id) => put(await tx.join("db", stage.db.pool, `s${id}`), id);
         const tell = () => tx.deliver("tell", "shop", { do: "POST /tell" });
@@ -156,7 +208,7 @@ describe("the node decides", () => {
     });
 
     test("a called service joins with headers that were taken before the node knew", async (t) => {
-      const { hf, run } = await leasingClient(stage);
+      const { hf, run } = leasingClient(stage);
       const service = await serve((request, response) => {
         hf.join(request.headers, async (tx) => put(await tx.join("db", stage.db.pool), 2)).then(
           ({ headers }) => response.writeHead(200, headers).end(),
@@ -170,7 +222,8 @@ describe("the node decides", () => {
       });
       assert.deepEqual(await stage.ids(), [1, 2]);
     });
-  });
+  };
+  onEachDatabase(suite, { "resources.db.session_leases": true });
 });
 
 describe("the database decides", () => {
@@ -182,25 +235,25 @@ describe("the database decides", () => {
     };
 
     test("a second session commits after the first", async () => {
-      const { run, requests } = await leasingClient(stage);
+      const { run, requests } = leasingClient(stage);
       await run(both);
       assert.deepEqual([requests(), await stage.ids()], [[], [1, 2]]);
     });
 
     test("after an error that may follow the commit, the node finds the outcome", async () => {
       const failsLast = inLease(({ decide }) => decide.push("SELECT no_such_column"));
-      const { run } = await leasingClient(stage, failsLast);
+      const { run } = leasingClient(stage, failsLast);
       await run(both);
       assert.deepEqual(await stage.ids(), [1, 2]);
     });
 
     test("a failed decision is unknown, unless the node tells the abort", async () => {
       const failsFirst = inLease(({ decide }) => decide.unshift("SELECT no_such_column"));
-      const told = await leasingClient(stage, failsFirst);
+      const told = leasingClient(stage, failsFirst);
       await assert.rejects(told.run(both), (error) => {
         return error instanceof AbortedError && /no_such_column/.test(error.cause.message);
       });
-      const untold = await leasingClient(stage, (text, verb) =>
+      const untold = leasingClient(stage, (text, verb) =>
         verb === "commit" && text.includes("-8f45-") ? "{}" : failsFirst(text, verb),
       );
       await assert.rejects(untold.run(both), UnknownError);
@@ -211,7 +264,7 @@ describe("the database decides", () => {
     if (stage.dialect === "postgres") {
       test("a deferred constraint aborts, and the lease stays", async () => {
         await stage.db.rows("CREATE TABLE once (id integer UNIQUE DEFERRABLE INITIALLY DEFERRED)");
-        const { run, requests } = await leasingClient(stage);
+        const { run, requests } = leasingClient(stage);
         const failing = run(async (tx) => {
           await (await tx.join("db", stage.db.pool)).query("INSERT INTO once VALUES (1), (1)");
         });
@@ -226,7 +279,7 @@ describe("the database decides", () => {
           CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; END$$;
           CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON never INITIALLY DEFERRED
           FOR EACH ROW EXECUTE FUNCTION refuse()`);
-        const { run, requests } = await leasingClient(stage);
+        const { run, requests } = leasingClient(stage);
         const failing = run(async (tx) => {
           await (await tx.join("db", stage.db.pool)).query("INSERT INTO never VALUES (1)");
         });
@@ -245,9 +298,7 @@ describe("the database decides", () => {
         const hf = new Handfast(node, {
           fetch: (to, init) => (/report$/.test(to) && console.log(init.body), fetch(to, init)),
         });
-        for (let gid = ""; !gid.includes("-8f45-"); ) {
-          ({ gid } = await hf.transaction(undefined, (tx) => tx.join("db", pool)));
-        }
+        await hf.transaction(undefined, (tx) => tx.join("db", pool));
         await pool.end();`;
       const args = ["--input-type=module", "-e", program, stage.node.url, stage.db.url];
       const cwd = new URL(".", import.meta.url);

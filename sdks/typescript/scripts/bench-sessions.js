@@ -194,7 +194,10 @@ async function compare(dialect, seconds, rounds) {
     // Beside the node's data, so that both sync to the same disk.
     const directory = await mkdtemp(join(tmpdir(), "handfast-decisions-"));
     cleanups.push(() => rm(directory, { recursive: true }));
-    const settings = { "resources.decider.may_decide": true };
+    const settings = {
+      "resources.decider.may_decide": true,
+      "resources.from.session_leases": true,
+    };
     const node = await startNode({ resources: urls, settings });
     cleanups.push(() => node.stop());
     const stage = { dialect, seconds, rounds, urls, nodeUrl: node.url, directory };

@@ -6,7 +6,7 @@ import { AbortedError, isConflict } from "./errors.js";
 import { Open } from "./open.js";
 import { Committed, type Outcome, outcomeOf, pathOf } from "./outcome.js";
 import type { RunOptions } from "./request.js";
-import { type LeasedName, SessionLeases, type Template, type Values } from "./session/lease.js";
+import type { LeasedName, Template, Values } from "./session/lease.js";
 import type { LeasedBegin, Session } from "./session/session.js";
 import type { TransactionRequest } from "./strings.js";
 import type { Call, CallOptions, Transport } from "./transport.js";
@@ -15,6 +15,18 @@ import type * as wire from "./wire.js";
 const SESSIONS_MAX = 10;
 /** The node judges any other name of a branch, before the block can commit under it. */
 const PLAIN_NAME = /^[\w-]{1,64}$/;
+
+/**
+ * - `leased`: the node has not heard of the block.
+ * - `opening`: `:open` is due, or was refused. No further session begins under the lease.
+ * - `open`: the node has the block. If that is in doubt, the block can only abort.
+ * - `deciding`: the first database may have committed, so the second must not be rolled back.
+ * - `ended`: the outcome is known.
+ */
+type BlockState = "leased" | "opening" | "open" | "deciding" | "ended";
+
+/** The ways to commit in `docs/reference/session-leases.md`. */
+type CommitPath = "open" | "leased" | "database";
 
 /** A session that has begun under the lease. */
 interface Begun {
@@ -37,10 +49,10 @@ export class Leased extends Open {
   readonly #begun: Begun[] = [];
   /** Begins and the opening take turns, so that the node is told exactly those that have begun. */
   #lastTurn: Promise<unknown> | undefined;
-  #opening: Promise<void> | undefined;
-  /** Whether the node has opened it, or may have. */
-  #isOpenSent = false;
-  #isDecideSent = false;
+  #state: BlockState = "leased";
+  #openRequest: Promise<void> = Promise.resolve();
+  /** The name of the session whose leased begin has failed. */
+  #failedSession: string | undefined;
 
   constructor(
     transport: Transport,
@@ -48,7 +60,7 @@ export class Leased extends Open {
     options: RunOptions,
     name: LeasedName,
   ) {
-    super(transport, request, options);
+    super(transport, request, options, name.lease);
     this.#name = name;
     this.gid = name.lease.gidPrefix + name.number;
   }
@@ -63,36 +75,44 @@ export class Leased extends Open {
     return super.addSession(name, resource);
   }
 
+  /** Only now is the lease suspect. With a wrong pool, each block would otherwise take a new one. */
+  override noteAddedSessionBegun(session: Session): void {
+    if (session.name === this.#failedSession) this.#name.lease.drop();
+    super.noteAddedSessionBegun(session);
+  }
+
   override leasedBegin(name: string, resource: string, dialect: string): LeasedBegin | undefined {
     const template = this.#name.lease.templates.get(resource);
-    const isLeased = !this.#opening && template?.database === dialect;
+    const isLeased = this.#state === "leased" && template?.database === dialect;
     if (!isLeased || (name !== resource && !PLAIN_NAME.test(name))) return undefined;
     return (begin) =>
       this.#inTurn(async () => {
-        if (this.#opening || this.#begun.length === SESSIONS_MAX) return false;
+        if (this.#state !== "leased" || this.#begun.length === SESSIONS_MAX) return false;
         const statements = template.session(this.#values(template, this.#begun.length));
         try {
           await begin(statements);
         } catch {
-          this.#dropLease();
+          this.#failedSession = name;
           // At once, so that no other session takes this index.
           this.open().catch(() => undefined);
           return false;
         }
         this.#begun.push({ name, resource, id: statements.id, template });
-        this.noteSession(resource);
+        this.hasWrites = true;
         return true;
       });
   }
 
   override get decider(): string | undefined {
-    const [first] = this.#begun;
-    const decides = !this.#opening && this.#begun.length <= 2 && first?.template.decide;
-    return decides ? first.name : undefined;
+    return this.#path() === "database" ? this.#begun[0]?.name : undefined;
   }
 
   override open(): Promise<void> {
-    return (this.#opening ??= this.#inTurn(() => this.#sendOpen()));
+    if (this.#state === "leased") {
+      this.#state = "opening";
+      this.#openRequest = this.#inTurn(() => this.#sendOpen());
+    }
+    return this.#openRequest;
   }
 
   /** A header cannot wait for the node, so the ticket is derived as the node derives it. */
@@ -101,22 +121,26 @@ export class Leased extends Open {
     return `${this.gid}/${digest.slice(0, 32)}/call${callNumber}`;
   }
 
-  override commit(sessions: readonly Session[]): Promise<Outcome> {
+  override async commit(sessions: readonly Session[]): Promise<Outcome> {
     const { decider } = this;
     const first = sessions.find(({ name }) => name === decider);
-    if (!first) return super.commit(sessions);
     const second = sessions.find((session) => session !== first);
-    return this.#commitInDatabase(first, second);
+    const seen = await (first ? this.#commitInDatabase(first, second) : super.commit(sessions));
+    return this.#endIfKnown(seen);
+  }
+
+  override async abort(reason: string, retryable?: boolean): Promise<Outcome> {
+    return this.#endIfKnown(await super.abort(reason, retryable));
   }
 
   protected override leasedWork(): wire.LeasedWork | undefined {
-    if (this.#isOpenSent) return undefined;
+    if (this.#state === "open" || this.#state === "ended") return undefined;
     const { lease, deadline } = this.#name;
     return {
       secret: lease.secret,
       deadline,
       sessions: this.#begun.map(({ name, resource }) => ({ name, resource, kind: "session" })),
-      is_decide_sent: this.#isDecideSent || undefined,
+      is_decide_sent: this.#state === "deciding" || undefined,
     };
   }
 
@@ -128,16 +152,26 @@ export class Leased extends Open {
   ): Promise<Call> {
     const call = await super.post(path, body, ownMs, more);
     const { status = 503, problem } = call.answer ?? {};
-    const isRefused = !this.#isOpenSent && status >= 400 && !problem?.transaction;
-    if (!call.answer || call.mayHaveArrived || isRefused) this.#dropLease();
+    const { leased } = body as { leased?: wire.LeasedWork };
+    if (leased && status >= 400 && !problem?.transaction) this.#name.lease.drop();
     return call;
+  }
+
+  #path(): CommitPath {
+    if (this.#state === "opening" || this.#state === "open") return "open";
+    return this.#begun.length <= 2 && this.#begun[0]?.template.decide ? "database" : "leased";
+  }
+
+  #endIfKnown(seen: Outcome): Outcome {
+    if (seen.outcome !== "unknown") this.#state = "ended";
+    return seen;
   }
 
   async #sendOpen(): Promise<void> {
     const body = { owner: this.owner, leased: this.leasedWork() };
     const call = await this.post(`${pathOf(this.gid)}:open`, body, 0);
     const seen = outcomeOf(this.transport, this.gid, call);
-    this.#isOpenSent = true;
+    this.#state = "open";
     if (seen.outcome !== "unknown" || !seen.transaction?.join) throw this.notOpen(seen);
   }
 
@@ -145,13 +179,15 @@ export class Leased extends Open {
   async #commitInDatabase(first: Session, second: Session | undefined): Promise<Outcome> {
     const { resource, template } = this.#begun[0] as Begun;
     let isDecided = false;
+    this.#state = "deciding";
     try {
       await first.commit(template.decide?.(this.#values(template, 0)));
       isDecided = true;
       if (second) await second.commit();
     } catch (error) {
       const isRefused = !isDecided && isRefusal(error);
-      if (!isRefused) this.#dropLease();
+      if (isRefused) this.#state = "leased";
+      else if (!isDecided) this.#name.lease.drop();
       await second?.giveUp();
       return this.#afterFailure(error, isRefused);
     }
@@ -165,7 +201,6 @@ export class Leased extends Open {
 
   /** Unless the database has refused, only the node can find out whether it has committed. */
   async #afterFailure(cause: unknown, isRefused: boolean): Promise<Outcome> {
-    this.#isDecideSent = !isRefused;
     const seen = await (isRefused
       ? this.abort("a session failed to commit", isConflict(cause))
       : this.commitAtNode({ ack: "applied", mayHaveCommitted: true }));
@@ -190,9 +225,5 @@ export class Leased extends Open {
     const result = this.#lastTurn ? this.#lastTurn.then(work, work) : work();
     this.#lastTurn = result;
     return result;
-  }
-
-  #dropLease(): void {
-    SessionLeases.of(this.transport).drop(this.#name.lease);
   }
 }

@@ -4,7 +4,7 @@ import { Backoff } from "./backoff.js";
 import { type UnknownError, messageOf } from "./errors.js";
 import { type Outcome, outcomeOf, pathOf, unknown } from "./outcome.js";
 import type { RunOptions } from "./request.js";
-import type { LeasedBegin } from "./session/session.js";
+import type { LeasedBegin, Session } from "./session/session.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -17,7 +17,7 @@ export abstract class Member {
   gid = "";
   /** The branches that this run or the services it has called may have added with the ticket. */
   readonly joinedBranches = new Set<string>();
-  /** Whether its sessions keep their connections until the decision, and commit there. */
+  /** Whether its sessions at MariaDB and MySQL keep their connections, and commit there. */
   abstract readonly commitsItself: boolean;
 
   constructor(
@@ -30,6 +30,9 @@ export abstract class Member {
 
   /** Adds a session branch, and returns its statements. */
   abstract addSession(name: string, resource: string): Promise<wire.Session>;
+
+  /** Learns that the statements from {@link addSession} have worked. */
+  noteAddedSessionBegun?(session: Session): void;
 
   /** How a session begins without a request, if it can. */
   leasedBegin?(name: string, resource: string, dialect: string): LeasedBegin | undefined;

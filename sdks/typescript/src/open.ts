@@ -21,10 +21,10 @@ import {
   votesMs,
 } from "./request.js";
 import { hasCode } from "./retry.js";
-import { SessionLeases } from "./session/lease.js";
+import type { SessionLease } from "./session/lease.js";
 import type { Session } from "./session/session.js";
 import type { TransactionRequest } from "./strings.js";
-import type { Transport } from "./transport.js";
+import type { Call, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
 /** How long the node holds back its response to a commit with `ack: applied`. */
@@ -66,9 +66,17 @@ export class Open extends Member {
   #ticket: string | undefined;
   #sessions = new Map<string, wire.Session>();
   /** Whether the caller may want to read this run's writes in a database. */
-  #hasWrites = false;
+  protected hasWrites = false;
+  /** The result of {@link offerToLease}, with which {@link begin} goes on. */
+  #offer: Call | undefined;
 
-  constructor(transport: Transport, request: TransactionRequest, options: RunOptions) {
+  /** @param lease The client's lease when the block started, even if the block cannot use it. */
+  constructor(
+    transport: Transport,
+    request: TransactionRequest,
+    options: RunOptions,
+    private readonly lease?: SessionLease,
+  ) {
     super(transport, options);
     this.#given = request;
     this.#request = { ack: request.ack, deadline_ms: request.deadline_ms };
@@ -78,15 +86,15 @@ export class Open extends Member {
     return (this.#owner ??= crypto.randomUUID());
   }
 
+  /** Sends the request of {@link begin}. If true, the node has opened nothing: take a lease. */
+  async offerToLease(): Promise<boolean> {
+    this.#offer = await this.#sendBegin({ "handfast-lease": "accept" });
+    return this.#offer.answer?.problem?.code === "take_lease";
+  }
+
   /** Opens the transaction. If another run has, waits for that run, and returns its commit. */
   async begin(): Promise<Finished<never> | undefined> {
-    // With its own owner, a retry of this run is the same request, and another run is refused.
-    const owned = { ...this.#given, open: true, owner: this.owner };
-    this.#request = exactRequest(owned, this.transport.strings);
-    const { gid, call } = await sendNamed(this.transport, this.#request.gid, (named) =>
-      this.post("/v1/transactions", { ...this.#request, gid: named }, decisionMs(this.#request)),
-    );
-    this.gid = gid;
+    const call = this.#offer ?? (await this.#sendBegin());
     const problem = call.answer?.problem;
     // With `differs`, the gid is not that of another run of this block, and `outcomeOf` throws.
     this.isTaken = problem?.code === "other_content" && !problem.differs?.length;
@@ -101,7 +109,7 @@ export class Open extends Member {
 
   async add(branch: wire.Branch): Promise<unknown> {
     const ownMs = stepMs(branch);
-    this.#hasWrites ||= branch.sql !== undefined;
+    this.hasWrites ||= branch.sql !== undefined;
     // A service that is called before the decision may be this process, and need the connections.
     const isCalledLater = branch.try !== undefined || (branch.kind === "step" && !!branch.after);
     if (isCalledLater) this.commitsItself = false;
@@ -126,8 +134,12 @@ export class Open extends Member {
       statements = statementsIn(call);
       if (!statements) throw this.notOpen(outcomeOf(this.transport, this.gid, call));
     }
-    this.noteSession(resource);
+    this.hasWrites = true;
     return statements;
+  }
+
+  override noteAddedSessionBegun({ resource }: Session): void {
+    if (this.lease?.unavailable.includes(resource)) this.lease.drop();
   }
 
   /** Asks for the commit, commits or gives up these sessions, and waits. Never throws. */
@@ -197,17 +209,12 @@ export class Open extends Member {
     return undefined;
   }
 
-  protected noteSession(resource: string): void {
-    this.#hasWrites = true;
-    SessionLeases.of(this.transport).noteSession(resource, this.#request.deadline_ms ?? undefined);
-  }
-
   /** Has the node commit all branches, and waits for the outcome. Never throws. */
   protected async commitAtNode(given: {
     ack?: wire.AckWhen;
     mayHaveCommitted?: boolean;
   }): Promise<Outcome> {
-    const hasWrites = this.#hasWrites || this.joinedBranches.size > 0;
+    const hasWrites = this.hasWrites || this.joinedBranches.size > 0;
     const { ack = this.#request.ack ?? (hasWrites ? "applied" : undefined) } = given;
     const ownMs = votesMs(this.#request) + (ack === "applied" ? APPLY_MS : 0);
     const seen = await this.decide("commit", { ...this.#commitBody(), ack }, ownMs);
@@ -221,6 +228,18 @@ export class Open extends Member {
     return aborted.outcome === "committed"
       ? aborted
       : Object.assign(aborted, { cause: seen.cause });
+  }
+
+  async #sendBegin(headers?: Record<string, string>): Promise<Call> {
+    // With its own owner, a retry of this run is the same request, and another run is refused.
+    const owned = { ...this.#given, open: true, owner: this.owner };
+    this.#request = exactRequest(owned, this.transport.strings);
+    const ownMs = decisionMs(this.#request);
+    const { gid, call } = await sendNamed(this.transport, this.#request.gid, (named) =>
+      this.post("/v1/transactions", { ...this.#request, gid: named }, ownMs, { headers }),
+    );
+    this.gid = gid;
+    return call;
   }
 
   /** Only one attempt: while these sessions keep their connections, the node may not finish them. */

@@ -68,10 +68,12 @@ export class Run {
     const unaccounted = this.#calls?.failure();
     if (unaccounted) throw await this.#abort(unaccounted.message, unaccounted, true);
     const { decider, commitsItself } = this.member;
+    // If the node decides, it commits PostgreSQL too. Behind a pooler, the application's own commit
+    // could queue behind the sessions that wait for its rows.
+    const mayKeep = ({ pool }: Session): boolean =>
+      decider !== undefined || (commitsItself && pool.dialect !== "postgres");
     const prepares = await Promise.allSettled(
-      this.sessions.map((one) =>
-        one.name === decider ? one.finish() : one.prepare(commitsItself),
-      ),
+      this.sessions.map((one) => (one.name === decider ? one.finish() : one.prepare(mayKeep(one)))),
     );
     const refused = prepares.find((prepare) => prepare.status === "rejected");
     if (refused) throw await this.#abort("a session failed to prepare", refused.reason, false);
@@ -150,6 +152,7 @@ export class Run {
     const session: Session = new Session(name, resource, pool, level, {
       leased: isAsNamed ? this.member.leasedBegin?.(name, resource, pool.dialect) : undefined,
       add: () => this.#add(name, resource),
+      onAddedBegun: () => this.member.noteAddedSessionBegun?.(session),
     });
     this.#sessions.set(name, session);
     this.additions.addConnection(session);

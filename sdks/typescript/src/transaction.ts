@@ -13,8 +13,10 @@ import type { Branch } from "./strings.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
-/** A `traceparent` whose flags lack the lowest bit. */
-const NOT_SAMPLED = /^\w{2}-\w{32}-\w{16}-\w[02468ace]\b/;
+/** The node's default deadline. */
+const DEADLINE_MS = 60_000;
+const LEASED_DEADLINE_MS_MIN = 4000;
+const LEASED_DEADLINE_MS_MAX = 3_600_000;
 
 /** The settings of a block. */
 export interface TransactionOptions extends RunOptions {
@@ -135,7 +137,7 @@ export class Attempt {
   readonly open: Open;
   readonly #sessions: Record<string, string>;
 
-  /** @param name It takes the place of `gid`. */
+  /** @param name It takes the place of `gid`, unless its lease lacks one of `sessions`. */
   constructor(
     transport: Transport,
     gid: string | undefined,
@@ -156,9 +158,10 @@ export class Attempt {
       timeout_ms: options.voteMs,
       lock_wait_ms: options.lockWaitMs,
     };
-    this.open = name
+    const isLeased = name && Object.values(sessions).every((one) => name.lease.templates.has(one));
+    this.open = isLeased
       ? new Leased(transport, request, options, name)
-      : new Open(transport, request, options);
+      : new Open(transport, request, options, name?.lease);
     this.#sessions = sessions;
   }
 
@@ -189,20 +192,27 @@ export async function runTransaction<T>(
   if (typeof block !== "function") {
     throw new TypeError("the block is the second argument: give a gid or `undefined` before it");
   }
-  const { sessions = [], deadlineMs } = options;
-  const name =
-    gid === undefined && fitsLease(transport, options)
-      ? await SessionLeases.of(transport).take(Object.values(sessions), deadlineMs)
-      : undefined;
+  if (gid !== undefined || !fitsLease(options)) {
+    return await new Attempt(transport, gid, options).run(block);
+  }
+  const leases = SessionLeases.of(transport);
+  const deadlineMs = options.deadlineMs ?? DEADLINE_MS;
+  if (leases.needsBegin(deadlineMs)) {
+    const attempt = new Attempt(transport, gid, options);
+    const mustLease = await attempt.open.offerToLease();
+    if (!mustLease) return await attempt.run(block);
+  }
+  const name = await leases.take(deadlineMs, options);
   return await new Attempt(transport, gid, options, name).run(block);
 }
 
 /** Whether the node needs to know none of these options before the block runs. */
-function fitsLease(transport: Transport, options: TransactionOptions): boolean {
+function fitsLease(options: TransactionOptions): boolean {
   const { voteMs, input, locks, isolation, lockWaitMs, ack = "applied" } = options;
   if ((voteMs ?? input ?? locks ?? isolation ?? lockWaitMs) !== undefined) return false;
-  const { traceparent } = transport.trace(options) ?? {};
-  return ["applied", "decided"].includes(ack) && (!traceparent || NOT_SAMPLED.test(traceparent));
+  const deadlineMs = options.deadlineMs ?? DEADLINE_MS;
+  const isInRange = deadlineMs >= LEASED_DEADLINE_MS_MIN && deadlineMs <= LEASED_DEADLINE_MS_MAX;
+  return Number.isInteger(deadlineMs) && isInRange && ["applied", "decided"].includes(ack);
 }
 
 function isList(sessions: TransactionOptions["sessions"]): sessions is readonly string[] {

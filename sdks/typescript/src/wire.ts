@@ -338,7 +338,7 @@ export type Branch = {
   /**
    * The branches that run before this one. If absent, a step runs after the step
    * before it in the list, a branch that prepares after all steps, and a delivery after
-   * none.
+   * none. A delivery also waits until the databases have committed, unless this is `[]`.
    */
   after?: Array<string>;
   /** How many items of `for_each` are called at once, from 1 to 64; 1 if absent. */
@@ -2918,6 +2918,11 @@ export type SessionLease = {
   secret: string;
   /** By resource. A resource that is missing takes sessions only in open transactions. */
   sessions: Record<string, SessionTemplate>;
+  /**
+   * The resources that are missing for a passing cause, such as an outage. A later lease may
+   * have them.
+   */
+  unavailable?: Array<string>;
   /** For how long, from now on, transactions may begin. */
   usable_ms: number;
 };
@@ -2936,6 +2941,11 @@ export type SessionTemplate = {
    * transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
    */
   decide?: Array<string>;
+  /**
+   * For the request's `local` database: like `decide`, but only for a transaction that was not
+   * opened and has no other session.
+   */
+  decide_alone?: Array<string>;
   /** Stands for the resource in the statements. */
   letter: string;
   /**
@@ -3273,7 +3283,16 @@ export type TakeLock = {
 export type TakeSessionLease = {
   /** The deadline of each of its transactions: 4,000 to 3,600,000. Default 60,000. */
   deadline_ms?: number;
-  /** The databases at which its transactions may have sessions: 1 to 26. */
+  /**
+   * A further MariaDB or MySQL database, whose template gets `decide_alone` if it has no
+   * `decide`.
+   */
+  local?: string;
+  /**
+   * The databases at which its transactions may have sessions: at most 26. An empty list means
+   * all databases in the token's scope if one of them has `may_decide` or `session_leases`, and
+   * otherwise none.
+   */
   resources: Array<string>;
 };
 

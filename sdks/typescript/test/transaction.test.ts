@@ -126,3 +126,19 @@ test("a node that cannot start says why", async () => {
   await assert.rejects(startNode({ settings: { no_such_key: 1 } }), /no_such_key/);
   await assert.rejects(startNode({ binary: "./no-such-binary" }), /HANDFAST_BINARY/);
 });
+
+test("a delivery's `after` is sent only if it is set, also if it is empty", async () => {
+  const sent: unknown[] = [];
+  const noting = new Handfast(node.url, {
+    fetch(url, init) {
+      const body = JSON.parse(init?.body as string) as { kind?: string; after?: string[] };
+      if (body.kind === "deliver") sent.push(body.after);
+      return fetch(url, init);
+    },
+  });
+  await noting.transaction(undefined, async (tx) => {
+    await tx.deliver("unset", "shop", { do: "POST /tell" });
+    await tx.deliver("empty", "shop", { do: "POST /tell", after: [] });
+  });
+  assert.deepEqual(sent, [undefined, []]);
+});

@@ -1,19 +1,13 @@
 /** Gids and statements from the node, with which blocks begin without a request. */
 
+import type { RunOptions } from "../request.js";
 import type { Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { Reports } from "./lease-reports.js";
 import type { Statements } from "./quick-begin.js";
 
-/** The node's default, and the range that a lease can have. */
-const DEADLINE_MS = 60_000;
-const [DEADLINE_MS_LEAST, DEADLINE_MS_MOST] = [4000, 3_600_000];
-/** A lease costs the node more than one open transaction, so rare blocks take none. */
-const RECENT_MS = 10_000;
-const PAUSE_MS = 5000;
-/** A resource that the node no longer has must not spoil the requests for ever. */
-const REMEMBERED_MS = 60_000;
-const RESOURCES_MAX = 26;
+/** For so long after the node has refused a lease, blocks open at the node. */
+const REFUSAL_MS = 5000;
 const DEADLINES_MAX = 16;
 const LEASES = "/v1/session-leases";
 const KEYS = ["number", "deadline", "first", "index", "second"] as const;
@@ -86,135 +80,135 @@ export class SessionLease {
   readonly gidPrefix: string;
   readonly secret: string;
   readonly templates: ReadonlyMap<string, Template>;
+  /** The resources that it lacks only because of a passing fault. */
+  readonly unavailable: readonly string[];
   readonly reports: Reports;
   readonly #arrival = performance.now();
   /** The monotonic clock stands still while the machine sleeps. */
   readonly #wallArrival = Date.now();
   readonly #given: wire.SessionLease;
   #next: number;
+  #isDropped = false;
 
-  constructor(
-    transport: Transport,
-    given: wire.SessionLease,
-    /** The node may have left some of them out. */
-    readonly asked: ReadonlySet<string>,
-    readonly authorization: string | undefined,
-  ) {
-    [this.gidPrefix, this.secret] = [given.gid_prefix, given.secret];
-    [this.#given, this.#next] = [given, given.first_number];
+  constructor(transport: Transport, given: wire.SessionLease) {
+    this.gidPrefix = given.gid_prefix;
+    this.secret = given.secret;
+    this.unavailable = given.unavailable ?? [];
+    this.#given = given;
+    this.#next = given.first_number;
     const sessions = Object.entries(given.sessions);
     this.templates = new Map(sessions.map(([resource, one]) => [resource, templateOf(one)]));
     this.reports = new Reports(transport, given);
   }
 
-  /** The next name, if the lease is still usable. */
-  next(): LeasedName | undefined {
-    const { usable_ms, deadline_ms, last_number } = this.#given;
-    const [ageMs, wallAgeMs] = [performance.now() - this.#arrival, Date.now() - this.#wallArrival];
-    const isUsable = Math.max(ageMs, Math.abs(wallAgeMs)) < usable_ms && this.#next <= last_number;
-    if (!isUsable) return undefined;
-    return { lease: this, number: this.#next++, deadline: Math.floor(ageMs) + deadline_ms };
+  get isUsable(): boolean {
+    const { usable_ms, last_number } = this.#given;
+    const wallAgeMs = Math.abs(Date.now() - this.#wallArrival);
+    const ageMs = Math.max(performance.now() - this.#arrival, wallAgeMs);
+    return !this.#isDropped && ageMs < usable_ms && this.#next <= last_number;
+  }
+
+  next(): LeasedName {
+    const deadline = Math.floor(performance.now() - this.#arrival) + this.#given.deadline_ms;
+    return { lease: this, number: this.#next++, deadline };
+  }
+
+  /** The next block asks for a new lease. Running blocks keep this one. */
+  drop(): void {
+    this.#isDropped = true;
   }
 }
 
-/** The blocks that have one deadline. */
-interface Demand {
-  lastSessionAt: number;
-  lease: SessionLease | undefined;
-  isAsking: boolean;
+function readLease(transport: Transport, json: unknown): SessionLease | undefined {
+  try {
+    return new SessionLease(transport, json as wire.SessionLease);
+  } catch {
+    return undefined;
+  }
+}
+
+/** The lease of the blocks that have one deadline. */
+interface LeaseSlot {
+  lease?: SessionLease;
+  /** The running request for the next lease. */
+  request?: Promise<LeasedName | undefined>;
 }
 
 const ofTransport = new WeakMap<Transport, SessionLeases>();
 
-/** The leases of one client, and what it needs to know to ask for the next. */
+/** The leases of one client and token. `docs/internals/session-protocol.md` has the procedure. */
 export class SessionLeases {
-  /** When a block has last joined each resource. */
-  readonly #joinedAt = new Map<string, number>();
-  readonly #demands = new Map<number, Demand>();
-  #pausedUntil = 0;
+  /** By deadline, the oldest first. */
+  readonly #slots = new Map<number, LeaseSlot>();
+  #usesLeases = false;
+  #refusedUntil = 0;
 
-  private constructor(private readonly transport: Transport) {}
+  private constructor(
+    private readonly transport: Transport,
+    private readonly authorization: string | undefined,
+  ) {}
 
   static of(transport: Transport): SessionLeases {
+    const { authorization } = transport.authorization();
     const found = ofTransport.get(transport);
-    if (found) return found;
-    const leases = new SessionLeases(transport);
+    if (found && found.authorization === authorization) return found;
+    const leases = new SessionLeases(transport, authorization);
     ofTransport.set(transport, leases);
     return leases;
   }
 
-  /** Notes that a block has got a session. */
-  noteSession(resource: string, deadlineMs = DEADLINE_MS): void {
-    const isInRange = deadlineMs >= DEADLINE_MS_LEAST && deadlineMs <= DEADLINE_MS_MOST;
-    if (!isInRange) return;
-    const demand = this.#demands.get(deadlineMs) ?? this.#addDemand(deadlineMs);
-    demand.lastSessionAt = performance.now();
-    if (!this.#joinedAt.has(resource) && this.#remembered().length === RESOURCES_MAX) return;
-    this.#joinedAt.set(resource, demand.lastSessionAt);
-    if (!demand.lease?.asked.has(resource)) demand.lease = undefined;
+  /** Whether a block must learn from the response to its begin if the node has leases on. */
+  needsBegin(deadlineMs: number): boolean {
+    return !this.#usesLeases && !this.#isRefused && !this.#slots.get(deadlineMs)?.lease?.isUsable;
   }
 
-  /** A name for a block that will join `named`, unless it must open at the node. Never throws. */
-  async take(named: string[], deadlineMs = DEADLINE_MS): Promise<LeasedName | undefined> {
-    const demand = this.#demands.get(deadlineMs);
-    if (!demand) return undefined;
-    const { authorization } = this.transport.authorization();
-    const { lease } = demand;
-    const fits =
-      lease && lease.authorization === authorization && named.every((one) => lease.asked.has(one));
-    const name = (fits && lease.next()) || (await this.#ask(demand, named, deadlineMs))?.next();
-    return named.every((one) => name?.lease.templates.has(one)) ? name : undefined;
-  }
-
-  /** After a failure, blocks open at the node for a while. */
-  drop(lease?: SessionLease): void {
-    this.#pausedUntil = performance.now() + PAUSE_MS;
-    for (const demand of this.#demands.values()) {
-      if (demand.lease === lease) demand.lease = undefined;
+  /**
+   * A name for a block, or `undefined` if the node refuses leases. It waits for a lease, so that
+   * timing does not choose how the block commits.
+   *
+   * @throws HandfastError if the node is away.
+   */
+  async take(deadlineMs: number, options: RunOptions): Promise<LeasedName | undefined> {
+    const slot = this.#slots.get(deadlineMs) ?? this.#addSlot(deadlineMs);
+    for (;;) {
+      if (slot.lease?.isUsable) return slot.lease.next();
+      if (this.#isRefused) return undefined;
+      if (!slot.request) break;
+      await slot.request;
     }
+    this.#usesLeases = true;
+    slot.request = this.#ask(slot, deadlineMs, options).finally(() => (slot.request = undefined));
+    return await slot.request;
   }
 
+  get #isRefused(): boolean {
+    return performance.now() < this.#refusedUntil;
+  }
+
+  /** The asker gets the first name whatever the clocks say, so that it never asks twice. */
   async #ask(
-    demand: Demand,
-    named: string[],
+    slot: LeaseSlot,
     deadlineMs: number,
-  ): Promise<SessionLease | undefined> {
-    const [{ transport }, now] = [this, performance.now()];
-    const isWanted = now - demand.lastSessionAt < RECENT_MS && now >= this.#pausedUntil;
-    if (!isWanted || demand.isAsking) return undefined;
-    const asked = new Set([...this.#remembered(), ...named]);
-    if (asked.size > RESOURCES_MAX) return undefined;
-    const { authorization } = transport.authorization();
-    const body: wire.TakeSessionLease = { resources: [...asked], deadline_ms: deadlineMs };
-    demand.isAsking = true;
-    try {
-      const options = { body, once: true, timeoutMs: 0, direct: true };
-      const given = await transport.request<wire.SessionLease>("POST", LEASES, options);
-      return (demand.lease = new SessionLease(transport, given, asked, authorization));
-    } catch {
-      this.drop(demand.lease);
-      return undefined;
-    } finally {
-      demand.isAsking = false;
-    }
+    { timeoutMs }: RunOptions,
+  ): Promise<LeasedName | undefined> {
+    const { transport } = this;
+    const body: wire.TakeSessionLease = { resources: [], deadline_ms: deadlineMs };
+    const call = await transport.call("POST", LEASES, { body, timeoutMs, direct: true });
+    const { status = 503, json } = call.answer ?? {};
+    // A lost lease starts no transaction, so this throws a certain failure, as for a GET.
+    if (status >= 500) transport.result(call, "GET");
+    slot.lease = status < 300 ? readLease(transport, json) : undefined;
+    if (slot.lease) return slot.lease.next();
+    this.#usesLeases = false;
+    this.#refusedUntil = performance.now() + REFUSAL_MS;
+    return undefined;
   }
 
-  #remembered(): string[] {
-    for (const [resource, at] of this.#joinedAt) {
-      if (performance.now() - at > REMEMBERED_MS) this.#joinedAt.delete(resource);
-    }
-    return [...this.#joinedAt.keys()];
-  }
-
-  #addDemand(deadlineMs: number): Demand {
-    if (this.#demands.size === DEADLINES_MAX) {
-      const [idlest] = [...this.#demands].reduce((one, other) =>
-        one[1].lastSessionAt <= other[1].lastSessionAt ? one : other,
-      );
-      this.#demands.delete(idlest);
-    }
-    const demand = { lastSessionAt: 0, lease: undefined, isAsking: false };
-    this.#demands.set(deadlineMs, demand);
-    return demand;
+  #addSlot(deadlineMs: number): LeaseSlot {
+    const [oldest] = this.#slots.keys();
+    if (this.#slots.size === DEADLINES_MAX) this.#slots.delete(oldest as number);
+    const slot: LeaseSlot = {};
+    this.#slots.set(deadlineMs, slot);
+    return slot;
   }
 }

@@ -20,6 +20,8 @@ export type LeasedBegin = (begin: (statements: Statements) => Promise<void>) => 
 export interface SessionSource {
   leased: LeasedBegin | undefined;
   add(): Promise<wire.Session>;
+  /** Called once the statements from `add` have begun the session. */
+  onAddedBegun(): void;
 }
 
 /** Begins when it is made. Each one must end with `commit`, `giveUp`, or `prepare` unless kept. */
@@ -138,6 +140,7 @@ export class Session {
     }
     const borrowed = await Borrowed.from(this.pool);
     await this.#beginOn(borrowed, statements, level);
+    source.onAddedBegun();
     return borrowed;
   }
 
