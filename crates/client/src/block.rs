@@ -1,14 +1,23 @@
 //! A block of the caller's code in an open transaction, which runs at most once for each gid.
 
+use hyper::header::HeaderValue;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use crate::{
     Error, Handfast, NotDone, Open, Outcome,
     client::REUSED,
-    session::{kept::Keeper, lease},
+    http::Call,
+    session::{
+        kept::Keeper,
+        lease::{self, Start},
+    },
     wire::BeginTransaction,
 };
+
+/// With this header, a node that has leases for the client responds with [`TAKE_LEASE`].
+const LEASE_HEADER: &str = "handfast-lease";
+const TAKE_LEASE: &str = "take_lease";
 
 /// The result of [`Transaction::run_with`](crate::Transaction::run_with).
 #[derive(Debug)]
@@ -31,39 +40,76 @@ pub(crate) enum Opening {
     Taken(Outcome),
 }
 
+/// Opens a block whose gid nobody has seen, so that a leased gid can take its place.
+pub(crate) async fn open_unnamed(
+    handfast: &Handfast,
+    begin: BeginTransaction,
+) -> Result<Opening, Error> {
+    let mut start = lease::start(&handfast.link, &begin).await?;
+    if matches!(start, Start::AsNodeSays) {
+        let mut accepting = handfast.clone();
+        accepting.link.headers.insert(LEASE_HEADER, HeaderValue::from_static("accept"));
+        let owned = with_owner(begin.clone());
+        let (gid, call) = accepting.send_begin(&owned, true).await?;
+        let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
+        if problem.is_none_or(|problem| problem.code != TAKE_LEASE) {
+            return read_opening(handfast, &owned, &gid, call).await;
+        }
+        handfast.link.transport.leases.note_offer();
+        start = lease::start(&handfast.link, &begin).await?;
+    }
+    if let Start::Leased(lease, number) = start {
+        return Ok(Opening::of(Open::under_lease(handfast, &begin, lease, number)));
+    }
+    // A lost attempt may have opened the first gid, for another owner.
+    Ok(open(handfast, BeginTransaction { gid: None, ..begin }, true).await?.1)
+}
+
 /// Returns the gid too, which may have got a prefix.
 pub(crate) async fn open(
     handfast: &Handfast,
-    mut begin: BeginTransaction,
+    begin: BeginTransaction,
     is_made: bool,
 ) -> Result<(String, Opening), Error> {
     if begin.ask.is_some() {
         let why = "a block decides by itself, so it takes no `ask`: use `prepare` for a message";
         return Err(Error::Setup(why.into()));
     }
-    (begin.open, begin.joinable) = (true, true);
-    begin.owner = Some(Uuid::new_v4().simple().to_string());
+    let begin = with_owner(begin);
     let (gid, call) = handfast.send_begin(&begin, is_made).await?;
+    let opening = read_opening(handfast, &begin, &gid, call).await?;
+    Ok((gid, opening))
+}
+
+fn with_owner(begin: BeginTransaction) -> BeginTransaction {
+    let owner = Some(Uuid::new_v4().simple().to_string());
+    BeginTransaction { open: true, joinable: true, owner, ..begin }
+}
+
+async fn read_opening(
+    handfast: &Handfast,
+    begin: &BeginTransaction,
+    gid: &str,
+    call: Call,
+) -> Result<Opening, Error> {
     let problem = call.last.as_ref().ok().and_then(|answer| answer.problem());
     // With `differs`, another kind of work has the gid, whose outcome says nothing about a block.
     if problem.is_some_and(|problem| problem.code == REUSED && problem.differs.is_empty()) {
-        let outcome = handfast.wait(&gid, handfast.link.timeout).await;
-        let outcome = or_unknown(handfast, &gid, outcome);
-        return Ok((gid, Opening::Taken(outcome)));
+        let outcome = handfast.wait(gid, handfast.link.timeout).await;
+        return Ok(Opening::Taken(or_unknown(handfast, gid, outcome)));
     }
-    let opening = match Open::of(handfast.clone(), &begin, handfast.outcome_of(&gid, call)?) {
-        Ok(open) => Opening::of(open, &begin),
+    Ok(match Open::of(handfast.clone(), begin, handfast.outcome_of(gid, call)?) {
+        Ok(open) => Opening::of(open),
         Err(NotDone::Aborted(abort)) => Opening::Skipped(Outcome::Aborted(*abort)),
         Err(NotDone::Committed(transaction)) => Opening::Skipped(Outcome::Committed(*transaction)),
         Err(NotDone::Unknown(unknown)) => Opening::Skipped(Outcome::Unknown(*unknown)),
         Err(NotDone::Error(error)) => return Err(error),
-    };
-    Ok((gid, opening))
+    })
 }
 
 impl Opening {
-    pub fn of(mut open: Open, begin: &BeginTransaction) -> Self {
-        open.keeper = Some(Keeper::new(lease::deadline_ms(begin)).into());
+    fn of(mut open: Open) -> Self {
+        open.keeper = Some(Keeper::default().into());
         Self::Open(open)
     }
 

@@ -307,9 +307,8 @@ impl Open {
         within: Duration,
     ) -> http::Call {
         let call = self.handfast.tell(word(&self.gid, verb), json(body), within).await;
-        let is_served = call.last.as_ref().is_ok_and(|answer| !matches!(answer.status, 401 | 404));
-        if let Some(leased) = self.leased.as_ref().filter(|_| !is_served) {
-            leased.pause(&self.handfast);
+        if let Some(leased) = &self.leased {
+            leased.note_response(&call);
         }
         call
     }

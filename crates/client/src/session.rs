@@ -43,6 +43,7 @@ pub use self::savepoint::Connection;
 use self::{
     driver::{Borrowed, Local, Source},
     kept::Kept,
+    leased::Path,
 };
 use crate::{Cut, NotDone, Open, wire::Session};
 
@@ -197,13 +198,14 @@ impl Open {
             session.begin = table_locks::begin_after(lock, &session);
         }
         let local = start(database, &session.begin).await.inspect_err(|e| self.note_error(e))?;
-        Ok(self.joined_with(local, (branch, resource), (session, Vec::new()), lock.is_some()))
+        self.handfast.link.transport.leases.note_available(resource);
+        Ok(self.joined_with(local, branch, (session, Vec::new()), lock.is_some()))
     }
 
     fn joined_with<L>(
         &self,
         local: Borrowed<L>,
-        (branch, resource): (&str, &str),
+        branch: &str,
         (mut session, mut decide): (Session, Vec<String>),
         has_lock: bool,
     ) -> Joined<L> {
@@ -211,9 +213,6 @@ impl Open {
             for end in [&mut session.prepare, &mut decide].into_iter().filter(|it| !it.is_empty()) {
                 end.insert(0, table_locks::refuse_late_lock("true", table_locks::CURE));
             }
-        }
-        if let Some(deadline_ms) = self.keeper.as_ref().and_then(|keeper| keeper.deadline_ms) {
-            self.handfast.link.transport.leases.note_session(deadline_ms, resource);
         }
         Joined { open: self.clone(), local, name: branch.into(), session, decide }
     }
@@ -228,8 +227,8 @@ async fn start<D: Database>(database: D, sql: &[String]) -> Result<Borrowed<D::L
 impl<L: Local> Joined<L> {
     /// Prepares the work, so that Handfast can commit it. Its rows stay locked until the decision.
     ///
-    /// The connection is then free for other work. While its pool has others, a block keeps it, to
-    /// commit on it. Otherwise one to MariaDB is closed, and one to MySQL may be.
+    /// The connection is then free for other work. While its pool has others, a block may keep it,
+    /// to commit on it. Otherwise one to MariaDB is closed, and one to MySQL may be.
     ///
     /// # Errors
     /// The work may not be prepared. Abort the transaction. If the error
@@ -237,9 +236,11 @@ impl<L: Local> Joined<L> {
     /// such an error can come later, as the reason of an abort.
     pub async fn prepare(self) -> Result<(), Error> {
         let Self { open, mut local, name, session, mut decide } = self;
-        let keeper = open.keeper.as_ref().filter(|_| !session.commit.is_empty());
+        let database_decides = open.path() == Path::Database;
+        let may_commit = database_decides || !kept::is_committed_by_node(&session);
+        let keeper = open.keeper.as_ref().filter(|_| may_commit && !session.commit.is_empty());
         let keeping = keeper.zip(local.pool.take());
-        if keeping.is_none() || !open.leased.as_ref().is_some_and(|leased| leased.may_decide()) {
+        if keeping.is_none() || !database_decides {
             decide.clear();
         }
         let _preparing = open.keeper.as_ref().map(|keeper| Arc::clone(&keeper.preparing));

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
+
 use crate::{
-    Error, Handfast, NotDone, Open, Outcome, Ran, Value,
-    block::{self, Opening},
-    retries,
+    Error, Handfast, NotDone, Open, Outcome, Ran, Value, block, retries,
     wire::{
         AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, Scan,
         Statement, TransactionIsolation, Wait,
@@ -293,13 +293,9 @@ impl Transaction {
         self,
         block: impl AsyncFnOnce(&Open) -> Result<T, E>,
     ) -> Result<Ran<T, E>, Error> {
-        let leased = match self.is_gid_known.0.into_inner() {
-            true => None,
-            false => Open::lease(&self.handfast, &self.begin).await,
-        };
-        let opening = match leased {
-            Some(open) => Opening::of(open, &self.begin),
-            None => block::open(&self.handfast, self.begin, self.is_made).await?.1,
+        let opening = match self.is_gid_known.0.into_inner() {
+            true => block::open(&self.handfast, self.begin, self.is_made).boxed().await?.1,
+            false => block::open_unnamed(&self.handfast, self.begin).boxed().await?,
         };
         Ok(opening.run(block, |_, _| ()).await)
     }

@@ -11,6 +11,7 @@ mod fence;
 mod idempotency;
 mod in_process;
 mod join;
+mod leases;
 mod lock;
 mod lock_systems;
 mod open;

@@ -63,6 +63,17 @@ async fn a_way_to_decide_is_said_unless_it_is_the_default() {
 }
 
 #[tokio::test]
+async fn an_empty_after_is_sent_and_an_unset_one_is_not() {
+    let node = Script::new(vec![committed()]).await;
+    let first = node.client().transaction("t-1").deliver("a", "mail", "POST /a");
+    let outcome = first.deliver("b", "mail", "POST /b").after([]).run().await;
+    assert!(outcome.unwrap().is_committed());
+    let branches = &node.heard()[0].body["branches"];
+    assert_eq!(branches[0].get("after"), None);
+    assert_eq!(branches[1]["after"], json!([]));
+}
+
+#[tokio::test]
 async fn a_lost_answer_is_asked_for_again_under_the_same_gid() {
     let node = Script::new(vec![Step::HangUp, committed()]).await;
     let client = node.client();

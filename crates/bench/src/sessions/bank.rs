@@ -50,6 +50,7 @@ impl Bank {
         for (database, resource) in databases.iter().zip(RESOURCES) {
             database.create(product).await?;
             flags.push(format!("--resource={resource}={}", database.url("node")?));
+            flags.push(format!("--set=resources.{resource}.session_leases=true"));
         }
         let dir = node::directory()?;
         let node = Process::start(binary, "serve", &dir.path().join("node"), &flags).await?;

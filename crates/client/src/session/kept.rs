@@ -31,8 +31,6 @@ const WAIT_MOST: Duration = Duration::from_secs(1);
 /// What a block knows about its sessions. Other open transactions may be committed from elsewhere.
 #[derive(Default)]
 pub(crate) struct Keeper {
-    /// The block's deadline, if a lease can have it.
-    pub deadline_ms: Option<u64>,
     connections: Mutex<Connections>,
     added: Notify,
     /// Each running `prepare` has a clone.
@@ -57,10 +55,6 @@ pub(super) struct Kept {
 }
 
 impl Keeper {
-    pub fn new(deadline_ms: Option<u64>) -> Self {
-        Self { deadline_ms, ..Self::default() }
-    }
-
     /// Returns the connection if the block has ended.
     pub(super) fn keep(&self, kept: Kept) -> Option<Kept> {
         let mut connections = self.connections.lock();
@@ -181,6 +175,8 @@ impl Open {
             drop(turn);
             return self.abort_unprepared(name).await;
         }
+        let for_node = kept.extract_if(.., |it| is_committed_by_node(&it.session)).collect();
+        leave(for_node).await;
         commit.leased = self.leased.as_ref().and_then(|leased| leased.end());
         match kept.is_empty() {
             true => self.decide("commit", &commit, self.commit_time(&commit)).await,
@@ -240,6 +236,12 @@ impl Open {
             _ => Outcome::Committed(committed),
         })
     }
+}
+
+/// Whether the node commits this session if the node decides. Behind a pooler, the application's
+/// `COMMIT PREPARED` would queue behind those who wait for the session's rows.
+pub(super) fn is_committed_by_node(session: &Session) -> bool {
+    session.database == "postgres"
 }
 
 async fn leave(kept: Vec<Kept>) {

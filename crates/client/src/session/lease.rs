@@ -2,7 +2,8 @@
 //! `docs/internals/session-protocol.md` has the procedure.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, VecDeque},
+    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
@@ -12,40 +13,56 @@ use hyper::Method;
 use parking_lot::Mutex;
 
 use crate::{
-    http::Ask,
+    Error,
+    client::TRANSACTION_TIMEOUT_MS,
+    http::{Answer, Fault},
     link::{Link, json},
     wire::{BeginTransaction, ReportDecided, SessionLease, TakeSessionLease},
 };
 
 const DEADLINE_MS: u64 = 60_000;
-const DEADLINES_MS: std::ops::RangeInclusive<u64> = 4_000..=3_600_000;
+const DEADLINES_MS: RangeInclusive<u64> = 4_000..=3_600_000;
 const DEADLINES_MAX: usize = 16;
-const RESOURCES_MAX: usize = 26;
-/// A client whose sessions are rarer takes no lease.
-const RECENT: Duration = Duration::from_secs(10);
-const RESOURCE_REMEMBERED: Duration = Duration::from_secs(60);
-const TAKEN_WITHIN: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_secs(5);
+const REFUSAL_LASTS: Duration = Duration::from_secs(5);
 const REPORT_AFTER: Duration = Duration::from_millis(250);
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
 
-/// The leases of a client and its clones, by their deadline in ms.
+/// The leases of a client and its clones.
 #[derive(Default)]
-pub(crate) struct Leases(Mutex<BTreeMap<u64, Demand>>);
+pub(crate) struct Leases {
+    /// One for each deadline, the oldest first.
+    demands: Mutex<VecDeque<Arc<Demand>>>,
+    offer: Mutex<Offer>,
+}
 
-/// What the blocks with one deadline need and have.
+/// What the node has last said about leases.
+#[derive(Clone, Copy, Default)]
+enum Offer {
+    #[default]
+    None,
+    Made,
+    Refused(Instant),
+}
+
+/// What the blocks with one deadline share.
 #[derive(Default)]
 struct Demand {
-    /// When each resource was last joined.
-    resources: BTreeMap<String, Instant>,
-    lease: Option<(Arc<Lease>, std::ops::RangeInclusive<u16>)>,
-    /// When a request for a lease was sent that has brought none so far, or a lease has failed.
-    paused_at: Option<Instant>,
+    deadline_ms: u64,
+    lease: Mutex<Option<Arc<Lease>>>,
+    /// It is held during a request, and passes that request's failure to the blocks that wait.
+    asking: tokio::sync::Mutex<Option<Failure>>,
+}
+
+/// A request for a lease that the node has neither granted nor refused.
+struct Failure {
+    at: Instant,
+    last: Result<Answer, Fault>,
 }
 
 pub(crate) struct Lease {
     pub terms: SessionLease,
-    asked: BTreeSet<String>,
+    /// The unused numbers, or `None` if the lease is given up.
+    numbers: Mutex<Option<RangeInclusive<u16>>>,
     pub arrived: Instant,
     /// The other clock may stand still while the machine is suspended.
     arrived_by_wall: SystemTime,
@@ -53,122 +70,165 @@ pub(crate) struct Lease {
     unreported: Mutex<BTreeMap<String, Vec<u16>>>,
 }
 
-/// The deadline of a transaction in ms, if a lease can have it.
-pub(crate) fn deadline_ms(begin: &BeginTransaction) -> Option<u64> {
-    Some(begin.deadline_ms.unwrap_or(DEADLINE_MS)).filter(|ms| DEADLINES_MS.contains(ms))
+/// How a block begins.
+pub(crate) enum Start {
+    Leased(Arc<Lease>, u16),
+    AtNode,
+    /// At the node, unless that tells the client to take a lease.
+    AsNodeSays,
 }
 
-/// A lease and an unused number of it, if this block can have them.
-pub(crate) async fn take(link: &Link, begin: &BeginTransaction) -> Option<(Arc<Lease>, u16)> {
-    let BeginTransaction { gid, sessions, ack, .. } = begin;
+/// The deadline of a block in ms, if all its options fit a lease.
+fn plain_deadline_ms(begin: &BeginTransaction) -> Option<u64> {
     let plain = BeginTransaction {
-        gid: gid.clone(),
-        sessions: sessions.clone(),
-        ack: *ack,
+        gid: begin.gid.clone(),
+        sessions: begin.sessions.clone(),
+        ack: begin.ack,
         deadline_ms: begin.deadline_ms,
         ..BeginTransaction::default()
     };
-    let flags = link.headers.get("traceparent").and_then(|it| it.as_bytes().get(54));
-    if *begin != plain || flags.is_some_and(|digit| b"13579bdf".contains(digit)) {
-        return None;
-    }
-    let (deadline_ms, leases) = (deadline_ms(begin)?, &link.transport.leases.0);
-    let asked = {
-        let mut leases = leases.lock();
-        let demand = leases.get_mut(&deadline_ms)?;
-        if let Some(taken) = demand.next(sessions) {
-            return Some(taken);
+    let deadline_ms = begin.deadline_ms.unwrap_or(DEADLINE_MS);
+    (*begin == plain && DEADLINES_MS.contains(&deadline_ms)).then_some(deadline_ms)
+}
+
+/// Waits for a lease if the block needs one, so that timing never chooses how it commits.
+pub(crate) async fn start(link: &Link, begin: &BeginTransaction) -> Result<Start, Error> {
+    let Some(deadline_ms) = plain_deadline_ms(begin) else { return Ok(Start::AtNode) };
+    let leases = &link.transport.leases;
+    let demand = leases.demand(deadline_ms);
+    let start = match leases.start_at_once(&demand) {
+        Some(start) => start,
+        None => leases.ask(link, &demand).boxed().await?,
+    };
+    Ok(match start {
+        Start::Leased(lease, _) if !begin.sessions.values().all(|it| lease.has(it)) => {
+            Start::AtNode
         }
-        demand.start_asking(sessions)?
-    };
-    let lease = Lease::ask(link, deadline_ms, asked).boxed().await;
-    let mut leases = leases.lock();
-    let demand = leases.get_mut(&deadline_ms)?;
-    let Some(lease) = lease else {
-        // One of them may be the reason.
-        demand.resources.clear();
-        demand.pause();
-        return None;
-    };
-    let numbers = lease.terms.first_number..=lease.terms.last_number;
-    (demand.lease, demand.paused_at) = (Some((Arc::new(lease), numbers)), None);
-    demand.next(sessions)
+        start => start,
+    })
 }
 
 impl Leases {
-    pub fn note_session(&self, deadline_ms: u64, resource: &str) {
-        let mut leases = self.0.lock();
-        if !leases.contains_key(&deadline_ms) {
-            leases.retain(|_, demand| demand.is_recent());
-            if leases.len() == DEADLINES_MAX {
-                return;
-            }
-        }
-        let resources = &mut leases.entry(deadline_ms).or_default().resources;
-        resources.retain(|_, joined| joined.elapsed() < RESOURCE_REMEMBERED);
-        if resources.len() < RESOURCES_MAX || resources.contains_key(resource) {
-            resources.insert(resource.into(), Instant::now());
+    /// Notes that the node has told the client to take a lease.
+    pub fn note_offer(&self) {
+        let mut offer = self.offer.lock();
+        if !offer.is_refused() {
+            *offer = Offer::Made;
         }
     }
 
-    /// Drops the lease, and asks for none for a while.
-    pub fn pause(&self, lease: &Lease) {
-        if let Some(demand) = self.0.lock().get_mut(&lease.terms.deadline_ms) {
-            demand.pause();
+    /// Gives up the leases that were made while `resource` was away.
+    pub fn note_available(&self, resource: &str) {
+        let lacks =
+            |lease: &mut Arc<Lease>| lease.terms.unavailable.iter().any(|it| it == resource);
+        for demand in &*self.demands.lock() {
+            demand.lease.lock().take_if(lacks);
         }
+    }
+
+    fn demand(&self, deadline_ms: u64) -> Arc<Demand> {
+        let mut demands = self.demands.lock();
+        if let Some(demand) = demands.iter().find(|it| it.deadline_ms == deadline_ms) {
+            return Arc::clone(demand);
+        }
+        if demands.len() == DEADLINES_MAX {
+            demands.pop_front();
+        }
+        let demand = Arc::new(Demand { deadline_ms, ..Demand::default() });
+        demands.push_back(Arc::clone(&demand));
+        demand
+    }
+
+    /// Returns `None` if a new lease is needed.
+    fn start_at_once(&self, demand: &Demand) -> Option<Start> {
+        let lease = demand.lease.lock().clone().filter(|lease| lease.is_usable());
+        let offer = *self.offer.lock();
+        lease.and_then(Lease::next_start).or_else(|| match offer {
+            Offer::Made => None,
+            _ if offer.is_refused() => Some(Start::AtNode),
+            _ => Some(Start::AsNodeSays),
+        })
+    }
+
+    async fn ask(&self, link: &Link, demand: &Demand) -> Result<Start, Error> {
+        let since = Instant::now();
+        let mut failure = demand.asking.lock().await;
+        if let Some(start) = self.start_at_once(demand) {
+            return Ok(start);
+        }
+        if let Some(failure) = failure.as_ref().filter(|failure| failure.at > since) {
+            return Err(failure.error(link));
+        }
+        let mut wanted = TakeSessionLease::default();
+        wanted.deadline_ms = Some(demand.deadline_ms);
+        let path = "/v1/session-leases".into();
+        let within = Duration::from_millis(TRANSACTION_TIMEOUT_MS);
+        let call = link.call_within(Method::POST, path, Some(json(&wanted)), within).await;
+        if !call.last.as_ref().is_ok_and(|answer| answer.status < 500) {
+            let failed = Failure { at: Instant::now(), last: call.last };
+            return Err(failure.insert(failed).error(link));
+        }
+        let lease = link.parsed(call).ok().map(Lease::new).map(Arc::new);
+        // This block takes its number before others can, and however soon the lease ends.
+        let Some(start) = lease.clone().and_then(Lease::next_start) else {
+            *self.offer.lock() = Offer::Refused(Instant::now());
+            return Ok(Start::AtNode);
+        };
+        *demand.lease.lock() = lease;
+        Ok(start)
     }
 }
 
-impl Demand {
-    fn is_recent(&self) -> bool {
-        self.resources.values().any(|joined| joined.elapsed() < RECENT)
+impl Offer {
+    fn is_refused(self) -> bool {
+        matches!(self, Self::Refused(at) if at.elapsed() < REFUSAL_LASTS)
     }
+}
 
-    fn pause(&mut self) {
-        (self.lease, self.paused_at) = (None, Some(Instant::now()));
-    }
-
-    fn next(&mut self, named: &BTreeMap<String, String>) -> Option<(Arc<Lease>, u16)> {
-        let (lease, numbers) = self.lease.as_mut()?;
-        let has_all =
-            self.resources.keys().chain(named.values()).all(|it| lease.asked.contains(it));
-        (has_all && lease.is_usable()).then(|| Some((Arc::clone(lease), numbers.next()?)))?
-    }
-
-    /// Returns the resources to ask for, if it is time to ask.
-    fn start_asking(&mut self, named: &BTreeMap<String, String>) -> Option<BTreeSet<String>> {
-        if !self.is_recent() || self.paused_at.is_some_and(|at| at.elapsed() < PAUSE) {
-            return None;
-        }
-        let asked: BTreeSet<_> = self.resources.keys().chain(named.values()).cloned().collect();
-        (asked.len() <= RESOURCES_MAX).then(|| self.paused_at = Some(Instant::now()))?;
-        Some(asked)
+impl Failure {
+    /// Even if the request has arrived, nothing of the block's transaction was sent.
+    fn error(&self, link: &Link) -> Error {
+        let why = match &self.last {
+            Ok(answer) => match link.error(answer, answer.status) {
+                busy @ Error::Busy(_) => return busy,
+                other => other.to_string(),
+            },
+            Err(Fault::NotSent(why) | Fault::Lost(why)) => why.clone(),
+        };
+        Error::Unreachable { url: link.url(), why }
     }
 }
 
 impl Lease {
-    async fn ask(link: &Link, deadline_ms: u64, asked: BTreeSet<String>) -> Option<Self> {
-        let mut wanted = TakeSessionLease::default();
-        wanted.resources = asked.iter().cloned().collect();
-        wanted.deadline_ms = Some(deadline_ms);
-        let (path, body) = ("/v1/session-leases".into(), Some(json(&wanted)));
-        let ask = Ask::new(Method::POST, path, body, link.attempt(), Duration::ZERO).once();
-        let call = tokio::time::timeout(TAKEN_WITHIN, link.transport.call(&ask)).await.ok()?;
-        Some(Self {
-            terms: link.parsed(call).ok()?,
-            asked,
+    fn new(terms: SessionLease) -> Self {
+        Self {
+            numbers: Mutex::new(Some(terms.first_number..=terms.last_number)),
+            terms,
             arrived: Instant::now(),
             arrived_by_wall: SystemTime::now(),
             process: std::process::id(),
             unreported: Mutex::default(),
-        })
+        }
+    }
+
+    pub fn has(&self, resource: &str) -> bool {
+        self.terms.sessions.contains_key(resource)
+    }
+
+    /// Makes the next block ask for a new lease.
+    pub fn give_up(&self) {
+        *self.numbers.lock() = None;
+    }
+
+    fn next_start(self: Arc<Self>) -> Option<Start> {
+        let number = self.numbers.lock().as_mut()?.next()?;
+        Some(Start::Leased(self, number))
     }
 
     fn is_usable(&self) -> bool {
         let usable = Duration::from_millis(self.terms.usable_ms);
-        self.arrived.elapsed() < usable
-            && self.arrived_by_wall.elapsed().is_ok_and(|age| age < usable)
-            && self.process == std::process::id()
+        let age_by_wall = self.arrived_by_wall.elapsed().unwrap_or_else(|back| back.duration());
+        self.arrived.elapsed().max(age_by_wall) < usable && self.process == std::process::id()
     }
 
     /// Tells the node soon, in the background, that `resource` has committed this number.
@@ -187,8 +247,7 @@ impl Lease {
         report.secret.clone_from(&self.terms.secret);
         report.decided = std::mem::take(&mut *self.unreported.lock());
         let path = "/v1/session-leases:report".into();
-        if link.call(Method::POST, path, Some(json(&report)), REPORT_WITHIN).await.last.is_err() {
-            link.transport.leases.pause(&self);
-        }
+        // If this fails, the node finds the commits by their marks.
+        link.call(Method::POST, path, Some(json(&report)), REPORT_WITHIN).await;
     }
 }

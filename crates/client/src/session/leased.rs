@@ -7,14 +7,10 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
 
-use super::{
-    Database, Error, Joined,
-    driver::Local as _,
-    kept::Kept,
-    lease::{self, Lease},
-};
+use super::{Database, Error, Joined, driver::Local as _, kept::Kept, lease::Lease};
 use crate::{
     Handfast, NotDone, Open, Outcome,
+    http::{Answer, Call},
     open::{Role, progress::Progress},
     transaction::ms,
     wire::{
@@ -38,40 +34,57 @@ pub(crate) struct Leased {
 struct State {
     stage: Stage,
     work: LeasedWork,
-    /// The result, if a database has decided and all is committed.
-    committed: Option<Box<wire::Transaction>>,
 }
 
-/// Each stage but `Open` is noted before its request is sent, which may then be cancelled.
-#[derive(Clone, Copy, PartialEq)]
+/// A stage is noted before its request or statement is sent, which may then be cancelled.
 enum Stage {
-    Unopened,
+    /// The node has not heard of the block.
+    Leased,
+    /// `:open` may have arrived.
     Opening,
+    /// The node has the transaction.
     Open,
+    /// `decide` may have arrived, so the second session must not be rolled back.
+    Deciding,
+    /// `:commit` or `:abort` may have arrived, in place of `:open`.
     Ending,
+    /// A database has decided, and all is committed.
+    Ended(Box<wire::Transaction>),
+}
+
+/// How a block commits.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Path {
+    /// The node decides a transaction that is open there.
+    Open,
+    /// The node decides, and hears of the transaction only then.
+    Leased,
+    /// The first session's commit decides.
+    Database,
 }
 
 impl Leased {
     /// What a request must tell the node, unless the transaction is open there.
     pub fn end(&self) -> Option<Box<LeasedWork>> {
         let mut state = self.state.lock();
-        (state.stage != Stage::Open).then(|| {
-            state.stage = Stage::Ending;
-            Box::new(state.work.clone())
-        })
+        let mut work = state.work.clone();
+        match state.stage {
+            Stage::Open | Stage::Ended(_) => return None,
+            Stage::Deciding => work.is_decide_sent = true,
+            Stage::Leased | Stage::Opening | Stage::Ending => state.stage = Stage::Ending,
+        }
+        Some(Box::new(work))
     }
 
-    /// Whether the node has not heard of the block, and its first database could decide it.
-    pub fn may_decide(&self) -> bool {
-        let state = self.state.lock();
-        state.stage == Stage::Unopened && state.work.sessions.len() <= 2
+    fn is_open(&self) -> bool {
+        matches!(self.state.lock().stage, Stage::Open)
     }
 
     /// The node would refuse some names only when it is too late to tell the join.
     fn takes(&self, branch: &str, resource: &str) -> bool {
         let State { stage, work, .. } = &*self.state.lock();
-        *stage == Stage::Unopened
-            && self.lease.terms.sessions.contains_key(resource)
+        matches!(stage, Stage::Leased)
+            && self.lease.has(resource)
             && work.sessions.len() < SESSIONS_MAX
             && work.sessions.iter().all(|other| other.name != branch)
             && (1..=NAME_BYTES_MAX).contains(&branch.len())
@@ -97,17 +110,26 @@ impl Leased {
         (session, decide.map(fill).collect())
     }
 
-    pub fn pause(&self, handfast: &Handfast) {
-        handfast.link.transport.leases.pause(&self.lease);
+    /// Gives up the lease if the node may no longer know it.
+    pub fn note_response(&self, call: &Call) {
+        let is_served = |answer: &Answer| {
+            answer.status < 300 || answer.problem().is_some_and(|it| it.transaction.is_some())
+        };
+        if !self.is_open() && !call.last.as_ref().is_ok_and(is_served) {
+            self.lease.give_up();
+        }
     }
 }
 
 impl Open {
-    /// Begins a block without a request, if there is a lease for it.
-    pub(crate) async fn lease(handfast: &Handfast, begin: &BeginTransaction) -> Option<Self> {
-        let (lease, number) = lease::take(&handfast.link, begin).await?;
+    /// Begins a block without a request.
+    pub(crate) fn under_lease(
+        handfast: &Handfast,
+        begin: &BeginTransaction,
+        lease: Arc<Lease>,
+        number: u16,
+    ) -> Self {
         let terms = &lease.terms;
-        begin.sessions.values().all(|it| terms.sessions.contains_key(it)).then_some(())?;
         let gid = format!("{}{number}", terms.gid_prefix);
         let owner = uuid::Uuid::new_v4().simple().to_string();
         // `headers` cannot wait for the node's response, which has the same ticket.
@@ -118,12 +140,26 @@ impl Open {
         let mut work = LeasedWork::default();
         work.secret.clone_from(&terms.secret);
         work.deadline = ms(lease.arrived.elapsed()) + terms.deadline_ms;
-        let state = Mutex::new(State { stage: Stage::Unopened, work, committed: None });
+        let state = Mutex::new(State { stage: Stage::Leased, work });
         let (runtime, turn) = (Handle::current(), tokio::sync::Mutex::default());
         let mut open = Self::new(handfast.clone(), gid, role);
         *open.progress.lock() = Progress::new(begin, BTreeMap::new());
         open.leased = Some(Arc::new(Leased { lease, number, runtime, turn, state }));
-        Some(open)
+        open
+    }
+
+    /// How the block commits, if it adds nothing more.
+    pub(super) fn path(&self) -> Path {
+        let Some(leased) = &self.leased else { return Path::Open };
+        let state = leased.state.lock();
+        let templates = &leased.lease.terms.sessions;
+        let may_decide = |first: &SessionBranch| !templates[&first.resource].decide.is_empty();
+        match (&state.stage, state.work.sessions.as_slice()) {
+            (Stage::Opening | Stage::Open, _) | (_, []) => Path::Open,
+            (Stage::Deciding | Stage::Ended(_), _) => Path::Database,
+            (Stage::Leased, [first] | [first, _]) if may_decide(first) => Path::Database,
+            (Stage::Leased | Stage::Ending, _) => Path::Leased,
+        }
     }
 
     /// Begins a session with the lease's statements if it can, and otherwise with the node's.
@@ -143,25 +179,33 @@ impl Open {
         // Before the turn, because this can wait for another session of the block to end.
         let mut local = database.connect().await.inspect_err(|e| self.note_error(e))?;
         let turn = leased.turn.lock().await;
-        if leased.takes(branch, resource) {
+        let is_tried = leased.takes(branch, resource);
+        if is_tried {
             let (session, decide) = leased.statements(resource);
             if D::Local::begin(&mut local, &session.begin).await.is_ok() {
                 leased.state.lock().work.sessions.push(SessionBranch::new(branch, resource));
                 self.progress.lock().unprepared_sessions += 1;
-                return Ok(self.joined_with(local, (branch, resource), (session, decide), false));
+                return Ok(self.joined_with(local, branch, (session, decide), false));
             }
-            leased.pause(&self.handfast);
         }
         drop(turn);
-        if let Some(pool) = pool {
+        let joined = if let Some(pool) = pool {
             drop(local);
-            return self.join_at_node(branch, resource, pool, None).await;
+            self.join_at_node(branch, resource, pool, None).await?
+        } else {
+            D::Local::start_again(&mut local).await?;
+            let session = self.session(branch, resource).await?;
+            self.progress.lock().unprepared_sessions += 1;
+            D::Local::begin(&mut local, &session.begin)
+                .await
+                .inspect_err(|e| self.note_error(e))?;
+            self.joined_with(local, branch, (session, Vec::new()), false)
+        };
+        // Only now is the lease known to be at fault, and not the application's connection.
+        if is_tried {
+            leased.lease.give_up();
         }
-        D::Local::start_again(&mut local).await?;
-        let session = self.session(branch, resource).await?;
-        self.progress.lock().unprepared_sessions += 1;
-        D::Local::begin(&mut local, &session.begin).await.inspect_err(|e| self.note_error(e))?;
-        Ok(self.joined_with(local, (branch, resource), (session, Vec::new()), false))
+        Ok(joined)
     }
 
     /// Makes an ordinary open transaction of a leased one.
@@ -173,7 +217,7 @@ impl Open {
         let (_turn, mut wanted) = (leased.turn.lock().await, OpenLeased::default());
         {
             let mut state = leased.state.lock();
-            if matches!(state.stage, Stage::Open | Stage::Ending) {
+            if !matches!(state.stage, Stage::Leased | Stage::Opening) {
                 return Ok(());
             }
             state.stage = Stage::Opening;
@@ -190,8 +234,7 @@ impl Open {
 
     /// For a call to another service. The node lets that service wait until it is done.
     pub(crate) fn open_in_background(&self) {
-        if let Some(leased) = self.leased.as_ref().filter(|it| it.state.lock().stage != Stage::Open)
-        {
+        if let Some(leased) = self.leased.as_ref().filter(|it| !it.is_open()) {
             let open = self.clone();
             leased.runtime.spawn(async move { open.open_at_node().await });
         }
@@ -200,15 +243,12 @@ impl Open {
     /// Whether the node must open the transaction before it can commit it.
     pub(super) fn must_open(&self) -> bool {
         let has_calls = self.progress.lock().calls.count > 0;
-        self.leased.as_ref().is_some_and(|leased| {
-            let state = leased.state.lock();
-            has_calls || state.stage == Stage::Opening || state.work.sessions.is_empty()
-        })
+        has_calls || self.path() == Path::Open
     }
 
     /// Lets the first session's commit decide, if it is not prepared and all sessions are here.
     pub(super) async fn decide_in_database(&self, kept: &mut Vec<Kept>) -> Option<Outcome> {
-        let leased = self.leased.as_ref().filter(|leased| leased.may_decide())?;
+        let leased = self.leased.as_ref().filter(|_| self.path() == Path::Database)?;
         let sessions = leased.state.lock().work.sessions.clone();
         let at = kept.iter().position(Kept::is_decider).filter(|_| kept.len() == sessions.len())?;
         let (first, second) = (kept.remove(at), kept.pop());
@@ -219,9 +259,12 @@ impl Open {
             json!({ "name": it.name, "resource": it.resource, "id": id, "session": true,
                     "state": "finished" })
         }));
-        leased.end();
-        leased.state.lock().work.is_decide_sent = true;
-        let ended = match (first.decide(letter).await, second) {
+        leased.state.lock().stage = Stage::Deciding;
+        let decided = first.decide(letter).await;
+        if decided.as_ref().is_err_and(|error| !super::is_refusal(error)) {
+            leased.lease.give_up();
+        }
+        let ended = match (decided, second) {
             (Ok(()), Some(second)) => second.commit().await,
             (Err(error), Some(second)) => {
                 second.leave().await;
@@ -231,13 +274,11 @@ impl Open {
         };
         if let Err(error) = ended {
             self.note_failure(&error);
-            if !super::is_refusal(&error) {
-                leased.pause(&self.handfast);
-            }
         } else {
             let committed = json!({ "gid": self.gid(), "outcome": "committed",
                                     "state": "committed", "branches": branches });
-            leased.state.lock().committed = serde_json::from_value(committed).ok();
+            leased.state.lock().stage =
+                serde_json::from_value(committed).map_or(Stage::Deciding, Stage::Ended);
             leased.lease.report(&self.handfast.link, &sessions[0].resource, leased.number);
         }
         self.decision_of_database().await
@@ -246,12 +287,10 @@ impl Open {
     /// The outcome, if `decide` was sent. After any error of it, only the node can tell.
     pub(crate) async fn decision_of_database(&self) -> Option<Outcome> {
         let (leased, mut commit) = (self.leased.as_ref()?, CommitTransaction::default());
-        {
-            let state = leased.state.lock();
-            state.work.is_decide_sent.then_some(())?;
-            if let Some(committed) = &state.committed {
-                return Some(Outcome::Committed((**committed).clone()));
-            }
+        match &leased.state.lock().stage {
+            Stage::Ended(committed) => return Some(Outcome::Committed((**committed).clone())),
+            Stage::Deciding => {}
+            Stage::Leased | Stage::Opening | Stage::Open | Stage::Ending => return None,
         }
         (commit.ack, commit.leased) = (Some(AckWhen::Applied), leased.end());
         let outcome = self.decide("commit", &commit, self.commit_time(&commit)).await;
