@@ -167,7 +167,8 @@ def new_database(server: str) -> Iterator[str]:
 @contextlib.contextmanager
 def new_node(urls: list[str], may_decide: bool) -> Iterator[Node]:
     with tempfile.TemporaryDirectory() as directory:
-        config, setting = Path(directory, "handfast.toml"), "may_decide = true\n" * may_decide
+        config = Path(directory, "handfast.toml")
+        setting = "may_decide = true\n" if may_decide else "session_leases = true\n"
         resources = zip(RESOURCES, urls, strict=False)
         config.write_text("".join(f'[resources.{r}]\nurl = "{u}"\n{setting}' for r, u in resources))
         with Node(config=config) as node:

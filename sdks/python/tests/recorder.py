@@ -1,5 +1,6 @@
 """An HTTP server that records its requests: a service for the node, or a stand-in for a node."""
 
+import contextlib
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -24,6 +25,11 @@ class Recorder:
         recorder = self
 
         class Handler(BaseHTTPRequestHandler):
+            def handle(self):
+                # A cancelled caller closes its connection before the response.
+                with contextlib.suppress(ConnectionError):
+                    super().handle()
+
             def handle_any(self):
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
                 headers = {name.lower(): value for name, value in self.headers.items()}

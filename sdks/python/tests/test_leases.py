@@ -32,6 +32,7 @@ from libraries import (
 from recorder import Recorder, ended
 
 from handfast import Aborted, Handfast, Unknown
+from handfast._blocks.leased_transaction import _State
 from handfast._link import session_leases
 from handfast.testing import Node
 
@@ -84,7 +85,8 @@ class Pair:
 
     @contextlib.asynccontextmanager
     async def block(self, *resources, is_leased=True):
-        async with entered(self.hf.transaction()) as self.tx:
+        gid = None if is_leased else uuid.uuid4().hex
+        async with entered(self.hf.transaction(gid)) as self.tx:
             assert is_lease_of(self.tx.gid) == is_leased
             for resource in resources:
                 await done(self.tx.join(resource, self.apps[resource].db))
@@ -106,9 +108,6 @@ def is_lease_of(gid):
 @pytest.fixture
 async def pair(leasing_worlds, kind, library, monkeypatch):
     monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
-    # A machine that stalls must not turn a leased block into an ordinary one.
-    for name in ("_RECENT", "_ASK_WITHIN", "_PAUSE"):
-        monkeypatch.setattr(session_leases, name, 60)
     databases, node, bus = leasing_worlds(kind)
     async with contextlib.AsyncExitStack() as stack:
         apps = []
@@ -117,10 +116,7 @@ async def pair(leasing_worlds, kind, library, monkeypatch):
                 App((database, node, bus), library, await connect(stack, database, library))
             )
             stack.push_async_callback(lambda hf=apps[-1].hf: done(hf.close()))
-        pair = Pair(*apps)
-        async with pair.block("deciding", "plain", is_leased=False):
-            pass
-        yield pair
+        yield Pair(*apps)
 
 
 async def state_of(app, kind):
@@ -146,7 +142,7 @@ def record_commits(app):
 
 
 @over(WITH_PSYCOPG2)
-async def test_a_library_commits_on_its_own_connections_and_leaves_them_as_found(pair, kind):
+async def test_a_library_commits_and_leaves_its_connections_as_found(pair, kind):
     before = [await state_of(app, kind) for app in pair.apps.values()]
     for resources in (["plain", "deciding"], ["deciding", "plain"], ["deciding"], ["plain"]):
         async with pair.block(*resources) as tx:
@@ -206,7 +202,7 @@ async def test_a_failed_decision_aborts_with_its_cause(pair, fault):
     assert (caught.value.retryable, pair.ended()) == (fault == "40001", "aborted")
     assert fault in str(caught.value.__cause__)
     assert pair.books() == []
-    async with pair.block("deciding", "plain", is_leased=fault == "40001"):
+    async with pair.block("deciding", "plain"):
         pass
     assert pair.books() == ["deciding", "plain"]
 
@@ -267,7 +263,7 @@ async def test_a_session_whose_begin_fails_joins_at_the_node(pair, is_listed):
     def fail(*_):
         if is_listed:
             # As if another task opened the transaction at this moment.
-            tx._run._must_open = True
+            tx._run._state = _State.OPENING
         raise sa.exc.OperationalError("", None, Exception("the server was restarted"))
 
     async with pair.block("deciding") as tx:
@@ -283,11 +279,11 @@ async def test_a_connection_gets_the_quick_begin_while_it_is_set_up(pair, monkey
         pytest.skip("only the leases of MariaDB prepare statements")
     made = session_leases.Lease.__init__
 
-    def noting_begins(lease, answer, asked):
+    def noting_begins(lease, answer):
         template = answer["sessions"]["plain"]
         template["session"]["begin"].insert(0, "SET @sent = concat(@sent, 'F')")
         template["quick_begin"].insert(0, "SET @sent = concat(@sent, 'q')")
-        made(lease, {**answer, "usable_ms": 60_000}, asked)
+        made(lease, {**answer, "usable_ms": 60_000})
 
     monkeypatch.setattr(session_leases.Lease, "__init__", noting_begins)
     for reset, sent in [("", "F"), ("", "q"), (", @handfast_ready = NULL", "qF"), ("", "F")]:
@@ -312,8 +308,6 @@ def deadlock(database, own_row, other_row, waits):
 @pytest.mark.parametrize("code", ["1062", "1213"])
 async def test_an_aborted_block_leaves_its_connection_as_it_was(pair, kind, is_leased, code):
     app, row, waits = pair.plain, uuid.uuid4().hex, threading.Event()
-    if not is_leased:
-        pair.hf._leases.here().pause()
     await app.run("SET @tenant = 7")
     before = await row_of(app, query := f"{STATE[kind]}, @tenant, release_all_locks()")
     await done(app.db.rollback())
@@ -345,7 +339,7 @@ async def test_a_dead_connection_fails_its_block_and_the_next_has_its_level(pair
     if app.library == "django":
         # As Django does at the end of a request.
         app.db.close_if_unusable_or_obsolete()
-    async with pair.block("plain", is_leased=False):
+    async with pair.block("plain"):
         assert app.library == "django" or app.db.get_isolation_level() == "SERIALIZABLE"
 
 
@@ -383,8 +377,9 @@ async def test_a_connection_keeps_its_state_if_its_leased_begin_fails(pair, kind
     assert await row_of(app, query) == before
     assert await row_of(app, "SELECT release_all_locks()") == (0,)
     await done(app.db.rollback())
-    async with pair.block("plain", is_leased=False):
-        pass
+    failed_lease = pair.tx._run._leased.lease
+    async with pair.block("plain") as tx:
+        assert tx._run._leased.lease is not failed_lease
 
 
 @over(OWN_CONNECTIONS)
@@ -476,7 +471,8 @@ async def test_a_forked_process_does_not_use_the_lease_of_its_parent(pair):
         try:
             with pair.hf.transaction() as tx:
                 pass
-            status = int(is_lease_of(tx.gid))
+            is_shared = tx.gid.startswith(pair.tx._run._leased.lease.gid_prefix)
+            status = int(is_shared or not is_lease_of(tx.gid))
         finally:
             os._exit(status)
     assert await asyncio.to_thread(os.waitpid, child, 0) == (child, 0)

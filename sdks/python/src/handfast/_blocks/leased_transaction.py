@@ -1,13 +1,14 @@
-"""A block that begins under a leased gid where it can, as session-protocol.md has it."""
+"""A block that begins under a leased gid if the node says so, as session-protocol.md has it."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import hashlib
 import re
 from concurrent.futures import Future
-from typing import Any, cast
+from typing import Any, Literal, cast
 
 from .. import wire
 from .._db.driver_errors import (
@@ -35,6 +36,19 @@ _SESSIONS_MAX = 10
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 
+class _State(enum.Enum):
+    """What the node knows of a block. In each state, the block has ended once it has an outcome."""
+
+    LEASED = enum.auto()
+    """The node has not heard of it."""
+    OPENING = enum.auto()
+    """`:open` is due or may have arrived, so no further session begins under the lease."""
+    OPEN = enum.auto()
+    """The node has it. A block without a lease has no other state."""
+    DECIDING = enum.auto()
+    """The first session may have committed, so the second must not be rolled back."""
+
+
 class Leasable(Open):
     """No begin waits for another, or for `:open`.
 
@@ -45,36 +59,59 @@ class Leasable(Open):
     def __init__(self, leases: Leases, link: Link, *arguments: Any, **fields: Any) -> None:
         super().__init__(link, *arguments, **fields)
         self._leases = leases
-        self._deadline_ms = _deadline_ms(self._fields)
-        # Only while the node may have no record of the transaction.
+        self._state = _State.OPEN
         self._leased: LeasedGid | None = None
         self._leased_sessions: list[wire.SessionBranch] = []
         # The sessions whose leased `begin` has failed, and that may send the node's instead.
         self._names_to_begin_again: set[str] = set()
         self._opening: Future[None] | None = None
-        self._was_leased = self._must_open = self._is_decide_sent = False
 
     async def enter(self) -> None:
-        if self._is_eligible() and self._deadline_ms:
-            leased = await self._leases.here().next(self._deadline_ms, self._declared.values())
-            if leased and not self.is_gid_known:
-                self._begin()
-                self._gid = f"{leased.lease.gid_prefix}{leased.number}"
-                self._leased, self._was_leased, self._is_open = leased, True, True
-                return
-        await super().enter()
+        deadline_ms = _deadline_ms(self._fields)
+        if not (deadline_ms and self._is_plain_block()):
+            return await super().enter()
+        self._begin()
+        leases = self._leases.here()
+        leased = await leases.next(deadline_ms)
+        if not (leased or leases.is_refused):
+            call = await self._send_begin({**self._trace(), "handfast-lease": "accept"})
+            if not ((problem := call.problem()) and problem["code"] == "take_lease"):
+                return await self._note_begin(call)
+            leases.uses_leases = True
+            leased = await leases.next(deadline_ms)
+        self._leased = leased
+        # Another task may have read the gid meanwhile.
+        if not leased or self.is_gid_known or self._lacks_declared(leased):
+            return await self._note_begin(await self._send_begin(self._trace()))
+        self._gid = f"{leased.lease.gid_prefix}{leased.number}"
+        self._state = _State.LEASED
+        self._is_open = True
 
-    def _is_eligible(self) -> bool:
+    def _lacks_declared(self, leased: LeasedGid) -> bool:
+        return any(name not in leased.lease.templates for name in self._declared.values())
+
+    def _is_plain_block(self) -> bool:
         fields, declared = self._fields, self._declared
         return (
             self._is_made
-            and not (self.is_gid_known or self._was_entered)
+            and not self.is_gid_known
             and _OPTIONS.issuperset(fields)
             and fields.get("ack") in (None, "applied", "decided")
             and len(declared) <= _SESSIONS_MAX
             and all(map(_is_plain, [*declared, *declared.values()]))
-            and not int(self._trace().get("traceparent", "0")[-1], 16) & 1
         )
+
+    def _commit_path(self) -> Literal["open", "leased", "database"]:
+        """The row in the table of session-leases.md."""
+        if self._leased is None or self._state in (_State.OPENING, _State.OPEN):
+            return "open"
+        templates = [self._leased.lease.templates[one["resource"]] for one in self._leased_sessions]
+        return "database" if 1 <= len(templates) <= 2 and templates[0].may_decide else "leased"
+
+    def _drop_lease(self) -> None:
+        """The next block asks for a new one."""
+        if self._leased:
+            self._leases.here().drop(self._leased.lease)
 
     def _values(self, leased: LeasedGid, index: int) -> dict[str, object]:
         first = leased.lease.templates[self._leased_sessions[0]["resource"]].letter
@@ -86,7 +123,8 @@ class Leasable(Open):
         if leased and (template := leased.lease.templates.get(branch["resource"])):
             with self._lock:
                 index = len(self._leased_sessions)
-                if not self._must_open and index < _SESSIONS_MAX and _is_plain(branch["name"]):
+                fits = index < _SESSIONS_MAX and _is_plain(branch["name"])
+                if self._state is _State.LEASED and fits:
                     self._leased_sessions.append(branch)
                     return template.session(self._values(leased, index))
         return await super()._new_session(branch, own)
@@ -98,8 +136,10 @@ class Leasable(Open):
             if not (name in self._names_to_begin_again and self._is_open):
                 raise
             local = await self._begin_again(name, resource, local.db)
-        if self._deadline_ms:
-            self._leases.here().note_session(self._deadline_ms, resource)
+            # Only this success shows that the lease is at fault, and not the application's pool.
+            self._drop_lease()
+        if self._leased and resource in self._leased.lease.unavailable:
+            self._drop_lease()
         return local
 
     async def _begin_session(self, name: str, local: Local, session: wire.Session) -> None:
@@ -108,19 +148,21 @@ class Leasable(Open):
         except Exception as error:
             is_leased = any(one["name"] == name for one in self._leased_sessions)
             if is_leased and is_of_a_database(error) and name not in self._names_to_begin_again:
-                self._leases.here().pause()
-                if local.has_lost_settings(error):
-                    raise
-                if not session["close"] or await _recover_connection(local, error):
+                if not local.has_lost_settings(error) and (
+                    not session["close"] or await _recover_connection(local, error)
+                ):
                     self._names_to_begin_again.add(name)
+                else:
+                    self._drop_lease()
             raise
 
     async def _begin_again(self, name: str, resource: str, db: Any) -> Local:
         """The lease's statements fail after a restart of the database, and the node's do not."""
         with self._lock:
-            if not self._must_open and self._leased_sessions[-1]["name"] == name:
-                self._leased_sessions.pop()
-            self._must_open = True
+            if self._state is _State.LEASED:
+                if self._leased_sessions[-1]["name"] == name:
+                    self._leased_sessions.pop()
+                self._state = _State.OPENING
         if is_async := isinstance(self.link.io, AsyncIo):
             self._seal_until_joined(name, db)
         return await super()._begin_branch(name, resource, local_of(db, is_async))
@@ -130,10 +172,11 @@ class Leasable(Open):
         return await super()._post(branch, own)
 
     def _require_calls(self) -> Calls:
-        if self._leased and isinstance(self.link.io, AsyncIo):
-            self._open_in_thread()
-        elif self._leased:
-            block(self._open())
+        if self._state is not _State.OPEN:
+            if isinstance(self.link.io, AsyncIo):
+                self._open_in_thread()
+            else:
+                block(self._open())
         return super()._require_calls()
 
     def _open_in_thread(self) -> None:
@@ -151,24 +194,25 @@ class Leasable(Open):
         secret = hashlib.sha256(f"{self.gid}/{self._owner}".encode()).hexdigest()[:32]
         with self._lock:
             if self._calls is None:
-                self._calls, self._must_open = Calls(f"{self.gid}/{secret}", "call"), True
+                self._calls = Calls(f"{self.gid}/{secret}", "call")
+                self._state = _State.OPENING
                 self._opening = cast("Future[None]", link.io.spawn(open_unattended()))
 
     async def _open(self) -> None:
         if self._opening and not self._opening.done():
             await asyncio.wrap_future(self._opening)
-        if self._leased:
+        if self._state is not _State.OPEN:
             await self._send_open(self.link, self._trace())
 
     async def _send_open(self, link: Link, headers: dict[str, str]) -> None:
         """Tasks that come together send the same request, which is safe to repeat."""
         with self._lock:
-            if (leased := self._leased) is None:
+            if (leased := self._leased) is None or self._state is _State.OPEN:
                 return
-            self._must_open = True
+            self._state = _State.OPENING
         body = {"owner": self._owner, "leased": self._work(leased)}
         call = await link.call("POST", f"{self._path}:open", body, headers=headers, lean=True)
-        self._judge_lease(leased, call)
+        self._judge_lease(call)
         seen = seen_in(link, self.gid, call)
         # Errors keep the transaction, and must not show its ticket.
         ticket = seen.pop("join", None)
@@ -176,7 +220,7 @@ class Leasable(Open):
         with self._lock:
             if ticket and self._calls is None:
                 self._calls = Calls(ticket, "call")
-            self._leased = None
+            self._state = _State.OPEN
         # A late response must not take an outcome back.
         if seen["outcome"] != "unknown":
             self._note(seen)
@@ -184,43 +228,42 @@ class Leasable(Open):
     def _work(self, leased: LeasedGid) -> dict[str, Any]:
         secret, sessions = leased.lease.secret, self._leased_sessions
         work = {"secret": secret, "deadline": leased.deadline, "sessions": sessions}
-        return {**work, "is_decide_sent": True} if self._is_decide_sent else work
+        return {**work, "is_decide_sent": True} if self._state is _State.DECIDING else work
 
-    def _judge_lease(self, leased: LeasedGid, call: Call) -> None:
-        if call.may_have_acted or not isinstance(call.last, ReceivedResponse):
-            self._leases.here().pause()
-        elif call.last.status >= 300:
-            # It may have ended at the node, and would then fail the next blocks too.
-            self._leases.here().drop(leased.lease)
+    def _judge_lease(self, call: Call) -> None:
+        """The lease may have ended at the node, and would then fail the next blocks too."""
+        is_success = isinstance(call.last, ReceivedResponse) and call.last.status < 300
+        if call.may_have_acted or not (is_success or "transaction" in (call.problem() or {})):
+            self._drop_lease()
 
     async def _command(self, action: str, body: dict[str, Any], **options: Any) -> Call:
-        options["lean"] = self._was_leased
-        # No request has told the node the block's options.
-        if self._was_leased and action == "commit" and "own_commits" not in body:
+        if (leased := self._leased) is None:
+            return await super()._command(action, body, **options)
+        # No request has told the node the block's trace and options.
+        options |= {"lean": True, "headers": self._trace()}
+        if action == "commit" and "own_commits" not in body:
             body = {**present(ack=self._fields.get("ack")), **body}
         # After an `:open` without a response, an abort finds the transaction in either state.
-        if (leased := self._leased) is None or self._must_open:
+        if self._commit_path() == "open":
             return await super()._command(action, body, **options)
         body = {name: value for name, value in body.items() if name != "owner"}
         if self.outcome == "unknown":
             body["leased"] = self._work(leased)
         call = await super()._command(action, body, **options)
-        self._judge_lease(leased, call)
+        self._judge_lease(call)
         return call
 
     async def _complete(self) -> None:
         await super()._complete()
-        if self._must_open:
+        if self._state is _State.OPENING:
             await self._open()
             self._check_complete()
 
     async def finish(self) -> None:
         leased, sessions = self._leased, self._leased_sessions
-        if not (leased and 1 <= len(sessions) <= 2):
+        if not (leased and self._commit_path() == "database"):
             return await super().finish()
         first, *others = (leased.lease.templates[one["resource"]] for one in sessions)
-        if not first.may_decide:
-            return await super().finish()
         if others:
             await self._prepare([sessions[1]["name"]])
         values = self._values(leased, 0)
@@ -230,6 +273,7 @@ class Leasable(Open):
     async def _let_database_decide(self, leased: LeasedGid, statements: list[str]) -> None:
         first, *others = self._leased_sessions
         has_decided = False
+        self._state = _State.DECIDING
         try:
             await self._locals[first["name"]].decide(statements)
             has_decided = True
@@ -237,6 +281,7 @@ class Leasable(Open):
                 await self._locals[other["name"]].commit_prepared()
         except BaseException as error:
             if not has_decided and isinstance(error, Exception) and is_refusal(error):
+                self._state = _State.LEASED
                 await self._give_up(error, f"`{first['name']}` could not commit")
                 raise
             try:
@@ -251,8 +296,7 @@ class Leasable(Open):
 
     async def _ask_for_decision(self, error: BaseException) -> None:
         """Only the database knows whether it has committed. Returns if it has."""
-        self._is_decide_sent = True
-        self._leases.here().pause()
+        self._drop_lease()
         await self._let_go(self._locals)
         if not isinstance(error, Exception):
             # One request frees the rows of the second session.

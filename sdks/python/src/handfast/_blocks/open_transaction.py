@@ -76,13 +76,16 @@ class Open(Work):
 
     async def enter(self) -> None:
         self._begin()
+        await self._note_begin(await self._send_begin(self._trace()))
+
+    async def _send_begin(self, headers: dict[str, str]) -> Call:
         refuse_rounded(self._fields.get("input"), "input")
         body = {**self._fields, "gid": self.gid, "open": True, "owner": self._owner}
         if "ask" not in body:
             body.setdefault("joinable", True)
         if self._declared:
             body["sessions"] = self._declared
-        headers, own = self._trace(), lock_time(self._fields)
+        own = lock_time(self._fields)
         path = "/v1/transactions"
         try:
             opening = begin(self.link, path, body, self._is_made, headers=headers, own=own)
@@ -90,7 +93,10 @@ class Open(Work):
         except asyncio.CancelledError as error:
             self.link.io.spawn(self._abort_unseen(body, own, error))
             raise
-        problem = call.last.problem() if isinstance(call.last, ReceivedResponse) else None
+        return call
+
+    async def _note_begin(self, call: Call) -> None:
+        problem = call.problem()
         # With `differs`, the gid is not that of another run of this block, and `seen_in` raises.
         if problem and problem["code"] == "other_content" and not problem.get("differs"):
             self.has_other_owner = True
@@ -179,6 +185,10 @@ class Open(Work):
             raise RuntimeError(f"the session `{min(missing)}` was named but never joined: {cure}")
 
     async def finish(self) -> None:
+        for session in self._sessions.values():
+            if session["database"] == "postgres":
+                # Behind a pooler, an own commit would queue behind those who wait for its rows.
+                session.pop("commit", None)
         await self._prepare(self._locals)
         kept = [name for name, session in self._sessions.items() if session.get("commit")]
         try:

@@ -20,7 +20,7 @@ from urllib.parse import quote
 
 import httpx
 
-from .. import json
+from .. import json, wire
 from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
@@ -82,6 +82,9 @@ class Call:
 
     last: ReceivedResponse | Fault
     may_have_acted: bool
+
+    def problem(self) -> wire.Problem | None:
+        return self.last.problem() if isinstance(self.last, ReceivedResponse) else None
 
 
 class _Next(enum.Enum):

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import re
 import threading
 import time
-from collections.abc import Collection
+from concurrent.futures import Future
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
 from .._db.quick_begin import LeasedSession, QuickBegin
-from .._io import ReceivedResponse
+from .._io import AsyncIo, ReceivedResponse
 from ..errors import HandfastError, Unknown
 from .decision_reports import Reports
-from .node_calls import Link
+from .node_calls import Call, Link
 
 DEADLINES_MS = range(4_000, 3_600_001)
-# In seconds: how recent a session makes a lease worth its request, and its resource worth naming.
-_RECENT = 10.0
-_RESOURCE_KEPT = 60.0
-_PAUSE = 5.0
-_ASK_WITHIN = 1.0
-_RESOURCES_MAX = 26
+# For so many seconds after the node has refused a lease, blocks open without asking for one.
+_REFUSAL_KEPT = 5.0
 _DEADLINES_MAX = 16
 _BRACES = re.compile(r"\{\{(number|deadline|first|index|second)\}\}|[{}]")
 
@@ -44,7 +41,8 @@ class SessionTemplate:
         self.letter: str = answer["letter"]
         self._database, self._close = session["database"], session["close"]
         (self._id,), self._begin = _formats([session["id"]]), _formats(session["begin"])
-        self._prepare, self._commit = _formats(session["prepare"]), _formats(session["commit"])
+        self._prepare = _formats(session["prepare"])
+        self._commit = _formats(session.get("commit", []))
         self._rollback = _formats(session["rollback"])
         self._decide = _formats(answer.get("decide", []))
         self._quick_begin = _formats(answer.get("quick_begin", []))
@@ -75,15 +73,20 @@ class SessionTemplate:
 class Lease:
     """The answer of the node, from the moment of its arrival."""
 
-    def __init__(self, answer: Any, asked: frozenset[str]) -> None:
+    def __init__(self, answer: Any) -> None:
         self._arrived, self._arrived_by_wall = time.monotonic(), time.time()
-        self.asked = asked
         self.gid_prefix: str = answer["gid_prefix"]
         self.secret: str = answer["secret"]
         self.deadline_ms: int = answer["deadline_ms"]
         self.templates = {name: SessionTemplate(one) for name, one in answer["sessions"].items()}
+        self.unavailable: list[str] = answer.get("unavailable", [])
         self._usable = answer["usable_ms"] / 1000
-        self._numbers = iter(range(answer["first_number"], answer["last_number"] + 1))
+        self._first_number: int = answer["first_number"]
+        self._numbers = iter(range(self._first_number + 1, answer["last_number"] + 1))
+
+    def first(self) -> LeasedGid:
+        """It is reserved for the block that has asked, so that no clock can turn that one away."""
+        return LeasedGid(self, self._first_number, self.deadline_ms)
 
     def next(self) -> LeasedGid | None:
         age = time.monotonic() - self._arrived
@@ -112,97 +115,70 @@ class ProcessLeases:
         self._link = link
         self._lock = threading.Lock()
         self._leases: dict[int, Lease] = {}
-        self._asking: set[int] = set()
-        # When each last had a session, the oldest first.
-        self._deadlines: dict[int, float] = {}
-        self._resources: dict[str, float] = {}
-        self._paused_until = float("-inf")
+        # By deadline and event loop, since another loop may stand still. The result of a request
+        # is its call if that has failed; after any other end, the waiting blocks look again.
+        self._requests: dict[tuple[int, object], Future[Call | None]] = {}
+        self._refused_until = float("-inf")
+        self.uses_leases = False
+        """Whether the node has said `take_lease`, and has refused no lease since."""
+
+    @property
+    def is_refused(self) -> bool:
+        return time.monotonic() < self._refused_until
 
     async def close(self) -> None:
         await self.reports.send_last(self._link)
         await self.link_for_threads.io.close()
-
-    def note_session(self, deadline_ms: int, resource: str) -> None:
-        now = time.monotonic()
-        with self._lock:
-            _note(self._resources, resource, now, _RESOURCES_MAX)
-            if oldest := _note(self._deadlines, deadline_ms, now, _DEADLINES_MAX):
-                self._leases.pop(oldest, None)
-            if (lease := self._leases.get(deadline_ms)) and resource not in lease.asked:
-                del self._leases[deadline_ms]
 
     def drop(self, lease: Lease) -> None:
         with self._lock:
             if self._leases.get(lease.deadline_ms) is lease:
                 del self._leases[lease.deadline_ms]
 
-    def pause(self) -> None:
-        """Drops all leases, and asks for none meanwhile."""
-        with self._lock:
-            self._leases.clear()
-            self._paused_until = time.monotonic() + _PAUSE
-
-    async def next(self, deadline_ms: int, resources: Collection[str]) -> LeasedGid | None:
-        """`None` if a block that is going to join `resources` must open at the node."""
-        with self._lock:
-            lease = self._leases.get(deadline_ms)
-            if lease and lease.asked.issuperset(resources) and (gid := lease.next()):
-                return gid if _serves(lease, resources) else None
-            if not (wanted := self._wanted(deadline_ms, resources)):
-                return None
-            self._asking.add(deadline_ms)
-        try:
-            lease = await self._ask(deadline_ms, wanted)
-            if lease is None:
-                self.pause()
-                return None
+    async def next(self, deadline_ms: int) -> LeasedGid | None:
+        """`None` if the block must begin at the node. Raises if the node does not respond."""
+        loop = asyncio.get_running_loop() if isinstance(self._link.io, AsyncIo) else None
+        key = deadline_ms, loop
+        while True:
             with self._lock:
-                if time.monotonic() < self._paused_until:
+                if (lease := self._leases.get(deadline_ms)) and (gid := lease.next()):
+                    return gid
+                if self.is_refused or not self.uses_leases:
                     return None
-                if deadline_ms in self._deadlines:
-                    self._leases[deadline_ms] = lease
-                return lease.next() if _serves(lease, resources) else None
+                if (request := self._requests.get(key)) is None:
+                    request = self._requests[key] = Future()
+                    # A running future is not cancelled with one of the tasks that wait for it.
+                    request.set_running_or_notify_cancel()
+                    break
+            if failed := (await asyncio.wrap_future(request) if loop else request.result()):
+                raise self._link.error(failed)
+        failed = None
+        try:
+            body = {"resources": [], "deadline_ms": deadline_ms}
+            # A lease that never arrives is never used, so a lost response leaves nothing unknown.
+            call = await self._link.call("POST", "/v1/session-leases", body, reads=True, lean=True)
+            if not isinstance(call.last, ReceivedResponse) or call.last.status >= 500:
+                failed = call
+                raise self._link.error(call)
+            return self._note_response(call)
         finally:
-            self._asking.discard(deadline_ms)
+            del self._requests[key]
+            request.set_result(failed)
 
-    def _wanted(self, deadline_ms: int, resources: Collection[str]) -> frozenset[str]:
-        """The resources to ask for; none if this is no time to ask."""
-        now = time.monotonic()
-        is_recent = now - self._deadlines.get(deadline_ms, float("-inf")) < _RECENT
-        if not is_recent or now < self._paused_until or deadline_ms in self._asking:
-            return frozenset()
-        joined = [name for name, at in self._resources.items() if now - at < _RESOURCE_KEPT]
-        return frozenset([*dict.fromkeys([*resources, *reversed(joined)])][:_RESOURCES_MAX])
-
-    async def _ask(self, deadline_ms: int, resources: frozenset[str]) -> Lease | None:
-        body = {"resources": sorted(resources), "deadline_ms": deadline_ms}
-        call = await self._link.call(
-            "POST",
-            "/v1/session-leases",
-            body,
-            patience=0,
-            attempt=_ASK_WITHIN,
-            once=True,
-            lean=True,
-        )
-        if isinstance(call.last, ReceivedResponse) and call.last.status == 201:
-            with contextlib.suppress(HandfastError, Unknown, KeyError, TypeError, AttributeError):
-                return Lease(self._link.parsed(call), resources)
-        return None
-
-
-def _serves(lease: Lease, resources: Collection[str]) -> bool:
-    return bool(lease.templates) and all(name in lease.templates for name in resources)
-
-
-def _note(times: dict[Any, float], key: object, now: float, most: int) -> Any:
-    """Returns the key that has made room, if any."""
-    times.pop(key, None)
-    times[key] = now
-    if len(times) <= most:
-        return None
-    del times[oldest := next(iter(times))]
-    return oldest
+    def _note_response(self, call: Call) -> LeasedGid | None:
+        lease = None
+        with contextlib.suppress(HandfastError, Unknown, KeyError, TypeError, AttributeError):
+            lease = Lease(self._link.parsed(call))
+        with self._lock:
+            if lease is None:
+                self._refused_until = time.monotonic() + _REFUSAL_KEPT
+                self.uses_leases = False
+                return None
+            self._leases.pop(lease.deadline_ms, None)
+            self._leases[lease.deadline_ms] = lease
+            if len(self._leases) > _DEADLINES_MAX:
+                del self._leases[next(iter(self._leases))]
+        return lease.first()
 
 
 class Leases:
