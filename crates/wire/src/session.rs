@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
@@ -72,8 +72,14 @@ pub struct Session {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TakeSessionLease {
-    /// The databases at which its transactions may have sessions: 1 to 26.
+    /// The databases at which its transactions may have sessions: at most 26. An empty list means
+    /// all databases in the token's scope if one of them has `may_decide` or `session_leases`, and
+    /// otherwise none.
     pub resources: Vec<String>,
+    /// A further MariaDB or MySQL database, whose template gets `decide_alone` if it has no
+    /// `decide`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local: Option<String>,
     /// The deadline of each of its transactions: 4,000 to 3,600,000. Default 60,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
@@ -98,6 +104,10 @@ pub struct SessionLease {
     pub secret: String,
     /// By resource. A resource that is missing takes sessions only in open transactions.
     pub sessions: BTreeMap<String, SessionTemplate>,
+    /// The resources that are missing for a passing cause, such as an outage. A later lease may
+    /// have them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unavailable: Vec<String>,
 }
 
 /// The statements of the sessions at one resource of a lease.
@@ -112,12 +122,17 @@ pub struct SessionTemplate {
     /// Stands for the resource in the statements.
     pub letter: String,
     /// The id and the statements.
+    #[serde(serialize_with = "serialize_with_commit")]
     pub session: Session,
     /// If there are any, the resource has `may_decide`. A transaction's first session sends them
     /// instead of `prepare` and `commit`, when the second, if any, has prepared. They commit the
     /// transaction. Replace `{{second}}` with the `letter` of the second session, or with nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decide: Vec<String>,
+    /// For the request's `local` database: like `decide`, but only for a transaction that was not
+    /// opened and has no other session.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub decide_alone: Vec<String>,
     /// A client may try these in place of `begin`. After MariaDB's error 1231 or 1243, nothing
     /// has begun, and it sends `begin`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -125,6 +140,21 @@ pub struct SessionTemplate {
     /// Faster statements, for a client that sees each statement of the application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unguarded: Option<UnguardedSession>,
+}
+
+/// Writes `commit` even if it is empty, because the Python SDK 0.4 discards a lease without it.
+fn serialize_with_commit<S: Serializer>(session: &Session, to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct WithCommit<'a> {
+        #[serde(flatten)]
+        session: &'a Session,
+        commit: &'a [String],
+    }
+    if session.commit.is_empty() {
+        WithCommit { session, commit: &[] }.serialize(to)
+    } else {
+        session.serialize(to)
+    }
 }
 
 /// The statements of a leased session, without the guard that makes an application's own `COMMIT`

@@ -52,6 +52,8 @@ pub struct Resource {
     pub marker_table: String,
     /// For databases: whether its commit may be the decision of a transaction with sessions.
     pub may_decide: bool,
+    /// For databases: whether SDKs take leases, although no database may decide.
+    pub session_leases: bool,
     /// For services: the time limit for a call.
     pub call_timeout_ms: u64,
     /// For services: the headers that are sent with every call.
@@ -155,6 +157,7 @@ impl Resource {
             lock_timeout_ms: from.number(&key("lock_timeout_ms")),
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
             may_decide: from.switch(&key("may_decide")),
+            session_leases: from.switch(&key("session_leases")),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
             signing_secret: secrets::read(
@@ -171,14 +174,22 @@ impl Resource {
             },
             url: Hidden::new(url),
         };
-        if resource.may_decide && !matches!(resource.speaks, BranchContent::Sql(_)) {
-            from.fault(&key("may_decide"), "only PostgreSQL, MariaDB and MySQL have this setting");
-        }
+        resource.check_database_switches(from);
         if resource.is_broker() {
             brokers::check(from, &resource);
         }
         check_workers(from, name, resource.has_workers());
         resource
+    }
+
+    fn check_database_switches(&self, from: &mut Layers) {
+        let switches = [("may_decide", self.may_decide), ("session_leases", self.session_leases)];
+        for (field, is_set) in switches {
+            if is_set && !matches!(self.speaks, BranchContent::Sql(_)) {
+                let key = format!("resources.{}.{field}", self.name);
+                from.fault(&key, "only PostgreSQL, MariaDB and MySQL have this setting");
+            }
+        }
     }
 
     /// Whether it is Kafka, RabbitMQ or NATS.

@@ -13,26 +13,21 @@ mod lost;
 mod marks;
 mod recording;
 mod stored;
+mod taking;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU32},
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use handfast_core::{
     id::RunId,
-    lease::{LeaseId, LeasedName, NUMBERS, letter},
+    lease::{LeaseId, LeasedName},
     vote::Refusal,
 };
 use handfast_log::{Documents, LogError};
-use handfast_participants::leasing::{LeaseTerms, Templates, Unguarded};
-use handfast_wire as wire;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
@@ -41,26 +36,21 @@ pub(crate) use self::{
     cuts::DecisionsHeld,
     lease::may_be_leased,
     recording::{LeasedRun, RecordLeased},
+    taking::WantedLease,
 };
-use self::{
-    lease::{Lease, LeasedResource, StoredLease},
-    stored::StoredLeases,
-};
+use self::{lease::Lease, stored::StoredLeases};
 use super::{
-    model::{Rejected, refusal, view},
+    model::refusal,
     resources::{Resource, Resources},
     role::Role,
     runs::Runs,
 };
-use crate::problem::{Problem, codes};
 
 /// The deadlines that a lease can have, in ms. The node finds a late branch within a second.
 pub(crate) const DEADLINES_MS: RangeInclusive<u64> = 4_000..=3_600_000;
-/// Most leases at once. An application has one for each ten seconds of its deadline.
-const LEASES_MAX: usize = 4_096;
-/// Most time for a resource to make its statements. Without them, its sessions need requests.
-const MADE_WITHIN: Duration = Duration::from_millis(750);
-/// Most time for any other question to a resource.
+/// The deadline of a lease whose request names none, as for an open transaction.
+pub(crate) const DEFAULT_DEADLINE_MS: u64 = 60_000;
+/// Most time for a question to a resource.
 const ASKED_WITHIN: Duration = Duration::from_secs(5);
 
 const DECIDER_MISSING: &str = "a resource that may have decided transactions is not configured, so \
@@ -88,14 +78,6 @@ pub(crate) struct Leases {
 struct Table {
     by_id: BTreeMap<LeaseId, Arc<Lease>>,
     by_prefix: BTreeMap<String, Arc<Lease>>,
-}
-
-/// A checked request for a lease.
-pub(crate) struct WantedLease {
-    pub(crate) resources: Vec<Arc<Resource>>,
-    pub(crate) deadline_ms: u64,
-    /// What the gids must begin with.
-    pub(crate) scope_prefix: String,
 }
 
 impl Leases {
@@ -142,96 +124,6 @@ impl Leases {
         }
     }
 
-    /// Makes and stores a lease for those of the resources that can have one.
-    pub(crate) async fn take(
-        self: &Arc<Self>,
-        wanted: WantedLease,
-    ) -> Result<wire::SessionLease, Problem> {
-        self.check_room(wanted.deadline_ms)?;
-        let count = self.last_count.fetch_add(1, Ordering::Relaxed);
-        let id = LeaseId { epoch: self.runs.table().epoch, count };
-        let (gid_prefix, secret) = lease::new_prefix_and_secret(&wanted.scope_prefix);
-        let made = wanted.resources.iter().map(|one| self.templates(one, id, &gid_prefix));
-        let (mut resources, mut sessions, mut refusals) = (Vec::new(), BTreeMap::new(), Vec::new());
-        for (resource, made) in wanted.resources.iter().zip(join_all(made).await) {
-            let name = resource.name.clone();
-            match made {
-                Ok(Templates {
-                    id,
-                    sql,
-                    decide,
-                    quick_begin,
-                    unguarded,
-                    proof,
-                    database,
-                    clock_ms,
-                }) => {
-                    let mut template = wire::SessionTemplate::default();
-                    template.letter = letter(u8::try_from(resources.len()).unwrap_or(0)).into();
-                    let decides = !decide.is_empty();
-                    (template.session, template.decide) = (view::session(id, sql), decide);
-                    template.quick_begin = quick_begin;
-                    template.unguarded = unguarded.map(unguarded_session);
-                    sessions.insert(name.clone(), template);
-                    resources.push(LeasedResource { name, proof, database, clock_ms, decides });
-                }
-                Err(why) => refusals.push(format!("`{name}`: {why}")),
-            }
-        }
-        if resources.is_empty() {
-            return Err(no_lease(refusals.join("; ")));
-        }
-        let lease = Arc::new(Lease::new(StoredLease {
-            id,
-            gid_prefix: gid_prefix.clone(),
-            secret_hash: lease::hash(&secret),
-            taken_at_ms: self.role.time_of_day_ms(),
-            deadline_ms: wanted.deadline_ms,
-            resources,
-        }));
-        let mut taken = wire::SessionLease::default();
-        (taken.gid_prefix, taken.secret, taken.sessions) = (gid_prefix, secret, sessions);
-        (taken.first_number, taken.last_number) = NUMBERS.into_inner();
-        (taken.usable_ms, taken.deadline_ms) = (lease.usable_ms(), lease.deadline_ms);
-        let after_cuts = if lease.has_decider() { Some(self.adding.write().await) } else { None };
-        self.insert(lease);
-        drop(after_cuts);
-        self.store().await.map(|()| taken)
-    }
-
-    fn check_room(&self, deadline_ms: u64) -> Result<(), Problem> {
-        let why = if self.stored.is_none() {
-            "this node has no storage for leases"
-        } else if self.role.is_stopping() {
-            return Err(Rejected::Stopping.into());
-        } else if self.runs.loss().is_on_hold() {
-            "the node is on hold"
-        } else if self.retention < Duration::from_millis(deadline_ms) * 2 {
-            "`retention_ms` is less than twice the deadline"
-        } else if self.table.lock().by_id.len() >= LEASES_MAX {
-            return Err(no_lease(format!("the node has {LEASES_MAX} leases, which is its limit")));
-        } else {
-            return Ok(());
-        };
-        Err(no_lease(why.into()))
-    }
-
-    async fn templates(
-        &self,
-        resource: &Arc<Resource>,
-        lease: LeaseId,
-        gid_prefix: &str,
-    ) -> Result<Templates, String> {
-        let leasing = resource.participant.leasing().ok_or("it takes no sessions")?;
-        let lock = resource.may_decide.then(|| self.lock_of(&resource.name));
-        let made = async {
-            resource.refuses().await.map_or(Ok(()), Err)?;
-            let terms = LeaseTerms { lease, gid_prefix: gid_prefix.into(), lock };
-            leasing.templates(terms).await.map_err(|why| why.message)
-        };
-        timeout(MADE_WITHIN, made).await.map_err(|_| format!("no answer within {MADE_WITHIN:?}"))?
-    }
-
     /// Whether the lease of this run has not ended.
     pub(crate) fn has(&self, run: RunId) -> bool {
         self.of_run(run).is_some()
@@ -264,7 +156,7 @@ impl Leases {
     }
 
     /// The resources that can have leases.
-    fn databases(&self) -> Vec<Arc<Resource>> {
+    pub(crate) fn databases(&self) -> Vec<Arc<Resource>> {
         self.resources.values().filter(|it| it.participant.leasing().is_some()).cloned().collect()
     }
 
@@ -323,23 +215,4 @@ type Question<'a, T, E> = handfast_participants::Pending<'a, Result<T, E>>;
 /// Why a leased run is aborted at its deadline.
 pub(crate) fn too_late() -> Refusal {
     refusal("deadline", "its deadline has passed")
-}
-
-fn no_lease(detail: String) -> Problem {
-    Problem::new(&codes::NO_SESSION_LEASE, detail)
-}
-
-fn unguarded_session(made: Unguarded) -> wire::UnguardedSession {
-    let statement = |text_and_params: (String, Vec<String>)| {
-        let mut sent = wire::BoundStatement::default();
-        (sent.text, sent.params) = text_and_params;
-        sent
-    };
-    let mut bound = wire::BoundSession::default();
-    [bound.begin, bound.prepare, bound.decide] =
-        made.bound.map(|list| Vec::from_iter(list.into_iter().map(statement)));
-    let mut sent = wire::UnguardedSession::default();
-    (sent.begin, sent.guard, sent.bound) = (made.begin, made.guard, Some(bound));
-    (sent.prepare, sent.decide) = (made.prepare, made.decide);
-    sent
 }

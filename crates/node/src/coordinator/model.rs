@@ -4,6 +4,7 @@ mod attempts;
 pub mod checks;
 mod conditions;
 mod convert;
+mod decider;
 mod filling;
 pub(super) mod functions;
 mod growing;
@@ -21,6 +22,7 @@ pub(super) mod view;
 pub(crate) use self::{
     attempts::{Attempt, Attempts, CallKind},
     conditions::{is_over_before_turn, verdict},
+    decider::Decider,
     filling::{Filling, other_values},
     growing::{GROWTHS_MAX, Growing},
     marked_calls::{needs_mark, require_marks},

@@ -62,6 +62,7 @@ pub(crate) struct NewResource {
     pub(crate) workers: Option<Arc<Workers>>,
     pace: Pace,
     may_decide: bool,
+    session_leases: bool,
 }
 
 /// The settings of a resource that the node applies, and its participant does not know.
@@ -74,6 +75,7 @@ pub(crate) struct ResourceOptions {
     /// Given if workers take its calls.
     lease: Option<Duration>,
     may_decide: bool,
+    session_leases: bool,
 }
 
 impl ResourceOptions {
@@ -83,6 +85,7 @@ impl ResourceOptions {
             pauses_resource: configured.calls.pauses_resource,
             lease: configured.calls.lease,
             may_decide: configured.may_decide,
+            session_leases: configured.session_leases || configured.may_decide,
         }
     }
 }
@@ -105,6 +108,7 @@ impl NewResource {
             workers: None,
             pace,
             may_decide: false,
+            session_leases: false,
         }
     }
 
@@ -132,8 +136,9 @@ impl NewResource {
             service.log_secret_headers(&name);
             let pauses_resource = options.pauses_resource.unwrap_or(service.interval.is_some());
             let pace = Pace::new(service.interval, pauses_resource);
-            let (may_decide, bare) = (options.may_decide, Self::of(name, participant, calls));
-            return Ok(Self { service, server, pace, may_decide, ..bare });
+            let ResourceOptions { may_decide, session_leases, .. } = options;
+            let bare = Self::of(name, participant, calls);
+            return Ok(Self { service, server, pace, may_decide, session_leases, ..bare });
         };
         let publisher = Arc::new(Publisher::open(settings, replies)?);
         let calls = (calls.0 * MESSAGES_PER_CONNECTION, calls.1);

@@ -115,6 +115,8 @@ pub(crate) struct Document;
 /// only for signals, or for times more than 5 s away, is answered with 202 at once.
 #[cfg_attr(feature = "openapi", utoipa::path(
     post, path = "/v1/transactions", tag = "transactions",
+    params(("Handfast-Lease" = Option<String>, Header, nullable = false, description = "`accept`: \
+        if session leases are on for the token, refuse an `open` transaction with `take_lease`.")),
     request_body = wire::BeginTransaction,
     responses(
         (status = 200, description = "Committed.", body = wire::Transaction),
@@ -135,7 +137,11 @@ async fn begin(
     request: Request,
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
+    let accepts_lease = request.headers().get("handfast-lease").is_some_and(|it| it == "accept");
     let wanted: wire::BeginTransaction = body::json(request).await?;
+    if accepts_lease && wanted.open {
+        api.transactions().within(&scope).check_leases_off()?;
+    }
     wanted.branches.iter().try_for_each(refuse_hidden_values)?;
     refuse_hidden_in(&[wanted.ask.as_ref().map(|ask| &ask.call)], None)?;
     let gid = wanted.gid.clone();
@@ -318,7 +324,8 @@ async fn tell(
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
     let fresh_key = how.is_fresh(verb)?;
-    let transactions = api.transactions().within(&scope);
+    let trace = Trace::of(request.headers());
+    let transactions = api.transactions().within(&scope).with_trace(&trace);
     if let Some(joined) = joins::joined(transactions, gid, request.headers()).await? {
         return joins::tell(&joined, (verb, dry_run), &by, request).await;
     }

@@ -2,6 +2,7 @@
 
 mod ending;
 mod outages;
+mod paths;
 mod refusals;
 
 use handfast_client::wire::{Session, SessionLease};
@@ -108,6 +109,14 @@ impl<'a> Block<'a> {
         self.tell(site, "commit", body).await
     }
 
+    /// Who has committed it, as its timeline says.
+    async fn decider(&self, site: &Site) -> String {
+        let shown = site.world.get(&format!("/v1/transactions/{}", self.gid)).await.body;
+        let mut lines = shown["timeline"].as_array().unwrap().iter();
+        let decided = lines.find(|line| line["what"] == "decided to commit").unwrap();
+        decided["detail"].as_str().unwrap().split(';').next().unwrap().into()
+    }
+
     async fn ask_outcome(&self, site: &Site) -> Answer {
         let mut leased = self.leased();
         leased["is_decide_sent"] = true.into();
@@ -154,12 +163,13 @@ async fn the_node_decides_with_one_request_and_commits_what_the_application_leav
         let answer = block.commit_own(&site).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         assert_eq!(answer.body["branches"][1]["id"], block.session(1).id);
-        for application in both.iter_mut().filter(|_| commits_itself) {
+        if commits_itself {
             // On a machine that stalls, the node has done it.
-            let _ = application.commit().await;
+            let _ = both[1].commit().await;
         }
         ends(&site.world, &block.gid, "committed").await;
         assert_eq!(block.commit_own(&site).await.status, 200);
+        assert_eq!(block.decider(&site).await, "by the node, under a lease");
     }
     assert_eq!(site.rows().await, [2, 2]);
 }
@@ -298,6 +308,7 @@ async fn the_node_finds_what_databases_have_decided_also_after_a_restart() {
         left.decide(&mut first).await.unwrap();
         listed(&site, &left.gid, "committed").await;
         assert_eq!(site.rows().await, [2, 1]);
+        assert_eq!(left.decider(&site).await, "by the commit of `d0`");
         assert_eq!(left.ask_outcome(&site).await.status, 200);
         let again = json!({ "gid": left.gid, "open": true, "owner": "another" });
         assert_eq!(site.world.post("/v1/transactions", again).await.code(), "other_content");

@@ -80,7 +80,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "resources.<name>.may_decide",
         "Databases: let the commit of a block's first session be the decision, which saves a \
          request and two syncs. If this database then fails, rows of the block's second database \
-         can stay locked until it is back.",
+         can stay locked until it is back. It implies `session_leases`.",
+    ),
+    switch(
+        "resources.<name>.session_leases",
+        "Databases: let the SDKs begin blocks under a lease, which saves a request. It applies to \
+         all databases of each token that may use this one.",
     ),
     number(
         "resources.<name>.call_timeout_ms",

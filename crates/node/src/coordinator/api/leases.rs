@@ -9,29 +9,29 @@ use handfast_core::{
     transaction::{AckWhen, Decision, Input, Reason},
     vote::{Cause, Proof, Refusal},
 };
-use handfast_wire as wire;
+use handfast_wire::{self as wire, fence::Dialect};
 use tokio::time::sleep;
 
 use super::{Api, scoped::Scoped};
 use crate::{
+    config::BranchContent,
     coordinator::{
         leases::{
-            AskLease, CheckLeased, CheckedWork, DEADLINES_MS, LeasedRun, WantedLease,
-            may_be_leased, too_late,
+            AskLease, CheckLeased, CheckedWork, DEADLINES_MS, DEFAULT_DEADLINE_MS, LeasedRun,
+            WantedLease, may_be_leased, too_late,
         },
         model::{
-            Begin, Rejected,
+            Begin, Decider, Rejected,
             checks::{Trace, ticket_of},
             reason_and_caller, view,
         },
+        resources::Resource,
         runs::{ResponseDetail, TransactionAnswer},
     },
     platform::scope::Scope,
     problem::{Problem, codes},
 };
 
-/// The deadline of an open transaction that names none.
-const DEADLINE_MS: u64 = 60_000;
 const UUID_BYTES: usize = 36;
 /// Time between two looks at a commit that waits for a cut, or for its mark.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
@@ -41,7 +41,56 @@ const VOTE_LASTS_MS: u64 = 250;
 /// Most looks for a mark or a record that is about to come.
 const LOOKS_MAX: usize = 50;
 
+/// Forgets the trace of a leased run, unless the run is open and will do so at its end. It acts on
+/// drop, because the caller may give up.
+struct TraceGuard<'a> {
+    api: &'a Api,
+    run: RunId,
+}
+
+impl Drop for TraceGuard<'_> {
+    fn drop(&mut self) {
+        if self.api.runs.table().gid(self.run).is_none() {
+            self.api.telemetry.spans().forget(self.run);
+        }
+    }
+}
+
 impl Scoped<'_> {
+    /// Fails with `take_lease` if leases are on, for a client that has offered to take one.
+    #[doc(hidden)]
+    pub fn check_leases_off(self) -> Result<(), Problem> {
+        if self.has_leases_on() {
+            return Err(Problem::new(&codes::TAKE_LEASE, "session leases are on for this token"));
+        }
+        Ok(())
+    }
+
+    fn has_leases_on(self) -> bool {
+        self.api.resources.values().any(|it| it.session_leases && self.scope.has_resource(&it.name))
+    }
+
+    /// The databases of a lease whose request names none. If they are too many, the last are cut.
+    fn configured_databases(self, local: Option<&String>) -> Vec<Arc<Resource>> {
+        let is_on = self.has_leases_on();
+        let mut all = self.api.leases.databases();
+        all.retain(|it| Some(&it.name) == local || is_on && self.scope.has_resource(&it.name));
+        all.sort_by_cached_key(|it| {
+            (Some(&it.name) != local, !it.may_decide, !it.session_leases, it.name.clone())
+        });
+        all.truncate(RESOURCES_MAX);
+        all
+    }
+
+    fn check_local(self, name: &str) -> Result<(), Problem> {
+        self.scope.check_resource("local", name)?;
+        match self.rules.resources.get(name) {
+            Some(BranchContent::Sql(Dialect::Mysql)) => Ok(()),
+            Some(_) => Err(wrong_shape(format!("`local`: `{name}` is not MariaDB or MySQL"))),
+            None => Err(self.rules.unknown_resource(name)),
+        }
+    }
+
     /// Leases names under which an application begins sessions without a request.
     ///
     /// # Errors
@@ -50,16 +99,17 @@ impl Scoped<'_> {
         self,
         wanted: wire::TakeSessionLease,
     ) -> Result<wire::SessionLease, Problem> {
-        let names: BTreeSet<&String> = wanted.resources.iter().collect();
+        let mut names: BTreeSet<&String> = wanted.resources.iter().collect();
         names.iter().try_for_each(|name| self.scope.check_resource("resources", name))?;
+        wanted.local.iter().try_for_each(|name| self.check_local(name))?;
+        names.extend(&wanted.local);
         self.api.role.ownership().check().await?;
-        if !(1..=RESOURCES_MAX).contains(&names.len()) {
+        if names.len() > RESOURCES_MAX {
             let count = names.len();
-            let detail =
-                format!("`resources` has {count} names; the range is 1 to {RESOURCES_MAX}");
-            return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the databases."));
+            let detail = format!("`resources` has {count} names; the limit is {RESOURCES_MAX}");
+            return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name fewer databases."));
         }
-        let deadline_ms = wanted.deadline_ms.unwrap_or(DEADLINE_MS);
+        let deadline_ms = wanted.deadline_ms.unwrap_or(DEFAULT_DEADLINE_MS);
         if !DEADLINES_MS.contains(&deadline_ms) {
             let (least, most) = DEADLINES_MS.into_inner();
             let detail = format!("`deadline_ms` is {deadline_ms}; the range is {least} to {most}");
@@ -75,8 +125,22 @@ impl Scoped<'_> {
         let resource = |name: &String| {
             self.api.resources.get(name).cloned().ok_or_else(|| self.rules.unknown_resource(name))
         };
-        let resources = names.into_iter().map(resource).collect::<Result<_, _>>()?;
-        self.api.leases.take(WantedLease { resources, deadline_ms, scope_prefix }).await
+        let resources: Vec<_> = match wanted.resources.is_empty() {
+            true => self.configured_databases(wanted.local.as_ref()),
+            false => names.into_iter().map(resource).collect::<Result<_, _>>()?,
+        };
+        if resources.is_empty() {
+            let detail = "no database of this token has `session_leases` or `may_decide`";
+            return Err(Problem::new(&codes::NO_SESSION_LEASE, detail));
+        }
+        let checked = WantedLease {
+            resources,
+            local: wanted.local.clone(),
+            waits_for_slow_resources: wanted.resources.is_empty(),
+            deadline_ms,
+            scope_prefix,
+        };
+        self.api.leases.take(checked).await
     }
 
     /// Takes an application's word that databases have decided these transactions.
@@ -176,7 +240,9 @@ impl Scoped<'_> {
             is_applied: false,
         };
         let wait_ms = self.rules.limits.wait_ms_max;
-        let told = api.leases.bring(brought, ResponseDetail::WithBranches, wait_ms).await?;
+        let _traced = self.trace.and_then(|trace| api.trace_leased(run, gid, trace));
+        let told =
+            api.leases.bring(brought, Decider::Node, ResponseDetail::WithBranches, wait_ms).await?;
         let ended = api.view_of_answer(gid, told).await?;
         api.roll_back_unrecorded(&ended, run, &work);
         Ok(ended)
@@ -266,6 +332,14 @@ impl Api {
             Ok(Some(_)) => Err(Rejected::OtherContent),
             Err(_) => Err(Rejected::Busy),
         }
+    }
+
+    /// Puts the spans of a leased run into its caller's trace, unless the node has the run already.
+    fn trace_leased(&self, run: RunId, gid: &str, trace: &Trace) -> Option<TraceGuard<'_>> {
+        if trace.parent.is_empty() || self.runs.table().gid(run).is_some() {
+            return None;
+        }
+        self.telemetry.spans().begun_leased(run, gid, trace).then(|| TraceGuard { api: self, run })
     }
 
     async fn begin_leased(

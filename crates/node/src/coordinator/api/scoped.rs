@@ -18,7 +18,10 @@ use super::{
     transactions::{OperatorCommand, note_gid},
 };
 use crate::{
-    coordinator::model::{Rejected, checks::Rules},
+    coordinator::model::{
+        Rejected,
+        checks::{Rules, Trace},
+    },
     platform::{
         context::Permit,
         scope::{Hide, Scope},
@@ -33,6 +36,7 @@ pub struct Scoped<'a> {
     pub(super) api: &'a Arc<Api>,
     pub(super) rules: &'a Rules,
     pub(super) scope: &'a Scope,
+    pub(super) trace: Option<&'a Trace>,
 }
 
 /// What decides whether a transaction is in a scope, besides its gid.
@@ -77,7 +81,14 @@ impl SagaAndResources {
 
 impl<'a> Scoped<'a> {
     pub(crate) fn new(api: &'a Arc<Api>, rules: &'a Rules, scope: &'a Scope) -> Self {
-        Self { api, rules, scope }
+        Self { api, rules, scope, trace: None }
+    }
+
+    /// Sets the trace for the spans of a leased transaction, which has no request that begins it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_trace(self, trace: &'a Trace) -> Self {
+        Self { trace: Some(trace), ..self }
     }
 
     /// Gives a new transaction a gid in the scope, if it has none. Returns whether that is new.

@@ -2,15 +2,71 @@
 
 use std::sync::Arc;
 
-use handfast_core::{id::BranchId, lease::LeaseId, vote::Cause};
-use handfast_participants::{Finding, Level, leasing::LeaseTerms};
+use handfast_core::{
+    id::BranchId,
+    lease::LeaseId,
+    vote::{Cause, Refusal},
+};
+use handfast_participants::{
+    Finding, Level,
+    leasing::{LeaseTerms, Templates},
+};
+use tokio::time::timeout;
 
-use super::{Lease, Leases, Resource};
+use super::{ASKED_WITHIN, DEFAULT_DEADLINE_MS, Lease, Leases, Resource};
 
 impl Leases {
     pub(crate) async fn findings(&self, resource: &Resource) -> Vec<Finding> {
         let unknown = self.unknown_decision(&resource.name).await;
         unknown.into_iter().chain(self.cannot_decide(resource).await).collect()
+    }
+
+    /// Tells how the plain blocks commit that join this database first, and by which setting.
+    pub(crate) async fn commit_path(&self, resource: &Resource) -> Option<Finding> {
+        resource.participant.leasing()?;
+        let path = self.describe_path(resource).await?;
+        Some(Finding {
+            level: Level::Ok,
+            code: "commit_path",
+            message: format!("plain blocks that join it first take the path {path}"),
+            cure: String::new(),
+        })
+    }
+
+    /// `None` if the database does not answer.
+    async fn describe_path(&self, resource: &Resource) -> Option<String> {
+        let open = |why: &str| Some(format!("`open` (two requests; the node decides): {why}"));
+        if !self.resources.values().any(|one| one.session_leases) {
+            return open("no database has `session_leases` or `may_decide`");
+        }
+        if let Err(why) = self.check_room(DEFAULT_DEADLINE_MS) {
+            return open(&why);
+        }
+        let why = match self.trial_templates(resource).await? {
+            Err(why) if why.cause.retryable() => return None,
+            Err(why) => return open(&why.message),
+            Ok(made) if !made.decide.is_empty() => {
+                let path = "`database` (no request; its commit decides): it has `may_decide`";
+                return Some(path.into());
+            }
+            Ok(_) if resource.may_decide => "it has `may_decide`, but cannot decide",
+            Ok(_) if resource.session_leases => "it has `session_leases`",
+            Ok(_) => {
+                "another database has `session_leases` or `may_decide`; a token that may use no \
+                 such database takes the path `open`"
+            }
+        };
+        Some(format!("`leased` (one request; the node decides): {why}"))
+    }
+
+    /// The statements that a lease would get. `None` without a response in time.
+    async fn trial_templates(&self, resource: &Resource) -> Option<Result<Templates, Refusal>> {
+        let terms = LeaseTerms {
+            lease: LeaseId { epoch: 0, count: 0 },
+            gid_prefix: String::new(),
+            lock: resource.may_decide.then(|| self.lock_of(&resource.name)),
+        };
+        timeout(ASKED_WITHIN, resource.participant.leasing()?.templates(terms)).await.ok()
     }
 
     /// The warning about a prepared branch whose decision no database can tell.
@@ -49,9 +105,7 @@ impl Leases {
     /// Without this warning, its blocks would only be slower than their user expects.
     async fn cannot_decide(&self, resource: &Resource) -> Option<Finding> {
         (resource.may_decide && !resource.is_down()).then_some(())?;
-        let (lease, lock) = (LeaseId { epoch: 0, count: 0 }, Some(self.lock_of(&resource.name)));
-        let terms = LeaseTerms { lease, gid_prefix: String::new(), lock };
-        let why = match resource.participant.leasing()?.templates(terms).await {
+        let why = match self.trial_templates(resource).await? {
             Ok(made) if made.decide.is_empty() => {
                 "its server hides its identity, or its name has a sign such as `?`".into()
             }

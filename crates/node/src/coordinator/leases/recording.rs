@@ -13,15 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::Leases;
 use crate::{
     coordinator::{
-        model::Rejected,
+        model::{Decider, Rejected},
         runs::{ResponseDetail, TransactionAnswer},
     },
     platform::cluster::node_calls::Call,
     problem::Problem,
 };
 
-/// No request's fingerprint is this, so each request under a recorded gid has other content.
-const FINGERPRINT: &str = "leased";
 /// Most decisions of one turn. Other requests wait for that turn.
 const AT_ONCE: usize = 128;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
@@ -57,7 +55,7 @@ impl Call for RecordLeased {
 }
 
 impl LeasedRun {
-    fn into_case(self) -> (Case, Decision) {
+    fn into_case(self, decider: Decider) -> (Case, Decision) {
         let commits = self.decision == Decision::Commit;
         let branch = |(name, resource, proof)| {
             // As for any session that has not voted: its application may still prepare it.
@@ -66,7 +64,8 @@ impl LeasedRun {
             CaseBranch { name, resource, vote, proof, sql: None, tried: None }
         };
         let branches = self.sessions.into_iter().map(branch).collect();
-        (Case { run: self.run, fingerprint: FINGERPRINT.into(), branches }, self.decision)
+        let fingerprint = decider.fingerprint(&self.decision).into();
+        (Case { run: self.run, fingerprint, branches }, self.decision)
     }
 }
 
@@ -75,11 +74,13 @@ impl Leases {
     pub(crate) async fn bring(
         &self,
         run: LeasedRun,
+        decider: Decider,
         detail: ResponseDetail,
         wait_ms: u64,
     ) -> Result<Option<TransactionAnswer>, Rejected> {
         let (gid, is_applied) = (run.gid.clone(), run.is_applied);
-        let (waiting, (case, decision)) = (self.runs.callers().wait(detail), run.into_case());
+        let waiting = self.runs.callers().wait(detail);
+        let (case, decision) = run.into_case(decider);
         let brought = LeasedDecision { request: waiting.request, case, decision, is_applied };
         self.runs.ask_machine(&gid, Input::Leased(brought.into()), waiting, wait_ms).await
     }
@@ -118,7 +119,9 @@ impl Leases {
             self.resources.own_commits().expect(&Arc::from(&*gid), names);
         }
         let wait_ms = u64::try_from(ANSWERED_WITHIN.as_millis()).unwrap_or(u64::MAX);
-        let told = self.bring(run, ResponseDetail::AnswerOnly, wait_ms).await.ok()??;
+        // The commits that come this way were found by their marks, or were reported.
+        let told = self.bring(run, Decider::FirstDatabase, ResponseDetail::AnswerOnly, wait_ms);
+        let told = told.await.ok()??;
         match told.answer {
             Answer::Busy => None,
             Answer::Aborted(_) => {

@@ -78,7 +78,7 @@ impl Leases {
         let stored = stored.await.flatten().ok_or(Rejected::Stopping)?;
         stored.map_err(|why| {
             tracing::warn!(%why, "the leases of sessions were not stored");
-            super::no_lease("the node could not store it".into())
+            super::taking::no_lease("the node could not store it".into())
         })
     }
 }

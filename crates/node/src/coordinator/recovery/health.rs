@@ -223,6 +223,7 @@ impl Recovery {
             let tried = self.role.in_task(trial(Arc::clone(self), Arc::clone(found))).await;
             findings.push(tried.unwrap_or_else(|| Finding::trial_failed("the node is stopping")));
             self.health.checked(resource, &findings);
+            findings.extend(self.isolation.leases().commit_path(found).await);
         }
         findings.extend(found.can.runs_sql.then(migrations));
         Ok(findings.into_iter().map(view::finding).collect())

@@ -60,6 +60,8 @@ pub(crate) struct Resource {
     pub(crate) can: Capabilities,
     /// Whether its commit may be the decision about a leased run.
     pub(crate) may_decide: bool,
+    /// Whether it turns leases on for the tokens that may use it. `may_decide` implies this.
+    pub(crate) session_leases: bool,
     /// What takes its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
     /// Who takes its calls, if it is a resource of workers.
@@ -208,6 +210,7 @@ impl Resource {
             unprotected_sagas: Mutex::default(),
             pace: new.pace,
             may_decide: new.may_decide,
+            session_leases: new.session_leases,
             backlog: Mutex::default(),
             calls_max,
             calls: AtomicU64::new(0),

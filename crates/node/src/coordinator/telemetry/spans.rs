@@ -137,6 +137,17 @@ impl Spans {
         tracer.runs.lock().insert(run, Arc::new(traced));
     }
 
+    /// Notes a leased run at the request that ends it. Returns whether this has added an entry.
+    pub(crate) fn begun_leased(&self, run: RunId, gid: &str, trace: &Trace) -> bool {
+        let Some(tracer) = &self.0 else { return false };
+        let mut traced = tracer.traced(gid.into(), run, &trace.parent, &trace.state);
+        traced.began_ns = Some(now_ns());
+        traced.seen.get_mut().held = Some(Vec::new());
+        let traced = Arc::new(traced);
+        let mut runs = tracer.runs.lock();
+        Arc::ptr_eq(runs.entry(first_run_id(run)).or_insert_with(|| Arc::clone(&traced)), &traced)
+    }
+
     /// Forgets a run that has ended, never began, or sleeps.
     pub(crate) fn forget(&self, run: RunId) {
         if let Some(tracer) = &self.0 {

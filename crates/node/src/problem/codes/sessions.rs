@@ -17,6 +17,11 @@ codes! {
          the gid has ended. The message says why. Nothing has happened."
         "Open the transaction at the node, as the SDKs then do: see \
          docs/reference/session-leases.md.";
+    TAKE_LEASE "take_lease" 409 "This transaction is to begin under a lease"
+        "The request has `Handfast-Lease: accept`, and a database of its token has `may_decide` or \
+         `session_leases`. An SDK gets this response for its first block. Nothing has happened."
+        "Take a lease, as the SDKs then do, or send the request without that header: see \
+         docs/reference/session-leases.md.";
     UNREPORTED_BRANCH "unreported_branch" 409 "The reports of called services are incomplete"
         "At `:commit`, `joined` did not list exactly the branches that other services had added. \
          A service failed after it had joined, was still at work, or its response was lost; or the \

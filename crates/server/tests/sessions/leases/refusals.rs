@@ -9,7 +9,9 @@ use crate::sessions::application::{POSTGRES, Site};
 async fn wrong_requests_are_refused_with_their_cause_and_change_nothing() {
     let Some(site) = Site::new(&[POSTGRES], &[]).await else { return };
     for (body, code) in [
-        (json!({ "resources": [] }), "wrong_shape"),
+        (json!({ "resources": [] }), "no_session_lease"),
+        (json!({ "resources": [], "local": "d0" }), "wrong_shape"),
+        (json!({ "resources": [], "local": "nowhere" }), "unknown_resource"),
         (json!({ "resources": ["nowhere"] }), "unknown_resource"),
         (json!({ "resources": ["d0"], "deadline_ms": 3_999 }), "timeout_out_of_range"),
         (json!({ "resources": ["bank", "shard"] }), "no_session_lease"),

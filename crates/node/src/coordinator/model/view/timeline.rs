@@ -16,6 +16,7 @@ use super::message;
 use crate::{
     coordinator::model::{
         attempts::{Attempt, CallKind},
+        decider::with_decider,
         functions::quote_without_stack,
     },
     platform::stored_texts::{IN_PROGRESS, timeline_kind::DECIDED_TO_ABORT},
@@ -242,7 +243,7 @@ fn added(view: &wire::Transaction, Branch { name, resource, planned }: Branch) -
 fn decided(view: &wire::Transaction, decision: &Decision, case: Option<&Case>) -> Line {
     let all = case.map(|case| fates(view, case, because(decision))).unwrap_or_default();
     match decision {
-        Decision::Commit => Line::of("decided to commit", None, all),
+        Decision::Commit => Line::of("decided to commit", None, with_decider(case, all)),
         Decision::Abort(reason) => {
             let detail =
                 format!("{}; {all}", quote_without_stack(&view.branches, &message(reason)));
