@@ -42,7 +42,7 @@ public final class Branch extends Fields {
     return of("wait", name);
   }
 
-  /** The predecessors. With none, the branch starts at once. */
+  /** The predecessors. With none, the branch starts at once, and a delivery at the decision. */
   public Branch after(String... names) {
     return new Branch(plus("after", List.of(names)));
   }

@@ -34,6 +34,16 @@ final class InternalAccess extends Internals {
   }
 
   @Override
+  public OpenTransaction openForMethod(Handfast client, Request request, String local) {
+    Opener opener = new Opener(client, request);
+    Result earlier = opener.openForMethod(local);
+    if (earlier != null) {
+      throw new AlreadyCommittedException(earlier);
+    }
+    return new OpenTransaction(opener);
+  }
+
+  @Override
   public void openAtNode(OpenTransaction transaction) {
     transaction.openAtNode();
   }

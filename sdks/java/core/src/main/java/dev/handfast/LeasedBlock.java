@@ -21,21 +21,21 @@ final class LeasedBlock {
   private static final Pattern PLAIN_NAME = Pattern.compile("[A-Za-z0-9][\\w.-]{0,63}");
 
   final String gid;
-  private final SessionLeases.Slot slot;
-  private final SessionLease lease;
+  final SessionLease lease;
   private final int number;
   private final long deadline;
   // Sessions begin one at a time, and none after the node has been told which there are.
   private final ReentrantLock turn = new ReentrantLock();
   private final List<Session> sessions = new ArrayList<>();
   private volatile boolean takesSessions = true;
+  // The resource whose leased begin has failed, or null.
+  private volatile String failedResource;
 
-  LeasedBlock(SessionLeases.Slot slot, SessionLease lease, int number, long deadline) {
+  LeasedBlock(SessionLease lease, int number, Duration deadline) {
     this.gid = lease.gidPrefix + number;
-    this.slot = slot;
     this.lease = lease;
     this.number = number;
-    this.deadline = deadline;
+    this.deadline = lease.ageMillis() + deadline.toMillis();
   }
 
   boolean takes(String name, String resource) {
@@ -57,14 +57,23 @@ final class LeasedBlock {
       Session session = begin.with(template.statements(values));
       sessions.add(session);
       takesSessions = sessions.size() < SESSIONS_MAX;
-      slot.noteSession(resource);
       return session;
     } catch (SQLException e) {
       takesSessions = false;
-      slot.drop();
+      failedResource = resource;
       throw e;
     } finally {
       turn.unlock();
+    }
+  }
+
+  /**
+   * Drops a lease that could not begin this session. Its failure alone does not show that the lease
+   * is outdated: with a wrong pool, each block would take a new one.
+   */
+  void noteUnleasedBegin(String resource) {
+    if (resource.equals(failedResource) || lease.unavailable.contains(resource)) {
+      lease.drop();
     }
   }
 
@@ -91,7 +100,12 @@ final class LeasedBlock {
 
   /** For a block that has ended, and was not opened. */
   boolean isDecidedByDatabase() {
-    return !sessions.isEmpty() && sessions.size() <= 2 && templateOf(0).mayDecide();
+    return !sessions.isEmpty() && templateOf(0).mayDecide(sessions.size());
+  }
+
+  /** Whether its only session commits without a prepare, and so leaves nothing to the node. */
+  boolean isLocal() {
+    return sessions.size() == 1 && isDecidedByDatabase();
   }
 
   /**
@@ -112,7 +126,9 @@ final class LeasedBlock {
       lease.reports.add(first.resource, number);
       return new Result(gid, false, new JsonObject(Map.of("branches", branches())), client.codec());
     }
-    slot.drop();
+    if (failure != null) {
+      lease.drop();
+    }
     sessions.forEach(Session::giveUp);
     Outcome seen = askForDecision(client.calls, nodeTime);
     if (seen.isAborted()) {
@@ -121,6 +137,13 @@ final class LeasedBlock {
     return seen.isCommitting()
         ? new Result(gid, false, seen.view(), client.codec())
         : seen.result(false, client.codec());
+  }
+
+  /** Later blocks must not begin without a node that is away, or has refused their lease. */
+  void dropLeaseAfter(Outcome seen) {
+    if (seen.view() == null && !Interrupts.isSet()) {
+      lease.drop();
+    }
   }
 
   /** A refusal of this request says nothing about the transaction. */
@@ -136,6 +159,7 @@ final class LeasedBlock {
               ? calls.postToTidyUp(path, body, Map.of())
               : calls.post(path, body, nodeTime);
       Outcome seen = Outcome.of(gid, response.afterLostAttempt());
+      dropLeaseAfter(seen);
       // Each request makes the node ask the database again.
       if (!seen.isRunning() || seen.isCommitting() || !backoff.pause()) {
         return seen;

@@ -37,7 +37,7 @@ interface Member {
   }
 
   /** Is called when the statements of {@link #addSession} have begun a session. */
-  default void noteSession(String resource) {}
+  default void noteUnleasedBegin(String resource) {}
 
   /** The value of {@code Handfast-Join} for the block's call with this number, counted from 1. */
   String ticket(int call);

@@ -67,10 +67,6 @@ final class NodeCalls {
    * Sends a request that starts a transaction. A body without a gid gets one before the first
    * attempt, and another with the token's prefix if the node refuses that.
    */
-  Response postNamed(String path, Map<String, Object> body, Duration nodeTime) {
-    return postNamed(path, Map.of(), body, nodeTime);
-  }
-
   Response postNamed(
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     // The body is encoded when the request is sent, and so has the gid of that moment.
@@ -118,6 +114,15 @@ final class NodeCalls {
       return Interrupts.deferred(() -> poll(gid, Duration.ZERO, Outcome::isKnown));
     }
     return seen;
+  }
+
+  /** Makes one attempt at each address, and gives a slow node the client's timeout. */
+  Outcome askForAbortOnce(String gid, Map<String, Object> body) {
+    NodeRequest request =
+        NodeRequest.of("POST", pathOf(gid) + ":abort", body)
+            .nodeTime(transport.timeout())
+            .timeout(Transport.ONE_ROUND);
+    return Outcome.of(gid, transport.send(request));
   }
 
   /**

@@ -23,6 +23,14 @@ final class Opener implements Member {
   private static final String CALL_NOT_JOINED = "a call to another service has not joined";
   // The kinds of branches for which `ack: applied` does not wait.
   private static final Set<String> NOT_APPLIED = Set.of("step", "wait", "delivery");
+  private static final Map<String, String> ACCEPTS_LEASE = Map.of("Handfast-Lease", "accept");
+
+  /** The rows of the table in docs/reference/session-leases.md. */
+  private enum CommitPath {
+    OPEN,
+    LEASED,
+    DATABASE
+  }
 
   private final Handfast client;
   private final NodeCalls calls;
@@ -31,10 +39,10 @@ final class Opener implements Member {
   private String owner;
   private String gid;
   private volatile JsonObject opened;
-  // It is null unless the block has a leased gid, and was not opened.
-  private volatile LeasedBlock leased;
+  private volatile BlockState state = BlockState.OPEN;
+  // It is null if the client had no lease for this block.
+  private LeasedBlock leased;
   private final ReentrantLock opening = new ReentrantLock();
-  private volatile boolean mayBeOpen;
   private boolean isTaken;
   // Whether the caller may want to read the writes of this run's SQL branches.
   private volatile boolean hasWrites;
@@ -72,9 +80,23 @@ final class Opener implements Member {
 
   /** Returns null if the block must run, and else the result of an earlier run. */
   Result open() {
-    leased = client.leases.begin(request);
-    if (leased != null) {
+    return open(client.leases.slotForBlock(request), false);
+  }
+
+  /** See {@code Internals.openForMethod}. */
+  Result openForMethod(String local) {
+    return open(client.leases.slotForMethod(request, local), false);
+  }
+
+  private Result open(LeaseSlot slot, boolean isLeaseDemanded) {
+    LeaseSlot.Start start =
+        slot == null
+            ? LeaseSlot.Start.WITHOUT_LEASE
+            : slot.begin(SessionLeases.deadlineOf(request), isLeaseDemanded);
+    leased = start.block();
+    if (leased != null && leased.lease.templates.keySet().containsAll(request.sessionNames())) {
       gid = leased.gid;
+      state = BlockState.LEASED;
       return null;
     }
     owner = Names.random();
@@ -83,7 +105,11 @@ final class Opener implements Member {
     body.put("owner", owner);
     body.put("joinable", !body.containsKey("ask"));
     hasWrites = request.list("branches", Branch.class).stream().anyMatch(Branch::hasSql);
-    Response response = calls.postNamed(NodeCalls.TRANSACTIONS, body, request.stepsTime());
+    Map<String, String> headers = start.acceptsLease() ? ACCEPTS_LEASE : Map.of();
+    Response response = calls.postNamed(NodeCalls.TRANSACTIONS, headers, body, request.stepsTime());
+    if (start.acceptsLease() && response.code().equals("take_lease")) {
+      return open(slot, true);
+    }
     gid = (String) body.get("gid");
     if (Interrupts.isSet() && response.mayHaveArrived() && !response.isSuccess()) {
       // It may hold locks. Only the response shows whether it is this run's to abort.
@@ -107,30 +133,30 @@ final class Opener implements Member {
   void openLeased() {
     opening.lock();
     try {
-      LeasedBlock block = leased;
-      if (block == null) {
+      if (state != BlockState.LEASED && state != BlockState.OPENING) {
         return;
       }
       owner = owner == null ? Names.random() : owner;
-      Object body = Map.of("owner", owner, "leased", block.work());
+      Object body = Map.of("owner", owner, "leased", leased.work());
       Response response = calls.post(NodeCalls.pathOf(gid) + ":open", body, Duration.ZERO);
-      mayBeOpen |= response.isSuccess() || response.mayHaveArrived();
+      if (response.isSuccess() || response.mayHaveArrived()) {
+        state = BlockState.OPENING;
+      }
       Outcome seen = Outcome.of(gid, response);
-      dropLeaseAfter(seen);
+      leased.dropLeaseAfter(seen);
       if (!seen.unlessRefused().isRunning()) {
         throw notOpen(seen);
       }
       opened = seen.view();
-      leased = null;
+      state = BlockState.OPEN;
     } finally {
       opening.unlock();
     }
   }
 
-  /** Later blocks must not begin without a node that is away, or has refused their lease. */
   private void dropLeaseAfter(Outcome seen) {
-    if (seen.view() == null && !Interrupts.isSet()) {
-      client.leases.drop(request);
+    if (state == BlockState.LEASED) {
+      leased.dropLeaseAfter(seen);
     }
   }
 
@@ -140,6 +166,9 @@ final class Opener implements Member {
 
   private Result result(Outcome seen, boolean isRepeated) {
     isAborted = seen.isAborted();
+    if (seen.isKnown()) {
+      state = BlockState.ENDED;
+    }
     return seen.result(isRepeated, client.codec());
   }
 
@@ -191,19 +220,21 @@ final class Opener implements Member {
 
   @Override
   public boolean hasLeaseFor(String name, String resource) {
-    LeasedBlock block = leased;
-    return block != null && block.takes(name, resource) && !isNameTaken(name, resource);
+    return state == BlockState.LEASED
+        && leased.takes(name, resource)
+        && !isNameTaken(name, resource);
   }
 
   @Override
   public Session beginLeased(String name, String resource, Begin begin) throws SQLException {
-    LeasedBlock block = leased;
-    return block == null ? null : block.begin(name, resource, begin);
+    return state == BlockState.LEASED ? leased.begin(name, resource, begin) : null;
   }
 
   @Override
-  public void noteSession(String resource) {
-    client.leases.noteSession(request, resource);
+  public void noteUnleasedBegin(String resource) {
+    if (leased != null) {
+      leased.noteUnleasedBegin(resource);
+    }
   }
 
   private boolean isNameTaken(String name, String resource) {
@@ -239,14 +270,21 @@ final class Opener implements Member {
     return opened.text("join") + "/call" + call;
   }
 
-  private boolean isDecidedByDatabase() {
-    return leased != null && leased.isDecidedByDatabase();
+  private CommitPath path() {
+    if (state != BlockState.LEASED) {
+      return CommitPath.OPEN;
+    }
+    return leased.isDecidedByDatabase() ? CommitPath.DATABASE : CommitPath.LEASED;
   }
 
   /** Prepares the sessions, except one whose commit will be the decision. */
   void prepare(List<Session> sessions) throws SQLException {
-    for (Session session : sessions.subList(isDecidedByDatabase() ? 1 : 0, sessions.size())) {
-      session.prepare(true);
+    if (state == BlockState.OPENING) {
+      openLeased();
+    }
+    boolean firstDecides = path() == CommitPath.DATABASE;
+    for (Session session : sessions.subList(firstDecides ? 1 : 0, sessions.size())) {
+      session.prepare(firstDecides || session.isOwnCommit());
     }
   }
 
@@ -257,13 +295,13 @@ final class Opener implements Member {
    */
   Result commit(List<Session> sessions, List<String> joined) throws SQLException {
     Duration nodeTime = request.votesTime().plus(APPLY_WAIT);
-    if (isDecidedByDatabase()) {
-      return leased.decide(client, nodeTime);
+    if (path() == CommitPath.DATABASE) {
+      return decideInDatabase(nodeTime);
     }
     Map<String, Object> body = commitBody(!sessions.isEmpty(), joined);
-    List<Session> own = sessions.stream().filter(Session::canCommit).toList();
+    List<Session> own = sessions.stream().filter(Session::isOwnCommit).toList();
     if (own.isEmpty()) {
-      return resultOfCommit(calls.post(commitPath(), body, nodeTime), joined, null);
+      return resultOfCommit(calls.post(commitRoute(), body, nodeTime), joined, null);
     }
     Map<String, Object> first = new LinkedHashMap<>(body);
     first.put("own_commits", own.stream().map(session -> session.name).toList());
@@ -271,7 +309,7 @@ final class Opener implements Member {
     // No connection is kept through a pause: the node may need it gone, or the pool need it back.
     Response response =
         calls.transport.send(
-            NodeRequest.of("POST", commitPath(), first)
+            NodeRequest.of("POST", commitRoute(), first)
                 .nodeTime(nodeTime)
                 .timeout(Transport.ONE_ROUND));
     Outcome seen = Outcome.of(gid, response);
@@ -286,23 +324,35 @@ final class Opener implements Member {
     if (response.isSuccess() || (isTransient && !calls.transport.timeout().isZero())) {
       boolean mayHaveArrived = response.isSuccess() || response.mayHaveArrived();
       Duration left = nodeTime.minusNanos(System.nanoTime() - began);
-      response = calls.post(commitPath(), body, left.isNegative() ? Duration.ZERO : left);
+      response = calls.post(commitRoute(), body, left.isNegative() ? Duration.ZERO : left);
       response = mayHaveArrived ? response.afterLostAttempt() : response;
     }
     return resultOfCommit(response, joined, body);
   }
 
-  private String commitPath() {
+  private Result decideInDatabase(Duration nodeTime) throws SQLException {
+    state = BlockState.DECIDING;
+    try {
+      Result result = leased.decide(client, nodeTime);
+      state = BlockState.ENDED;
+      return result;
+    } catch (SQLException refused) {
+      state = BlockState.LEASED;
+      throw refused;
+    }
+  }
+
+  private String commitRoute() {
     return NodeCalls.pathOf(gid) + ":commit";
   }
 
   private Map<String, Object> commitBody(boolean hasSessions, List<String> joined) {
     Map<String, Object> body =
         new LinkedHashMap<>(
-            leased == null
+            state == BlockState.OPEN
                 ? Map.of("owner", owner, "joined", joined)
                 : Map.of("leased", leased.work()));
-    boolean waits = hasSessions || hasWrites || !joined.isEmpty() || leased != null;
+    boolean waits = hasSessions || hasWrites || !joined.isEmpty() || state == BlockState.LEASED;
     if (waits || request.fields.containsKey("ack")) {
       body.put("ack", request.fields.getOrDefault("ack", "applied"));
     }
@@ -325,7 +375,7 @@ final class Opener implements Member {
     }
     Outcome seen = decided;
     if (isLeft && body.get("ack").equals("applied")) {
-      seen = Outcome.of(gid, calls.post(commitPath(), body, APPLY_WAIT));
+      seen = Outcome.of(gid, calls.post(commitRoute(), body, APPLY_WAIT));
     }
     return result(seen.isCommitted() ? seen : decided, false);
   }
@@ -352,7 +402,7 @@ final class Opener implements Member {
       seen = askForAbort(NodeCalls.BLOCK_FAILED, false);
       if (handBack != null && !seen.isAborted()) {
         // The node would wait for those commits, and the caller's next read would miss the rows.
-        Outcome applied = Outcome.of(gid, calls.postToTidyUp(commitPath(), handBack, Map.of()));
+        Outcome applied = Outcome.of(gid, calls.postToTidyUp(commitRoute(), handBack, Map.of()));
         seen = applied.isKnown() ? applied : seen;
       }
     }
@@ -361,7 +411,7 @@ final class Opener implements Member {
 
   /** Reports an outbox's local commit. If the node misses that, it asks at the deadline. */
   Outcome commitOutbox() {
-    return Outcome.of(gid, calls.postToTidyUp(commitPath(), Map.of(), Map.of()));
+    return Outcome.of(gid, calls.postToTidyUp(commitRoute(), Map.of(), Map.of()));
   }
 
   /**
@@ -375,6 +425,7 @@ final class Opener implements Member {
       throw new UnknownOutcomeException(
           gid, "somebody else committed it before its block was done");
     }
+    state = BlockState.ENDED;
     isAborted = seen.isAborted();
     if (cause instanceof AbortedException same && same.gid().equals(gid)) {
       return same;
@@ -396,10 +447,13 @@ final class Opener implements Member {
   private Outcome askForAbort(String reason, boolean isRetryable) {
     Map<String, Object> body =
         new LinkedHashMap<>(Map.of("reason", reason, "retryable", isRetryable));
-    if (leased != null && !mayBeOpen) {
+    if (state == BlockState.LEASED) {
       body.put("leased", leased.work());
     }
-    Outcome seen = calls.askForAbort(gid, Map.of(), body);
+    // The node only explains a local rollback, which is not worth waiting for its return.
+    boolean asksOnce = state == BlockState.LEASED && leased.isLocal() && !Interrupts.isSet();
+    Outcome seen =
+        asksOnce ? calls.askForAbortOnce(gid, body) : calls.askForAbort(gid, Map.of(), body);
     dropLeaseAfter(seen);
     return seen;
   }

@@ -74,6 +74,11 @@ final class Session {
     return isUnguarded;
   }
 
+  /** Whether the application's role was not allowed to begin the branch. */
+  boolean beginsWithoutRole() {
+    return beginsWithoutRole;
+  }
+
   private List<String> begin() {
     List<String> begin = isUnguarded ? statements.unguarded().begin() : statements.begin();
     return beginsWithoutRole ? List.of(LEAVE_ROLE, String.join("; ", begin), RESUME_ROLE) : begin;
@@ -177,7 +182,15 @@ final class Session {
     }
   }
 
-  boolean canCommit() {
+  /**
+   * Whether this process commits the branch after the node's decision. On PostgreSQL, a pooler
+   * could queue that commit behind the sessions that wait for its rows.
+   */
+  boolean isOwnCommit() {
+    return connection.dialect() != Dialect.POSTGRES && canCommit();
+  }
+
+  private boolean canCommit() {
     return !statements.commit().isEmpty();
   }
 

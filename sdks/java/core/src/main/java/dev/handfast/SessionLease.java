@@ -1,7 +1,6 @@
 package dev.handfast;
 
 import dev.handfast.internal.JsonObject;
-import dev.handfast.internal.NodeRequest;
 import dev.handfast.internal.Response;
 import dev.handfast.internal.Transport;
 import java.util.HashMap;
@@ -13,8 +12,11 @@ import java.util.concurrent.atomic.AtomicLong;
 final class SessionLease {
   static final String PATH = "/v1/session-leases";
 
-  /** The resources that were asked for. The node may have left some out. */
-  final Set<String> asked;
+  /** The resources that the node has left out for a passing cause. */
+  final Set<String> unavailable;
+
+  /** It is reserved for the block that has asked, however slow that block is. */
+  final int firstNumber;
 
   final String gidPrefix;
   final String secret;
@@ -25,17 +27,19 @@ final class SessionLease {
   private final long usableMillis;
   private final long lastNumber;
   private final AtomicLong nextNumber;
+  private volatile boolean isDropped;
 
-  private SessionLease(Transport transport, Set<String> asked, JsonObject lease) {
-    this.asked = asked;
+  private SessionLease(Transport transport, JsonObject lease) {
+    unavailable = Set.copyOf(lease.texts("unavailable"));
     gidPrefix = lease.text("gid_prefix");
     secret = lease.text("secret");
     usableMillis = lease.number("usable_ms");
     lastNumber = lease.number("last_number");
-    nextNumber = new AtomicLong(lease.number("first_number"));
+    firstNumber = (int) lease.number("first_number");
+    nextNumber = new AtomicLong(firstNumber + 1L);
     reports = new DecisionReports(transport, gidPrefix, secret);
     JsonObject sessions = lease.object("sessions");
-    for (String resource : asked) {
+    for (String resource : sessions.map().keySet()) {
       JsonObject template = sessions.object(resource);
       if (template != null && template.object("session") != null) {
         templates.put(resource, new SessionTemplate(template));
@@ -43,26 +47,28 @@ final class SessionLease {
     }
   }
 
-  /** Asks each address once, for a second. Returns null if there is no lease. */
-  static SessionLease take(Transport transport, Set<String> resources, long deadlineMillis) {
-    Object body = Map.of("resources", resources, "deadline_ms", deadlineMillis);
-    Response response =
-        transport.send(NodeRequest.of("POST", PATH, body).timeout(Transport.ONE_ROUND));
+  /** Returns null if the response has no lease. */
+  static SessionLease of(Transport transport, Response response) {
     JsonObject lease = response.status() == 201 ? JsonObject.parse(response.body()) : null;
     return lease == null || lease.object("sessions") == null
         ? null
-        : new SessionLease(transport, resources, lease);
+        : new SessionLease(transport, lease);
+  }
+
+  /** Makes the next block ask for a new lease. Running blocks go on with this one. */
+  void drop() {
+    isDropped = true;
   }
 
   long ageMillis() {
     return (System.nanoTime() - arrivedNanos) / 1_000_000;
   }
 
-  /** Returns a number that no other block gets, or -1 if the lease is used up or too old. */
+  /** Returns a number that no other block gets, or -1 if the lease is no longer usable. */
   int takeNumber() {
     // The monotonic clock stands still while the machine sleeps.
-    long wallAge = System.currentTimeMillis() - arrivedMillis;
-    if (ageMillis() >= usableMillis || wallAge >= usableMillis || wallAge < 0) {
+    long wallAge = Math.abs(System.currentTimeMillis() - arrivedMillis);
+    if (isDropped || ageMillis() >= usableMillis || wallAge >= usableMillis) {
       return -1;
     }
     long number = nextNumber.getAndIncrement();

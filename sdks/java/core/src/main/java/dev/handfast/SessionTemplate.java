@@ -45,6 +45,7 @@ final class SessionTemplate {
   private final List<String[]> rollback;
   private final List<String[]> reset;
   private final List<String[]> decide;
+  private final boolean decidesOnlyAlone;
   // It is null where the guard costs nothing.
   private final UnguardedTemplate unguarded;
   private final AtomicBoolean isGuardNeeded = new AtomicBoolean();
@@ -57,13 +58,15 @@ final class SessionTemplate {
     commit = split(whole.commit());
     rollback = split(whole.rollback());
     reset = split(whole.reset());
-    decide = split(template.texts("decide"));
+    decidesOnlyAlone = template.texts("decide").isEmpty();
+    decide = split(decidesOnlyAlone ? template.texts("decide_alone") : template.texts("decide"));
     JsonObject faster = template.object("unguarded");
     unguarded = faster == null ? null : UnguardedTemplate.of(faster);
   }
 
-  boolean mayDecide() {
-    return !decide.isEmpty();
+  /** Whether it decides a block that joins it first, and has so many sessions in all. */
+  boolean mayDecide(int sessions) {
+    return !decide.isEmpty() && sessions <= (decidesOnlyAlone ? 1 : 2);
   }
 
   SessionStatements statements(Values values) {

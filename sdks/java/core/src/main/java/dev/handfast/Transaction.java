@@ -148,7 +148,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
     SessionStatements statements = member.addSession(name, resource);
     Session session =
         new Session(name, resource, BorrowedConnection.take(pool), isolation, statements);
-    member.noteSession(resource);
+    member.noteUnleasedBegin(resource);
     return session;
   }
 
@@ -184,7 +184,10 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
             session = new Session(resource, resource, connection, guard, statements);
             register(session);
             session.sendLateBegin();
-            member.noteSession(resource);
+            // A new lease would fail for the application's role too.
+            if (!session.beginsWithoutRole()) {
+              member.noteUnleasedBegin(resource);
+            }
           }
           beginAgainAfterRollback(session);
           guard.addOpening(session::sendBeginFirst);

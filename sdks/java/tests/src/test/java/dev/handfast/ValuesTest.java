@@ -1,6 +1,7 @@
 package dev.handfast;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.handfast.internal.Json;
@@ -33,6 +34,14 @@ class ValuesTest {
   private static String body(Object value) {
     return Json.write(
         new Encoder(new PlainCodec(), false).encode(Call.of("POST /").body(value)).get("body"));
+  }
+
+  @Test
+  void anEmptyAfterDiffersFromNone() {
+    Encoder encoder = new Encoder(new PlainCodec(), false);
+    Branch delivery = Branch.delivery("tell", "mailer");
+    assertFalse(encoder.encode(delivery).containsKey("after"));
+    assertEquals(List.of(), encoder.encode(delivery.after()).get("after"));
   }
 
   @ParameterizedTest

@@ -53,6 +53,7 @@ public final class Benchmark {
                 .resource("payers", payers.nodeAddress())
                 .resource("payees", payees.nodeAddress())
                 .setting("resources.payers.may_decide", String.valueOf(MAY_DECIDE))
+                .setting("resources.payers.session_leases", "true")
                 .build();
         var ours = Applications.handfast(payers, payees, node.url())) {
       var benchmark = new Benchmark(payers, payees, theirs.getBean(Transfers.class));

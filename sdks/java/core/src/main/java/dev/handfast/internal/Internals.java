@@ -4,6 +4,7 @@ import dev.handfast.Handfast;
 import dev.handfast.HandfastException;
 import dev.handfast.JsonCodec;
 import dev.handfast.OpenTransaction;
+import dev.handfast.Request;
 import dev.handfast.SagaRun;
 import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
@@ -58,6 +59,14 @@ public abstract class Internals {
   public abstract Connection adopt(
       Transaction transaction, String resource, BorrowedConnection connection, Guard guard)
       throws SQLException;
+
+  /**
+   * Is {@link Handfast#open} for a Spring method, whose deadline is the rest of its timeout.
+   *
+   * @param local null, or a MariaDB or MySQL resource that commits without the node if it stays the
+   *     only participant
+   */
+  public abstract OpenTransaction openForMethod(Handfast client, Request request, String local);
 
   /** Makes sure that the node has the transaction, which may have begun under a lease. */
   public abstract void openAtNode(OpenTransaction transaction);

@@ -9,8 +9,6 @@ import java.util.regex.Pattern;
 public final class Trace {
   private static final ThreadLocal<Map<String, String>> CONTINUED = new ThreadLocal<>();
   private static final Pattern HEADER_VALUE = Pattern.compile("[ -~]{1,512}");
-  // The lowest bit of the fourth field.
-  private static final Pattern SAMPLED = Pattern.compile("(?i)([^-]*-){3}.[13579bdf]");
 
   private Trace() {}
 
@@ -42,12 +40,6 @@ public final class Trace {
     Map<String, String> own = Objects.requireNonNullElse(source.get(), Map.of());
     own = headers(own.get("traceparent"), own.get("tracestate"));
     return own.isEmpty() ? Objects.requireNonNullElse(CONTINUED.get(), own) : own;
-  }
-
-  /** Whether these headers ask to record the trace. */
-  public static boolean isSampled(Map<String, String> headers) {
-    String traceparent = headers.get("traceparent");
-    return traceparent != null && SAMPLED.matcher(traceparent).lookingAt();
   }
 
   /** OpenTelemetry's current span, if the application has that library. */

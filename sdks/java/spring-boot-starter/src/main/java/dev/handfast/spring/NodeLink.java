@@ -29,11 +29,18 @@ final class NodeLink {
 
   /** Each resource that is named here saves a request. A null time is the default. */
   OpenTransaction open(Duration timeLeft, String... resources) {
+    return open(request(timeLeft, resources), null);
+  }
+
+  private static Request request(Duration timeLeft, String... resources) {
     Request request = Request.create();
     request = resources.length == 0 ? request : request.sessions(resources);
-    request = timeLeft == null ? request : request.deadline(timeLeft);
+    return timeLeft == null ? request : request.deadline(timeLeft);
+  }
+
+  private OpenTransaction open(Request request, String local) {
     try {
-      OpenTransaction opened = client.get().open(request);
+      OpenTransaction opened = Internals.get().openForMethod(client.get(), request, local);
       wasAway = false;
       return opened;
     } catch (RuntimeException e) {
@@ -56,13 +63,16 @@ final class NodeLink {
     return new CannotCreateTransactionException("The node has not opened a transaction", cause);
   }
 
-  /** Returns null if the node is away. Only the first such call waits for the client's timeout. */
+  /**
+   * Opens a transaction that this MariaDB or MySQL can commit alone. Returns null if that needs the
+   * node, which is away. Only the first such call waits for the client's timeout.
+   */
   OpenTransaction openUnlessAway(Duration timeLeft, String resource) {
     if (wasAway && !probe(client.get()).isSuccess()) {
       return null;
     }
     try {
-      return open(timeLeft, resource);
+      return open(request(timeLeft, resource), resource);
     } catch (CannotCreateTransactionException e) {
       if (e.contains(UnreachableException.class) || e.contains(UnknownOutcomeException.class)) {
         return null;

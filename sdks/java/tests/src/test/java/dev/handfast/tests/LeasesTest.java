@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import dev.handfast.AbortedException;
+import dev.handfast.Block;
 import dev.handfast.Handfast;
 import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
@@ -22,7 +23,10 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -64,18 +68,11 @@ class LeasesTest {
     return List.of(POSTGRES, MYSQL, MYSQL.through("mariadb"));
   }
 
-  /** A new client for each try, because one whose request for a lease was slow asks no more. */
   private static OpenTransaction leased(TestDatabase database, Handfast.Builder builder) {
-    for (int tries = 0; tries < 20; tries++) {
-      Handfast hf = builder.build();
-      hf.transaction(Request.create(), tx -> tx.join("other", OTHER.pool()));
-      OpenTransaction tx = hf.open(Request.create().sessions("other", resource(database)));
-      if (tx.gid().contains("-8f45-")) {
-        return tx;
-      }
-      tx.close();
-    }
-    throw new AssertionError("no block has got a lease");
+    Request request = Request.create().sessions("other", resource(database));
+    OpenTransaction tx = builder.build().open(request);
+    assertTrue(tx.gid().contains("-8f45-"), tx.gid());
+    return tx;
   }
 
   private static OpenTransaction leased(TestDatabase database) {
@@ -151,6 +148,21 @@ class LeasesTest {
       assertEquals(before.subList(0, 2), after.subList(0, 2));
       return before.equals(after);
     }
+  }
+
+  @Test
+  void concurrentTracedFirstBlocksAreDecidedByTheirDatabase() {
+    String sampled = "00-" + "1".repeat(32) + "-" + "2".repeat(16) + "-01";
+    Handfast hf =
+        Handfast.builder(node.url()).token("").trace(() -> Map.of("traceparent", sampled)).build();
+    // PostgreSQL cannot prepare this block.
+    Block block = tx -> execute(tx.join("ledger", POSTGRES.pool()), "NOTIFY paid");
+    Supplier<String> run = () -> hf.transaction(Request.create(), block).gid();
+    List<CompletableFuture<String>> gids =
+        Stream.generate(() -> CompletableFuture.supplyAsync(run, task -> new Thread(task).start()))
+            .limit(4)
+            .toList();
+    assertEquals(4, gids.stream().map(CompletableFuture::join).distinct().count());
   }
 
   private interface WayToDriver {

@@ -2,7 +2,7 @@ package dev.handfast.spring.shop;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import dev.handfast.spring.HandfastTransactionManager;
@@ -62,24 +62,9 @@ class LeasesTest {
     stockDatabase.close();
   }
 
-  /** A new client for each try, because one whose request for a lease was slow asks no more. */
   @BeforeEach
-  void startWithALease() throws Exception {
-    for (int tries = 0; tries < 20; tries++) {
-      start();
-      for (int run = 0; run < 2; run++) {
-        proxy.paths.clear();
-        run(() -> List.of(ledger, stock).forEach(sql -> sql.execute("SELECT 1")));
-      }
-      if (requests().isEmpty()) {
-        return;
-      }
-      context.close();
-    }
-    throw new AssertionError("each transaction has made a request: " + requests());
-  }
-
-  private void start() {
+  void start() {
+    proxy.paths.clear();
     Map<String, Object> properties =
         Map.of(
             "handfast.url", proxy.url(),
@@ -106,10 +91,6 @@ class LeasesTest {
   @AfterEach
   void stop() {
     context.close();
-  }
-
-  private static List<String> requests() {
-    return proxy.paths.stream().filter(path -> !path.contains("leases")).toList();
   }
 
   /** With a timeout, of which each transaction has another rest when it needs a gid. */
@@ -164,7 +145,7 @@ class LeasesTest {
       admin.execute("ALTER TABLE handfast_marker DROP CONSTRAINT no_lease");
     }
     assertNotes(1, 1);
-    assumeOpened();
+    assertOpened();
   }
 
   @Test
@@ -173,12 +154,22 @@ class LeasesTest {
     stock.execute("START TRANSACTION");
     run(() -> List.of(stock, ledger).forEach(this::note));
     assertNotes(1, 1);
-    assumeOpened();
+    assertOpened();
   }
 
-  /** If the machine has stalled, the transaction had no lease, and the test has shown nothing. */
-  private static void assumeOpened() {
-    assumeTrue(requests().stream().anyMatch(path -> path.endsWith(":open")));
+  private static void assertOpened() {
+    assertTrue(proxy.verbs().contains("open"), proxy.paths.toString());
+  }
+
+  @Test
+  void theFirstMethodOfAClientIsDecidedByItsDatabase() throws Exception {
+    run(
+        () -> {
+          ledger.execute("NOTIFY noted");
+          List.of(ledger, stock).forEach(this::note);
+        });
+    assertEquals(List.of("transactions", "session-leases"), proxy.verbs());
+    assertNotes(1, 1);
   }
 
   @Test

@@ -138,6 +138,54 @@ class LocalTransactionsTest extends ShopTestBase {
   }
 
   @Test
+  void mysqlAloneIsNeverPreparedAndOutlastsTheNode() throws Exception {
+    String node = shop.proxy.url();
+    try (var pool = new HikariDataSource();
+        var context =
+            start(
+                Map.of("handfast.url", node, "handfast.resources.pool", "stock"),
+                beans -> {
+                  beans.registerBean("pool", DataSource.class, () -> pool);
+                  beans.registerBean(
+                      Handfast.Builder.class, () -> Handfast.builder(node).timeout(Duration.ZERO));
+                })) {
+      pool.setJdbcUrl(shop.stock.jdbcUrl());
+      pool.setMaximumPoolSize(1);
+      var manager = context.getBean(HandfastTransactionManager.class);
+      var sql = new JdbcTemplate(context.getBean(DataSource.class));
+      Work take = () -> sql.update("UPDATE item SET n = n - 1 WHERE id = ?", id);
+      Long connection = sql.queryForObject("SELECT CONNECTION_ID()", Long.class);
+      Trial.run(manager, options -> {}, take);
+      shop.proxy.isCut = true;
+      Trial.run(manager, options -> {}, take);
+      Trial.run(manager, options -> {}, take);
+      // The lost `:abort` ends the lease, so the last method has none.
+      assertThrows(Failure.class, () -> Trial.run(manager, options -> {}, thenFail(take)));
+      Trial.run(manager, options -> {}, take);
+      assertEquals(connection, sql.queryForObject("SELECT CONNECTION_ID()", Long.class));
+      assertEquals("0", sql.queryForMap("SHOW SESSION STATUS LIKE 'Com_xa_prepare'").get("Value"));
+    } finally {
+      shop.proxy.isCut = false;
+    }
+    assertBooks(100, 6);
+  }
+
+  @Test
+  void mysqlFirstNeedsTheNodeOnlyForASecondDatabase() throws Exception {
+    in.required(this::take);
+    shop.proxy.paths.remove("/v1/session-leases");
+    assertEquals(List.of(), shop.proxy.paths);
+    in.required(
+        () -> {
+          take();
+          debitBySql();
+        });
+    shop.proxy.paths.remove("/v1/session-leases");
+    assertEquals(List.of("open", "branches", "commit", "commit"), shop.proxy.verbs());
+    assertBooks(70, 8);
+  }
+
+  @Test
   void readOnlyReadsTheReplicaWhetherThePoolsAreBeansOrNot() throws Exception {
     DataSource primary = new DriverManagerDataSource(shop.ledger.jdbcUrl());
     DataSource replica = new DriverManagerDataSource(shop.notes.jdbcUrl());

@@ -19,6 +19,9 @@ final class NodeProxy {
   /** If set, it runs in place of the response to a commit, and to each request after it. */
   volatile Runnable afterLostCommit;
 
+  /** While it is set, no request reaches the node. */
+  volatile boolean isCut;
+
   volatile String authorization;
 
   private final HttpClient client =
@@ -39,15 +42,28 @@ final class NodeProxy {
     return "http://127.0.0.1:" + server.getAddress().getPort();
   }
 
+  /** The last word of each path, such as {@code commit}. */
+  List<String> verbs() {
+    return paths.stream().map(path -> path.replaceAll(".*[/:]", "")).toList();
+  }
+
   private void forward(HttpExchange exchange) throws IOException {
     try (exchange) {
       String path = exchange.getRequestURI().toString();
-      paths.add(path);
-      authorization = exchange.getRequestHeaders().getFirst("Authorization");
+      // Reports come from a thread of their own, at any time, and so also during later tests.
+      boolean isReport = path.endsWith(":report");
+      if (!isReport) {
+        paths.add(path);
+        authorization = exchange.getRequestHeaders().getFirst("Authorization");
+      }
+      if (isCut) {
+        return;
+      }
       var body = HttpRequest.BodyPublishers.ofByteArray(exchange.getRequestBody().readAllBytes());
       var request =
           HttpRequest.newBuilder(URI.create(node + path)).method(exchange.getRequestMethod(), body);
-      for (String name : List.of("Content-Type", "Handfast-Join", "Handfast-Owner", "Prefer")) {
+      for (String name :
+          List.of("Content-Type", "Handfast-Join", "Handfast-Lease", "Handfast-Owner", "Prefer")) {
         String value = exchange.getRequestHeaders().getFirst(name);
         if (value != null) {
           request.header(name, value);
@@ -55,7 +71,7 @@ final class NodeProxy {
       }
       var response = client.send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
       Runnable loss = afterLostCommit;
-      if (loss != null && paths.stream().anyMatch(seen -> seen.contains(":commit"))) {
+      if (loss != null && !isReport && paths.stream().anyMatch(seen -> seen.contains(":commit"))) {
         loss.run();
         return;
       }

@@ -44,7 +44,7 @@ class OptionsTest extends ShopTestBase {
 
   @Test
   void theTokenComesFromItsFile() throws Exception {
-    in.required(this::take);
+    in.required(this::buy);
     assertEquals("Bearer token-of-the-shop", shop.proxy.authorization);
   }
 

@@ -3,7 +3,6 @@ package dev.handfast.spring.shop;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.handfast.spring.shop.Methods.Work;
 import java.io.IOException;
@@ -17,10 +16,10 @@ import org.springframework.transaction.interceptor.TransactionAspectSupport;
 
 class PropagationTest extends ShopTestBase {
   @Test
-  void bothDatabasesCommitInTwoRequestsAtMost() throws Exception {
+  void bothDatabasesCommitWithoutARequestForEachSession() throws Exception {
     in.required(this::buy);
-    long requests = shop.proxy.paths.stream().filter(path -> !path.contains("leases")).count();
-    assertTrue(requests <= 2, shop.proxy.paths.toString());
+    // The second `:commit` waits until the node has committed PostgreSQL.
+    assertEquals(List.of("transactions", "commit", "commit"), shop.proxy.verbs());
     assertBooks(70, 9);
   }
 
