@@ -170,6 +170,10 @@ pub struct Planned {
     /// the deliveries before it. A step is undone after all steps that come after it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<Index>,
+    /// For a delivery with `after: []`: it does not wait until the databases have committed. Older
+    /// programs may ignore this field, because they let no delivery wait.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub overtakes_commits: bool,
     /// Its calls use the outputs of these branches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uses: Vec<Index>,
@@ -205,9 +209,16 @@ fn write_work<S: Serializer>(work: &Work, to: S) -> Result<S::Ok, S::Error> {
 impl From<Work> for Planned {
     /// A branch that prepares, and comes after no other.
     fn from(work: Work) -> Self {
-        let (after, uses) = (Vec::new(), Vec::new());
-        let (patience, persistence) = (Patience::STEP, Patience::UNTIL_DONE);
-        Self { kind: Kind::Prepare, after, uses, patience, persistence, work, joined_by: None }
+        Self {
+            kind: Kind::Prepare,
+            after: Vec::new(),
+            overtakes_commits: false,
+            uses: Vec::new(),
+            patience: Patience::STEP,
+            persistence: Patience::UNTIL_DONE,
+            work,
+            joined_by: None,
+        }
     }
 }
 

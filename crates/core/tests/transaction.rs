@@ -268,6 +268,7 @@ fn spec(word: &str, words: &[&str], at: u8) -> Branch {
         planned: Planned {
             kind,
             after,
+            overtakes_commits: false,
             uses,
             patience: Patience { attempts: Some(2), within_ms, ..Patience::STEP },
             persistence: Patience { attempts: Some(2), ..Patience::UNTIL_DONE },

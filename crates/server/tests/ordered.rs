@@ -2,9 +2,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use handfast_testkit::Relay;
 use serde_json::{Value as Json, json};
 
 use crate::{
+    deadlocks::Database,
     pauses::Pauses,
     requests::World,
     service::{Heard, Service},
@@ -146,6 +148,58 @@ async fn after_a_restart_the_order_is_that_of_the_decisions() {
     service.hears(before + 3).await;
     assert_eq!(gids(&service)[before..], ["early", "middle", "begun-first"]);
     reaches(&second, "begun-first", "committed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delivery_keeps_its_place_while_it_waits_for_its_database() {
+    let Some(shop) = Database::new("HANDFAST_TEST_POSTGRES", 0).await else { return };
+    let service = Service::start(well).await;
+    let relay = Relay::to(&shop.url);
+    let mut world =
+        World::new(&[("resources.svc.url", &service.url), ("resources.shop.url", &relay.url)]);
+    let after = |name: &str, after: Json| {
+        json!({ "name": name, "resource": "svc", "kind": "deliver", "after": after,
+            "do": format!("POST /{name}") })
+    };
+    let branches = [
+        shop.add("shop", "shop", 1, 5),
+        delivery("k"),
+        after("named", json!(["shop"])),
+        after("early", json!([])),
+    ];
+    let waiting_deliveries = || service.heard().into_iter().filter(|it| it.call != "POST /early");
+    relay.hold(|request| request.contains("COMMIT PREPARED"));
+    send(&world, json!({ "gid": "sale", "ack": "decided", "branches": branches })).await;
+    send(&world, message("later", "k")).await;
+    for restarts in [false, true] {
+        if restarts {
+            world = world.restart().await;
+        }
+        let sale = shows(&world, "sale", |it| it["branches"][3]["state"] == "finished").await;
+        for at in [1, 2] {
+            assert_eq!(sale["branches"][at]["waits_for"], "the commit of shop", "{sale}");
+        }
+        shows(&world, "later", |it| it["branches"][0]["waits_for"].is_string()).await;
+        assert_eq!(waiting_deliveries().count(), 0, "{:?}", service.calls());
+    }
+    relay.release();
+    for gid in ["sale", "later"] {
+        ends(&world, gid, "committed").await;
+    }
+    let ordered = waiting_deliveries().filter(|it| it.call == "POST /told");
+    assert_eq!(Vec::from_iter(ordered.map(|it| it.gid)), ["sale", "later"]);
+}
+
+/// Older releases stored a delivery with `after: []` like one without `after`.
+#[tokio::test]
+async fn a_repeat_with_an_empty_after_matches_the_plan_of_an_older_release() {
+    let service = Service::start(well).await;
+    let world = World::new(&[("resources.svc.url", &service.url)]);
+    let mut tell = delivery("k");
+    world.post("/v1/transactions", json!({ "gid": "t", "open": true, "branches": [tell] })).await;
+    tell["after"] = json!([]);
+    let repeated = world.post("/v1/transactions/t/branches", tell).await;
+    assert_eq!(repeated.status, 200, "{}", repeated.body);
 }
 
 async fn reaches(world: &World, gid: &str, state: &str) {

@@ -128,7 +128,8 @@ macro_rules! branch_methods {
             }
 
             /// The branches that run before this one. By default, a step runs after the step before
-            /// it, a branch that prepares after all steps, and a delivery after none.
+            /// it, a branch that prepares after all steps, and a delivery after none. A delivery
+            /// also waits until the databases have committed, unless the list is empty.
             pub fn after<'n>(mut self, names: impl IntoIterator<Item = &'n str>) -> Self {
                 if let Some(branch) = self.last_branch() {
                     branch.after = Some(names.into_iter().map(Into::into).collect());

@@ -93,6 +93,18 @@ pub enum Effect {
         /// The data that the call may use.
         context: CallContext,
     },
+    /// Give an ordered delivery its place in its queue, unless it has one. Its `Call` follows when
+    /// the transaction's databases have committed. There is no answer.
+    KeepPlace {
+        /// The run.
+        run: RunId,
+        /// The delivery.
+        branch: Index,
+        /// Its receiver.
+        resource: String,
+        /// Its order key.
+        key: String,
+    },
     /// The run is aborted: calls of its steps and reservations that have not left yet need not
     /// leave. They are answered with `Unsent`.
     Recall {

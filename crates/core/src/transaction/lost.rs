@@ -115,6 +115,7 @@ impl Step<'_> {
             // It has ended as declared, or the participant cannot tell.
             (Fate::Resolved { .. }, Ack::Finished | Ack::Broken(_)) => {
                 self.progress(known, branch).activity = Activity::Finished;
+                self.tell_all();
                 self.finish_if_all_told(known);
             }
             (_, ack) => return Some(ack),

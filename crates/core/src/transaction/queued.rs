@@ -21,7 +21,7 @@ impl Known {
     }
 
     /// A delivery enters when those before it are finished and, if it is delayed, when it is due.
-    /// It keeps its place while its conditions are checked.
+    /// It keeps its place while its conditions are checked, and while its databases commit.
     fn place_of(&self, branch: Index) -> Option<Queued> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
         let Work::Calls(calls) = &planned.work else { return None };

@@ -3,8 +3,8 @@
 use alloc::{string::String, sync::Arc, vec::Vec};
 
 use super::{
-    AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Progress, Reason, Record,
-    Step, Timer, Tried, Voted, indices,
+    AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Reason,
+    Record, Step, Timer, Tried, Voted, indices,
 };
 use crate::{
     id::RunId,
@@ -12,6 +12,28 @@ use crate::{
     retry,
     vote::{Ack, Cause, Reply, RetryAfter},
 };
+
+impl Known {
+    /// The branches at databases, shards and the event store whose commits a delivery still waits
+    /// for, because its receiver may read their work. A branch that was lost or rolled back counts
+    /// until an operator has run it again or resolved it.
+    pub fn awaited_commits(&self, live: &Live, delivery: Index) -> impl Iterator<Item = Index> {
+        let planned = self.plan.as_ref().and_then(|plan| plan.branches.get(usize::from(delivery)));
+        let waits = planned.is_some_and(|it| it.kind == Kind::Deliver && !it.overtakes_commits)
+            && self.decision == Some(Decision::Commit)
+            && self.is_pending(delivery);
+        indices(self).take_while(move |_| waits).filter(move |at| {
+            self.kind(*at) == Kind::Prepare && !self.is_called(*at) && !self.is_told(live, *at)
+        })
+    }
+
+    fn is_told(&self, live: &Live, branch: Index) -> bool {
+        let fate = &self.branches[usize::from(branch)].fate;
+        live.activity(branch) == Activity::Finished
+            || !self.concerns(branch)
+            || matches!(fate, Fate::Applied | Fate::Resolved { open: false, .. })
+    }
+}
 
 impl<'a> Step<'a> {
     /// Sends the decision to every pending branch whose turn it is, except those with a call under
@@ -37,6 +59,10 @@ impl<'a> Step<'a> {
         }
         if known.has_rules() && self.holds_back(known, branch) {
             return;
+        }
+        // This comes after the rules, so that a slow database does not lengthen a delay.
+        if known.awaited_commits(self.live, branch).next().is_some() {
+            return self.keep_place(known, branch);
         }
         let progress = self.progress(known, branch);
         progress.activity = Activity::Applying;
@@ -67,6 +93,14 @@ impl<'a> Step<'a> {
                 Effect::Commit { run, branch, resource, proof, one_phase }
             }
         });
+    }
+
+    /// Keeps deliveries of later decisions from overtaking one that waits for its databases.
+    fn keep_place(&mut self, known: &Known, branch: Index) {
+        if let Some(key) = known.calls(branch).and_then(|calls| calls.order_key.clone()) {
+            let resource = known.branches[usize::from(branch)].resource.clone();
+            self.out.effect(Effect::KeepPlace { run: known.run, branch, resource, key });
+        }
     }
 
     /// A step is undone after all steps that came after it, and not before their dos have been
@@ -260,18 +294,11 @@ impl<'a> Step<'a> {
     }
 
     fn is_all_told(&self, known: &Known) -> bool {
-        indices(known).all(|branch| self.is_told(known, branch))
+        indices(known).all(|branch| known.is_told(self.live, branch))
     }
 
     pub(super) fn are_prepared_told(&self, known: &Known) -> bool {
-        indices(known).all(|at| known.kind(at) != Kind::Prepare || self.is_told(known, at))
-    }
-
-    fn is_told(&self, known: &Known, branch: Index) -> bool {
-        let fate = &known.branches[usize::from(branch)].fate;
-        self.live.activity(branch) == Activity::Finished
-            || !known.concerns(branch)
-            || matches!(fate, Fate::Applied | Fate::Resolved { open: false, .. })
+        indices(known).all(|at| known.kind(at) != Kind::Prepare || known.is_told(self.live, at))
     }
 
     /// The progress of `branch`, which must be one of `known`'s.

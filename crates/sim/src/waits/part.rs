@@ -204,6 +204,7 @@ impl Case {
         let planned = Planned {
             kind: part.kind(),
             after: self.before(at).filter(|other| is_delivery(other) == is_delivery(&at)).collect(),
+            overtakes_commits: false,
             uses: self.before(at).filter(|other| !is_delivery(other)).chain(own).collect(),
             patience: few(Patience::STEP),
             persistence: few(Patience::UNTIL_DONE),

@@ -282,6 +282,7 @@ impl Node {
             }
             // Calls have left already, and these databases lose nothing.
             Effect::Alarm { .. } | Effect::Recall { .. } | Effect::Rerun { .. } => return,
+            Effect::KeepPlace { .. } => unreachable!("ordered deliveries have their own model"),
             Effect::Check { .. } | Effect::CallItem { .. } => {
                 unreachable!("branches with rules have their own model")
             }

@@ -152,6 +152,7 @@ impl TransactionSpec {
         Planned {
             kind: *kind,
             after: after.clone(),
+            overtakes_commits: false,
             uses: Vec::new(),
             joined_by: None,
             // Only steps are tried before the decision.

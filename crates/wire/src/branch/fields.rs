@@ -68,7 +68,7 @@ macro_rules! branch {
             pub wait: bool,
             /// The branches that run before this one. If absent, a step runs after the step
             /// before it in the list, a branch that prepares after all steps, and a delivery after
-            /// none.
+            /// none. A delivery also waits until the databases have committed, unless this is `[]`.
             pub after: Option<Vec<String>>,
             /// The statements, for a database.
             pub sql: Option<Vec<Statement>>,
@@ -96,7 +96,7 @@ macro_rules! branch {
             kind: Option<WrittenKind>,
             /// The branches that run before this one. If absent, a step runs after the step
             /// before it in the list, a branch that prepares after all steps, and a delivery after
-            /// none.
+            /// none. A delivery also waits until the databases have committed, unless this is `[]`.
             #[serde(default, deserialize_with = "not_null")]
             after: Option<Vec<String>>,
             /// The statements, for a database.

@@ -59,7 +59,9 @@ pub(crate) fn dispatcher(
         let (execution, _entered) = (&execution, runtime.enter());
         if let Some(decided_at) = recovered.take() {
             effects.sort_by_key(|(gid, effect)| match effect {
-                Effect::Call { verb: Verb::Deliver, branch, .. } | Effect::Check { branch, .. }
+                Effect::Call { verb: Verb::Deliver, branch, .. }
+                | Effect::Check { branch, .. }
+                | Effect::KeepPlace { branch, .. }
                     if !decided_at.is_empty() =>
                 {
                     decided_at.get(&(Arc::clone(gid), *branch)).copied()
@@ -161,6 +163,11 @@ impl Turn<'_> {
                 self.call((gid, run, 0, None), &resource, Verb::Ask, within_ms, context);
             }
             Effect::Check { run, branch, context } => self.check(gid, run, branch, context),
+            Effect::KeepPlace { run, branch, resource, key } => {
+                if let Some(resource) = self.execution.resources.get(&resource) {
+                    self.execution.reserve_in_order(resource, &key, &gid, (run, branch));
+                }
+            }
             Effect::Send { to, message } => self.execution.tell(to, message),
         }
     }

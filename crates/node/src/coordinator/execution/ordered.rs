@@ -2,10 +2,10 @@
 //!
 //! Each key has a queue, which exists from its first delivery until its last. Deliveries enter a
 //! queue in the order in which they leave the partition, which is the order of their decisions. A
-//! delivery that waits for other branches of its own transaction enters when its turn has come, and
-//! a delayed one when it is due. The
-//! first of a queue is called until it is finished or an operator has dealt with it; only then the
-//! second is called. So a stuck delivery blocks its queue, and nothing else.
+//! delivery that waits for other deliveries of its own transaction enters when its turn has come,
+//! and a delayed one when it is due. It keeps its place while its databases commit. The first of a
+//! queue is called until it is finished or an operator has dealt with it; only then the second is
+//! called. So a stuck delivery blocks its queue, and nothing else.
 //!
 //! Bounded by the number of transactions that may be open. A share uses [`super::lanes`] instead.
 

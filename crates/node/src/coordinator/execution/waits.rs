@@ -17,6 +17,12 @@ impl Execution {
         let known = saved.known.as_ref();
         let Some(run) = view::run(saved, live) else { return };
         for (at, branch) in (0..).zip(&mut view.branches) {
+            if branch.waiting.is_none()
+                && let Some(commits) = known.and_then(|known| awaited_commits(known, live, at))
+            {
+                branch.waits_for = Some(commits);
+                continue;
+            }
             if !matches!(branch.state, InDoubt | Working | Stuck) {
                 continue;
             }
@@ -79,4 +85,12 @@ impl Execution {
         let first = self.delivered_before(resource, key, gid, (known.run, at))?;
         Some(format!("{}{key:?})", GidPhrase::EarlierDelivery.write(&first, "")))
     }
+}
+
+/// What a delivery waits for, if the databases of its transaction do not show their work yet.
+fn awaited_commits(known: &Known, live: &Live, at: Index) -> Option<String> {
+    let name = |branch| known.branches[usize::from(branch)].name.as_str();
+    let names: Vec<_> = known.awaited_commits(live, at).map(name).collect();
+    let waits = !names.is_empty() && live.activity(at) == Activity::Idle;
+    waits.then(|| format!("the commit of {}", names.join(", ")))
 }

@@ -109,6 +109,7 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
         (BranchState::InDoubt, _) if is_rerun(t, b) => "run again",
         (BranchState::InDoubt, BranchKind::Step) => "undone",
         (BranchState::InDoubt, BranchKind::Deliver) => "delivered",
+        (BranchState::Waiting, BranchKind::Deliver) if b.waits_for.is_some() => "delivered",
         (BranchState::InDoubt, BranchKind::Prepare) => "told the decision",
         _ => return None,
     };
@@ -144,6 +145,8 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
 fn later(t: &Transaction) -> Option<String> {
     let is_for_this_end = |b: &&BranchView| b.when != Some(When::Aborted) || t.reason.is_some();
     let mut waiting: Vec<_> = waiting(t).filter(is_for_this_end).collect();
+    // A delivery that waits for its databases has a line of its own.
+    waiting.retain(|b| b.kind != BranchKind::Deliver || b.waits_for.is_none());
     // `after` lists all predecessors, so a later branch has more of them.
     waiting.sort_by_key(|b| b.after.len());
     let (last, before): (Vec<&BranchView>, Vec<_>) =

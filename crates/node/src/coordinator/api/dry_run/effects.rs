@@ -76,6 +76,7 @@ impl PredictedEffect {
             | Effect::ArmAt { .. }
             | Effect::Check { .. }
             | Effect::Again { .. }
+            | Effect::KeepPlace { .. }
             | Effect::Recall { .. }
             | Effect::Alarm { .. }
             | Effect::Close { .. } => return None,

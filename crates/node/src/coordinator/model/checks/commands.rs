@@ -115,10 +115,12 @@ impl Rules {
         if there.is_none() {
             rules::check_time(&branch, &present.plan.terms.input, now_ms)?;
         }
-        if let Some(Planned { work: before, .. }) = there.map(|at| &present.plan.branches[at])
-            && calls::is_same_message(before, &planned.work)
-        {
-            planned.work = before.clone();
+        if let Some(before) = there.map(|at| &present.plan.branches[at]) {
+            // Older releases did not store `after: []`, and a repeat must still match their plans.
+            planned.overtakes_commits &= before.overtakes_commits;
+            if calls::is_same_message(&before.work, &planned.work) {
+                planned.work = before.work.clone();
+            }
         }
         let wire::Branch { name, resource, .. } = branch;
         Ok(Branch { name, resource, planned })

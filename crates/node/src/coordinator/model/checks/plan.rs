@@ -114,6 +114,8 @@ pub(super) fn planned(
     Ok(Planned {
         kind,
         after: order.before(at).filter(counts).map(index).collect(),
+        overtakes_commits: kind == Kind::Deliver
+            && branch.after.as_ref().is_some_and(Vec::is_empty),
         uses: uses(branches, at, order, input)?,
         patience,
         persistence,
