@@ -55,6 +55,7 @@ const OF_SHARDS: &[(&str, OfShard)] = &[("money is conserved", nodes::money)];
 const OF_MESSAGES: &[(&str, OfMessage)] = &[
     (messages::WRITE_AHEAD, messages::sent_after_its_record),
     ("what a call rests on is durable before it leaves", messages::results_are_kept),
+    ("a delivery leaves after its databases have committed", messages::delivered_after_commits),
     ("a search touches only what is dead", messages::orphans_are_dead),
     ("a vote is kept over a crash", messages::vote_is_kept),
 ];

@@ -424,6 +424,15 @@ pub static EARLY_DELIVERY: Mutant = transaction(
         outcome.effects.extend(calls.into_iter().flatten().map(|(_, call)| call));
     }),
 );
+pub static DELIVERY_OVERTAKES: Mutant = transaction(
+    "A message is delivered while a database commits.",
+    |saved, live, mut input, out| {
+        if let Input::Begin(begin) = &mut input {
+            begin.branches.iter_mut().for_each(|branch| branch.planned.overtakes_commits = true);
+        }
+        Transaction::step(saved, live, input, out);
+    },
+);
 pub static STEP_AFTER_ABORT: Mutant =
     transaction("A step is done after the decision to abort.", |saved, live, input, out| {
         let mut outcome = Outcome::of(saved, live, input, out);

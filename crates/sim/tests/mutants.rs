@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, fmt::Write as _, ops::ControlFlow};
 
-use handfast_core::plan::Kind::{Deliver, Step};
+use handfast_core::plan::Kind::{Deliver, Prepare, Step};
 use handfast_sim::{
     check,
     explore::{Counterexample, Options, Verdict},
@@ -91,6 +91,7 @@ fn of_plans() -> Vec<(&'static Mutant, Setup)> {
         (&UNDO_BEFORE_SETTLED, with_callers(steps(&[Step, Step]), 1, 1)),
         (&UNDO_UNORDERED, with_callers(steps(&[Step, Step]), 1, 1)),
         (&EARLY_DELIVERY, steps(&[Step, Deliver])),
+        (&DELIVERY_OVERTAKES, steps(&[Prepare, Deliver])),
         (&STEP_AFTER_ABORT, with_callers(steps(&[Step, Step]), 1, 1)),
         (&RESULT_LOST, with(steps(&[Step, Step]), crash)),
         (&UNSYNCED_RESULT, with(steps(&[Step, Step]), crash)),

@@ -87,6 +87,14 @@ fn a_step_a_database_and_a_message() {
 }
 
 #[test]
+fn a_message_waits_for_two_databases() {
+    let budget = Budget { crashes: 1, meddles: 1, ..NONE };
+    let setup = with(beside(&[Prepare, Prepare, Deliver]), budget);
+    walk("deliveries: one after two databases, a crash, a branch ended by hand", setup)
+        .reached(&[Goal::Delivered, Goal::InDoubtToCommit]);
+}
+
+#[test]
 fn a_step_after_a_branch_that_prepares() {
     let budget = Budget { crashes: 1, drops: 1, delays: 1, ..NONE };
     let setup = with(with_callers(steps(&[Step, Prepare, Step]), 1, 1), budget);

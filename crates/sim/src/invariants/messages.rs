@@ -5,7 +5,7 @@ use handfast_core::{
     plan::Kind,
     protocol::{self, Algorithm, Content, Protocol},
     shard::End,
-    transaction::Voted,
+    transaction::{Fate, Voted},
     vote::Vote,
 };
 
@@ -113,6 +113,23 @@ pub fn results_are_kept(world: &World, message: &Message) -> Result<(), String> 
         && !before.all(is_done)
     {
         return Err(format!("{message} is under way, and it is not durable that those before are"));
+    }
+    Ok(())
+}
+
+/// Richardson 2018, section 3.3.7: an outbox is read only after its commit, so the receiver of a
+/// message finds the work. An operator answers for a branch that was not ended by its coordinator.
+pub fn delivered_after_commits(world: &World, message: &Message) -> Result<(), String> {
+    let Message::Call(delivery, Call::Take) = message else { return Ok(()) };
+    let Some(known) = world.durable_run(delivery.run) else { return Ok(()) };
+    for (branch, recorded) in world.branches_of(known.run).zip(&known.branches) {
+        let has_written = known.kind(branch.index) == Kind::Prepare && recorded.vote == Voted::Yes;
+        let is_left_to_operator =
+            matches!(recorded.fate, Fate::Resolved { .. } | Fate::Heuristic(_));
+        let state = world.state(branch);
+        if has_written && !is_left_to_operator && state.outcome() != Some(true) {
+            return Err(format!("{message} is under way, and {branch} is {state:?}"));
+        }
     }
     Ok(())
 }
