@@ -7,7 +7,7 @@ mod cases;
 mod etcd_keys;
 mod switch_over;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use handfast_client::{
     Handfast,
@@ -41,8 +41,8 @@ macro_rules! suite {
 suite! {
     handfast: Bed {
         variable: "HANDFAST_TEST_NODE",
-        connect: |nodes| {
-            let client = Handfast::builder(&nodes[0]).timeout(Duration::from_secs(2));
+        connect: |nodes, timeout| {
+            let client = Handfast::builder(&nodes[0]).timeout(timeout);
             Arc::new(client.build().unwrap().lock_system())
         },
         shares: true,
@@ -51,28 +51,28 @@ suite! {
     },
     etcd: Bed {
         variable: "HANDFAST_TEST_ETCD",
-        connect: |members| Arc::new(Etcd::new(members).unwrap()),
+        connect: |members, _| Arc::new(Etcd::new(members).unwrap()),
         shares: true,
         delays: true,
         has_permits: false,
     },
     postgres: Bed {
         variable: "HANDFAST_TEST_POSTGRES",
-        connect: |servers| Arc::new(Postgres::new(servers[0].parse().unwrap(), NoTls)),
+        connect: |servers, _| Arc::new(Postgres::new(servers[0].parse().unwrap(), NoTls)),
         shares: true,
         delays: false,
         has_permits: false,
     },
     redis: Bed {
         variable: "HANDFAST_TEST_REDIS",
-        connect: |servers| Arc::new(Redis::new(servers).unwrap()),
+        connect: |servers, _| Arc::new(Redis::new(servers).unwrap()),
         shares: false,
         delays: true,
         has_permits: false,
     },
     zookeeper: Bed {
         variable: "HANDFAST_TEST_ZOOKEEPER",
-        connect: |servers| Arc::new(ZooKeeper::new(servers.join(","))),
+        connect: |servers, _| Arc::new(ZooKeeper::new(servers.join(","))),
         shares: true,
         delays: false,
         has_permits: false,

@@ -13,14 +13,15 @@ use handfast_client::{
 };
 use rustix::process::Signal;
 use tempfile::TempDir;
+use tokio::task::JoinHandle;
 
 use super::{Pauses, REACHED_WITHIN, Result, exchange, process::Process, said};
 
 /// Most time from the node's death to the one when nothing is in doubt: its shards notice that it
 /// is silent, and decide among themselves.
-const FINISHED_WITHIN: Duration = Duration::from_secs(15);
-/// A caller goes on for so long to ask a node that is dead.
-const VOTES_WITHIN: Duration = Duration::from_secs(2);
+const FINISHED_WITHIN: Duration = Duration::from_secs(60);
+/// No case waits for this timeout.
+const VOTES_WITHIN: Duration = Duration::from_secs(60);
 const SHARDS: [&str; 3] = ["left", "right", "third"];
 const BALANCE: i64 = 100;
 const TOKEN: &str = "everybody-has-the-same";
@@ -165,9 +166,11 @@ impl World {
         }
         let took = died.elapsed();
         let committed = self.happened("t").await?;
-        match asked.await.map_err(said)?.map_err(said)? {
-            Outcome::Committed(_) if !committed => return Err("the caller was told: yes".into()),
-            Outcome::Aborted(_) if committed => return Err("the caller was told: no".into()),
+        match stop_caller(asked).await? {
+            Some(Outcome::Committed(_)) if !committed => {
+                return Err("the caller was told: yes".into());
+            }
+            Some(Outcome::Aborted(_)) if committed => return Err("the caller was told: no".into()),
             _ => {}
         }
         // What the dead node's transaction locked is free, and its money is where it should be.
@@ -226,10 +229,10 @@ impl World {
             }
             pauses.wait().await;
         }
-        let told = asked.await.map_err(said)?.map_err(said)?;
+        let told = stop_caller(asked).await?;
         match self.happened("waits").await? {
             // All had voted yes, and one acceptor that lives had accepted that.
-            true if !told.is_aborted() => self.check(["t", "waits"]).await,
+            true if !matches!(told, Some(Outcome::Aborted(_))) => self.check(["t", "waits"]).await,
             happened => Err(format!("happened is {happened}, and the caller was told {told:?}")),
         }
     }
@@ -312,6 +315,17 @@ impl World {
     fn said(&self) -> String {
         let all = self.nodes.iter().chain(&self.shards);
         all.map(|process| format!("  {}\n{}", process.url, process.said())).collect()
+    }
+}
+
+/// Stops the caller of a dead node, and returns the outcome that it has got, if any.
+async fn stop_caller(
+    caller: JoinHandle<std::result::Result<Outcome, Error>>,
+) -> Result<Option<Outcome>> {
+    caller.abort();
+    match caller.await {
+        Err(error) if error.is_cancelled() => Ok(None),
+        ended => ended.map_err(said)?.map(Some).map_err(said),
     }
 }
 

@@ -14,14 +14,18 @@ use handfast_client::{
 };
 use handfast_testkit::{Relay, host_and_port, server_url};
 
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// For clients whose servers are cut off, because cases wait until they give up.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub type System = Arc<dyn LockSystem>;
 
 /// A system that keeps locks, and what it can do besides exclusive ones.
 pub struct Bed {
     /// Has the addresses of its servers.
     pub variable: &'static str,
-    /// Creates a client for servers at these addresses.
-    pub connect: fn(&[String]) -> System,
+    /// Creates a client for servers at these addresses, with this timeout if it takes one.
+    pub connect: fn(&[String], Duration) -> System,
     pub shares: bool,
     pub delays: bool,
     pub has_permits: bool,
@@ -34,21 +38,21 @@ impl Bed {
     }
 
     pub fn client(&self) -> System {
-        (self.connect)(&self.addresses())
+        (self.connect)(&self.addresses(), TIMEOUT)
     }
 
     /// A client for servers that are all at this address.
     pub fn client_at(&self, there: &str) -> System {
         let addresses = self.addresses();
         let there = |address: &String| address.replace(host_and_port(address), there);
-        (self.connect)(&addresses.iter().map(there).collect::<Vec<_>>())
+        (self.connect)(&addresses.iter().map(there).collect::<Vec<_>>(), SHORT_TIMEOUT)
     }
 
     /// A client with a relay to each server.
     pub fn client_through_relays(&self) -> (System, Vec<Relay>) {
         let relays: Vec<_> = self.addresses().iter().map(|address| Relay::to(address)).collect();
         let urls: Vec<_> = relays.iter().map(|relay| relay.url.clone()).collect();
-        ((self.connect)(&urls), relays)
+        ((self.connect)(&urls, SHORT_TIMEOUT), relays)
     }
 
     fn addresses(&self) -> Vec<String> {

@@ -22,9 +22,12 @@ use crate::kill::{
     until,
 };
 
+/// For the cases in which the owner cannot renew its lease.
+const SHORT_LEASE: &str = "1500";
+
 #[test]
 fn a_wrong_password_is_refused() {
-    tell(async |site, server| {
+    tell(LONG_LEASE, async |site, server| {
         sql(&site.store, "CREATE ROLE node LOGIN PASSWORD 'the-right-one'").await?;
         sql(&site.store, "GRANT CREATE ON DATABASE postgres TO node").await?;
         let rules = "host all node 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n";
@@ -48,7 +51,7 @@ fn a_wrong_password_is_refused() {
 
 #[test]
 fn the_store_of_another_cluster_is_refused() {
-    tell(async |site, _| {
+    tell(LONG_LEASE, async |site, _| {
         site.node.processes().for_each(|process| process.set("HANDFAST_CLUSTER", "ours"));
         site.start().await?;
         let words = ["belongs to cluster `ours`, the settings say `theirs`", "Correct `cluster`"];
@@ -59,7 +62,7 @@ fn the_store_of_another_cluster_is_refused() {
 
 #[test]
 fn a_newer_format_is_refused() {
-    tell(async |site, _| {
+    tell(LONG_LEASE, async |site, _| {
         site.start().await?;
         let (store, schema) = (site.store.clone(), site.schema.clone());
         let (owner, standby) = site.node.roles().await?;
@@ -82,7 +85,7 @@ fn a_newer_format_is_refused() {
 
 #[test]
 fn a_full_disk_is_named_and_outlasted() {
-    tell(async |site, _| {
+    tell(SHORT_LEASE, async |site, _| {
         let disk = Disk::new(&site.store).await?;
         site.start().await?;
         disk.fill(&site.store, &site.schema).await?;
@@ -93,7 +96,7 @@ fn a_full_disk_is_named_and_outlasted() {
 
 #[test]
 fn a_read_only_store_is_named_and_outlasted() {
-    tell(async |site, _| {
+    tell(SHORT_LEASE, async |site, _| {
         site.start().await?;
         let store = site.store.clone();
         let turn = async |to: &str| {
@@ -117,12 +120,12 @@ struct Site {
     schema: String,
 }
 
-fn tell(story: impl AsyncFnOnce(&mut Site, &Server) -> Result<()>) {
+fn tell(lease_ms: &str, story: impl AsyncFnOnce(&mut Site, &Server) -> Result<()>) {
     let Some(server) = store::start() else { return };
     let (directory, store) = (TempDir::new().unwrap(), server.url.clone());
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut node = Node::new(&Way::TakeOver(store.clone()), directory.path(), &["serve"]);
-        node.processes().for_each(|process| process.set(LEASE, "1500"));
+        node.processes().for_each(|process| process.set(LEASE, lease_ms));
         let schema = node.store().expect("it is a cluster").1.to_owned();
         let mut site = Site { node, store, schema };
         let told = story(&mut site, &server).await;
@@ -147,8 +150,7 @@ impl Site {
         let before = self.epochs().await?;
         let standby = self.node.processes().find(|it| it.url == url).expect("it is one of them");
         let said = exits(standby, wrong, words).await?;
-        // With a long lease, it cannot take over by chance.
-        standby.start(&[(LEASE, LONG_LEASE.into())]).await?;
+        standby.start(&[]).await?;
         assert_eq!(self.epochs().await?, before);
         Ok(said)
     }
