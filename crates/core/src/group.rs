@@ -53,7 +53,7 @@ pub use state::{
 
 use crate::{
     id::RequestId,
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
     time::{Now, Timer},
 };
 
@@ -113,6 +113,10 @@ impl Machine for Consumers {
         }
         step.go_on();
         step.arm();
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        saved.check(record)
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

@@ -40,7 +40,7 @@ pub use state::{Begin, End, Ended, Live, Point, Response, Run, Saved, Waiting};
 
 use crate::{
     id::RequestId,
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
     time::{Now, Timer},
 };
 
@@ -94,6 +94,10 @@ impl Machine for Key {
             Input::Time(_) | Input::Due(_) => {}
         }
         step.arm();
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        saved.check(record)
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

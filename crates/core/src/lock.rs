@@ -40,7 +40,7 @@ pub use state::{End, Ended, Ends, Lease, Live, Mode, Saved, Wanted};
 use self::state::{Used, push_one};
 use crate::{
     id::RequestId,
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
     time::{Now, Timer},
 };
 
@@ -96,6 +96,10 @@ impl Machine for Lock {
             Input::Time(_) | Input::Due(_) => {}
         }
         step.finish();
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        saved.check(record)
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

@@ -26,6 +26,8 @@
 //! * `step` is total: every input is legal in every state. A late, duplicate or unknown input
 //!   changes nothing.
 //! * A step sees `saved` as it was before its own records.
+//! * A record must pass [`Machine::check`] before it is applied. If a new one does not, no record
+//!   of its step is written, and no effect of that step leaves.
 //! * Every effect may be lost in a crash: [`Machine::restart`] requests the important ones again.
 //!   Every effect may be carried out twice: participants must tolerate that.
 //! * The same saved state, live state and input always give the same output.
@@ -61,6 +63,15 @@ pub trait Machine: Send + 'static {
 
     /// Handles one input.
     fn step(saved: &Self::Saved, live: &mut Self::Live, input: Self::Input, out: &mut Output<Self>);
+
+    /// Checks that a record fits the state to which it is about to be applied. It runs for every
+    /// record, also at replay, so it must be cheap and accept whatever any release has written.
+    ///
+    /// # Errors
+    /// Correct code never writes this record in this state.
+    fn check(_saved: &Self::Saved, _record: &Self::Record) -> Result<(), Misfit> {
+        Ok(())
+    }
 
     /// Applies a record to the saved state: right after the step that made it, and at replay. No
     /// other code changes saved state.
@@ -106,6 +117,15 @@ pub trait Machine: Send + 'static {
 
     /// One record that rebuilds `saved` from nothing, for machines with long streams.
     fn snapshot(saved: &Self::Saved) -> Option<Self::Record>;
+}
+
+/// Why a record does not fit a state. It never quotes the record, which may hold secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Misfit(pub &'static str);
+
+/// One rule of a [`Machine::check`].
+pub(crate) fn require(holds: bool, otherwise: &'static str) -> Result<(), Misfit> {
+    if holds { Ok(()) } else { Err(Misfit(otherwise)) }
 }
 
 /// A machine's place in an ordered queue.

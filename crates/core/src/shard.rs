@@ -73,7 +73,7 @@ pub use work::read;
 
 use crate::{
     id::{BranchId, RequestId},
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
     protocol::Protocol,
     vote::{Ack, Cause, Proof, Refusal, Vote},
     work::{KeyOp, Rows, Value},
@@ -117,6 +117,10 @@ impl Machine for Shard {
             Input::Received { message } => step.received(&message),
         }
         step.settle();
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        saved.check(record)
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

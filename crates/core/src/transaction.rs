@@ -68,6 +68,7 @@ mod deadline;
 mod decide;
 mod effects;
 mod evicted;
+mod fit;
 mod item_calls;
 mod items;
 mod joins;
@@ -119,7 +120,7 @@ pub use turns::WAITS_BRIEFLY_MS;
 
 use crate::{
     id::{RequestId, RunId},
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
     plan::Kind,
     protocol::Algorithm,
     vote::{Cause, Vote},
@@ -184,6 +185,10 @@ impl Machine for Transaction {
             let after = known.after(&step.out.records()[before..]);
             step.release_callers(&after);
         }
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        saved.check(record)
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

@@ -93,6 +93,7 @@ where
         self.records.truncate(self.synced);
         self.saved = M::Saved::default();
         for record in &self.records {
+            assert_eq!(M::check(&self.saved, record), Ok(()), "{record:?}");
             M::apply(&mut self.saved, record);
         }
         self.live = M::Live::default();

@@ -79,6 +79,7 @@ impl World {
         let is_lazy = |r: &Record| matches!(r, Record::Returned { .. } | Record::Passed { .. });
         assert_eq!(forced, !records.iter().all(is_lazy), "effects must wait for {records:?}");
         for record in records {
+            assert_eq!(Consumers::check(&self.saved, &record), Ok(()), "{record:?}");
             Consumers::apply(&mut self.saved, &record);
             self.records.push(record);
         }

@@ -60,6 +60,7 @@ impl World {
         };
         assert_eq!(forced, !records.iter().all(is_lazy), "effects must wait for {records:?}");
         for record in records {
+            assert_eq!(Key::check(&self.saved, &record), Ok(()), "{record:?}");
             Key::apply(&mut self.saved, &record);
             self.records.push(record);
         }

@@ -59,6 +59,7 @@ impl World {
         let (records, effects, forced) = out.into_parts();
         assert_eq!(forced, !records.is_empty(), "effects must wait for {records:?}");
         for record in records {
+            assert_eq!(Lock::check(&self.saved, &record), Ok(()), "{record:?}");
             Lock::apply(&mut self.saved, &record);
             self.records.push(record);
         }

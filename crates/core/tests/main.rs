@@ -8,6 +8,7 @@ mod group;
 mod key;
 mod leases;
 mod lock;
+mod misfits;
 mod orders;
 mod orphans;
 mod peers;

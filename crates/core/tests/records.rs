@@ -45,6 +45,7 @@ where
             return asked.chain(whole).collect();
         }
         let record = read::<M::Record>(text);
+        assert_eq!(M::check(&saved, &record), Ok(()), "{record:?}");
         M::apply(&mut saved, &record);
         let Summary { state, label } = M::summary(&saved);
         let again = serde_json::to_string(&record).unwrap();

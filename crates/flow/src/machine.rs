@@ -6,7 +6,7 @@
 use handfast_core::{
     id::RequestId,
     limits::REASON_BYTES_MAX,
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
 };
 use handfast_wire::{FlowState, OnOverdue};
 use serde::{Deserialize, Serialize};
@@ -231,6 +231,13 @@ impl Machine for RunMachine {
                 change(run.standing, Standing::default(), out);
             }
             Input::Remove => {}
+        }
+    }
+
+    fn check(run: &Run, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Acted { .. } if run.duty.is_none() => Err(Misfit("no action is due")),
+            _ => Ok(()),
         }
     }
 

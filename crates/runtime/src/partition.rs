@@ -21,18 +21,23 @@
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use handfast_core::{
-    machine::{Machine, Output},
+    machine::{Machine, Misfit, Output},
     share::Blocks,
 };
 use handfast_log::{Batch, Log, LogError};
 
-pub use self::{blocks::GivenUp, length::SNAPSHOT_FACTOR};
+pub use self::{
+    blocks::GivenUp,
+    length::SNAPSHOT_FACTOR,
+    misfit::{OnMisfit, STOPPED_MAX},
+};
 use self::{cache::ReplayCache, slot::Slot};
 
 mod blocks;
 mod cache;
 mod early;
 mod length;
+mod misfit;
 mod opening;
 mod reading;
 mod slot;
@@ -56,6 +61,8 @@ pub struct Partition<M: Machine, L> {
     evicted: BTreeMap<Arc<str>, M::Evicted>,
     /// See [`Partition::cache_replays`]. None of its machines is in `machines`.
     cache: ReplayCache<M>,
+    /// Machines that made a record which did not fit, and why. They take no input.
+    stopped: BTreeMap<Arc<str>, Misfit>,
     /// Streams with unwritten records, in the order of their first one.
     unwritten: Vec<Arc<str>>,
     /// The number of unwritten records.
@@ -74,6 +81,7 @@ pub struct Partition<M: Machine, L> {
     on_change: Vec<OnChange<M>>,
     on_evict: Option<OnEvict<M>>,
     on_wake: Option<OnWake<M>>,
+    on_misfit: Option<OnMisfit>,
 }
 
 /// Gets the stream of a machine, its saved and live state, and whether it is evicted now.
@@ -154,7 +162,8 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// damaged, its inputs are refused; all others are taken.
     ///
     /// # Errors
-    /// The log could not be read: no input was taken, the partition stays as it was.
+    /// The log could not be read: no input was taken, the partition stays as it was. Or a new
+    /// record does not fit: see [`Partition::on_misfit`].
     pub fn stage(
         &mut self,
         inputs: impl IntoIterator<Item = Addressed<M>>,
@@ -167,8 +176,9 @@ impl<M: Machine, L: Log> Partition<M, L> {
         let absent = named.map(|input| Arc::clone(&input.stream)).collect();
         let damaged = self.wake(absent, &mut staged)?;
         for input in inputs {
-            if let Some(why) = damaged.get(&input.stream) {
-                staged.refused.push(Refused { input, why: why.clone() });
+            let why = damaged.get(&input.stream).cloned();
+            if let Some(why) = why.or_else(|| self.why_stopped(&input.stream)) {
+                staged.refused.push(Refused { input, why });
                 continue;
             }
             let Addressed { stream, input, .. } = input;
@@ -195,7 +205,8 @@ impl<M: Machine, L: Log> Partition<M, L> {
         if self.evicted.contains_key(stream) {
             self.wake(vec![Arc::clone(stream)], &mut staged)?;
         }
-        let Some(slot) = self.machines.get_mut(stream) else { return Ok(None) };
+        let slot = self.machines.get_mut(stream).filter(|_| !self.stopped.contains_key(stream));
+        let Some(slot) = slot else { return Ok(None) };
         step(&slot.saved, &mut slot.live, &mut out);
         self.take(Arc::clone(stream), out, &mut staged)?;
         Ok(Some(staged))
@@ -260,6 +271,12 @@ impl<M: Machine, L: Log> Partition<M, L> {
         for stream in self.touched.drain(..) {
             let Some((name, slot)) = self.machines.get_key_value(&stream) else { continue };
             let Slot { saved, live, unwritten, .. } = &**slot;
+            if self.stopped.contains_key(&stream) {
+                if unwritten.is_empty() {
+                    self.machines.remove(&stream);
+                }
+                continue;
+            }
             // The log would not restore unwritten records.
             let (may_leave, is_open) = (unwritten.is_empty(), M::is_open(saved));
             let must_leave = may_leave && is_open && self.machines.len() > AWAKE_MAX;
@@ -306,6 +323,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// Its stream could not be read, or its block is not here; nothing was changed.
     pub fn look(&mut self, stream: &str) -> Result<Option<State<M>>, LogError> {
         self.check_holds(stream)?;
+        self.check_not_stopped(stream)?;
         match self.machines.get(stream) {
             Some(slot) => Ok(Some((slot.saved.clone(), slot.live.clone()))),
             None => Ok(self.read(stream)?.map(|slot| {
@@ -369,30 +387,49 @@ impl<M: Machine, L: Log> Partition<M, L> {
         if self.broken { Err(LogError::Broken) } else { Ok(()) }
     }
 
-    /// Applies the records of a step, so that the next step sees them, and adds its effects to
-    /// `staged`.
+    /// As [`Partition::take_or_stop`], and reports a machine that is stopped.
     fn take(
         &mut self,
         stream: Arc<str>,
         out: Output<M>,
         staged: &mut Staged<M>,
     ) -> Result<(), LogError> {
+        match self.take_or_stop(stream, out, staged)? {
+            Some(stopped) => self.report_stopped(&stopped),
+            None => Ok(()),
+        }
+    }
+
+    /// Applies the records of a step, so that the next step sees them, and adds its effects to
+    /// `staged`. If a record does not fit, it stops the machine instead, and returns its stream.
+    fn take_or_stop(
+        &mut self,
+        stream: Arc<str>,
+        out: Output<M>,
+        staged: &mut Staged<M>,
+    ) -> Result<Option<Arc<str>>, LogError> {
         let (records, effects, forced) = out.into_parts();
         let slot = self.machines.get_mut(&stream).expect("it was stepped just now");
-        for record in records {
-            // Earlier records of the step are applied already.
-            slot.apply(&stream, &record).inspect_err(|_| self.broken = true)?;
-            if slot.unwritten.len() == 1 {
-                self.unwritten.push(Arc::clone(&stream));
+        let earlier = slot.unwritten.len();
+        for record in &records {
+            if let Err(misfit) = M::check(&slot.saved, record) {
+                slot.unwritten.truncate(earlier);
+                self.stop(&stream, misfit, staged).inspect_err(|_| self.broken = true)?;
+                return Ok(Some(stream));
             }
-            self.unwritten_records += 1;
-            staged.records += 1;
+            // Earlier records of the step are applied already.
+            slot.apply(&stream, record).inspect_err(|_| self.broken = true)?;
         }
+        if earlier == 0 && !records.is_empty() {
+            self.unwritten.push(Arc::clone(&stream));
+        }
+        self.unwritten_records += records.len();
+        staged.records += records.len();
         staged.effects.extend(effects.into_iter().map(|effect| (Arc::clone(&stream), effect)));
         staged.forced |= forced;
         self.forced |= forced;
         self.touched.push(stream);
-        Ok(())
+        Ok(None)
     }
 
     fn write(&mut self, now_ms: u64) -> Result<(), LogError> {

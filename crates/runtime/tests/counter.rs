@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use handfast_core::machine::{Machine, Output, Summary};
+use handfast_core::machine::{Machine, Misfit, Output, Summary};
 use handfast_log::{Batch, Entry, Log, LogError, Memory, Position};
 use handfast_runtime::{Addressed, Effects, Partition};
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ impl Machine for Counter {
         match input {
             Input::Add(by) => {
                 out.force(Record::Added { by });
-                out.effect(Effect::Tell(saved.sum + by));
+                out.effect(Effect::Tell(saved.sum.saturating_add(by)));
             }
             Input::Note(by) => {
                 out.note(Record::Added { by });
@@ -63,6 +63,13 @@ impl Machine for Counter {
             }
             Input::Ask => out.effect(Effect::Tell(saved.sum)),
             Input::Wait(waits) => *live = waits,
+        }
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Added { by } if saved.sum.checked_add(*by).is_none() => Err(Misfit("overflow")),
+            _ => Ok(()),
         }
     }
 

@@ -8,5 +8,6 @@ mod callers;
 mod driver;
 mod ending;
 mod kill;
+mod misfits;
 mod partition;
 mod timers;

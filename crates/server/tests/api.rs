@@ -494,18 +494,25 @@ async fn the_fingerprint_is_of_what_is_done_not_of_how_it_is_asked_for() {
 /// go on.
 #[tokio::test]
 async fn a_damaged_transaction_does_not_stop_the_node() {
+    let commit = concat!(
+        r#"{"kind":"decided","decision":"commit","case":{"run":{"epoch":1,"number":1},"#,
+        r#""fingerprint":"4f1c","branches":[{"name":"a","resource":"bank","vote":"yes"}]}}"#
+    );
+    let abort = r#"{"abort":{"code":"late","message":"","cause":"passing"}}"#;
+    let changed = commit.replace(r#""commit""#, abort);
     for is_open in [false, true] {
-        damaged_alone(is_open).await;
+        damaged_alone(vec!["nonsense".into()], is_open).await;
+        damaged_alone(vec![commit.into(), changed.clone()], is_open).await;
     }
 }
 
-async fn damaged_alone(is_open: bool) {
+async fn damaged_alone(records: Vec<String>, is_open: bool) {
     let dir = tempfile::tempdir().unwrap();
     let mut log = Sqlite::open(&dir.path().join("data"), SqliteOptions::default()).unwrap();
     let mut batch = Batch::default();
     batch.push(Change {
         stream: "bad".into(),
-        records: vec!["nonsense".into()],
+        records,
         snapshot: false,
         open: is_open,
         kept: false,
@@ -538,6 +545,9 @@ async fn damaged_alone(is_open: bool) {
     assert_eq!(metrics.contains(r#"handfast_concerns{kind=\"damaged\"} 1"#), is_open, "{metrics}");
     let overview = world.get("/v1/overview").await.body;
     assert_eq!(overview["verdict"], if is_open { "act" } else { "watch" });
+    let damaged =
+        overview["concerns"].as_array().unwrap().iter().find(|it| it["kind"] == "damaged");
+    assert_eq!(damaged.map(|it| it["examples"].clone()), is_open.then(|| json!(["bad"])));
     let failing = overview["concerns"].as_array().unwrap().last().unwrap();
     assert_eq!(json!([failing["kind"], failing["count"]]), json!(["failing_requests", 8]));
 }

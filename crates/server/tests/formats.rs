@@ -200,5 +200,7 @@ async fn opens(format: &str) -> World {
     assert!(service.calls().contains(&"undo DELETE /book".into()), "{:?}", service.calls());
     let run = json!({ "gid": "again", "input": { "seats": 3 } });
     assert_eq!(world.post("/v1/sagas/trip:run", run).await.body["outcome"], "committed");
+    let metrics = world.get("/metrics").await.body.to_string();
+    assert!(metrics.contains("handfast_damaged_transactions_total 0"), "{metrics}");
     world
 }

@@ -33,10 +33,17 @@ pub(crate) use self::{
     mistake::named,
     resources::{Order, branch_of},
 };
-use crate::{explore::Violation, seeded};
+use crate::{
+    explore::Violation,
+    mutants::{self, Mutant},
+    seeded,
+};
 
 /// Worlds between two calls of the progress callback.
 const REPORT_WORLDS: u64 = 16;
+
+/// A mistake of the cluster may leave records that do not fit, which the machines then accept.
+static MISTAKEN: Mutant = Mutant { name: "a mistake of the cluster", ..Mutant::NONE };
 
 /// What to check: the first `seed`, the number of `steps`, and a `mistake`.
 pub type Options = seeded::Options<Mistake>;
@@ -72,6 +79,7 @@ pub fn run(
     watch: impl FnMut(&Progress) -> ControlFlow<()>,
 ) -> (Progress, Option<Failure>) {
     seeded::run(&options, REPORT_WORLDS, watch, |seed, progress| {
+        mutants::choose(options.mistake.map(|_| &MISTAKEN));
         let (steps, facts) = World::new(seed, options.mistake).run();
         progress.steps += steps;
         progress.reached.extend(facts.history.iter().map(|(.., situation)| *situation));

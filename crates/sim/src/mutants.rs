@@ -1,10 +1,11 @@
 //! Mutants: the production machines with a known mistake. A check that finds none of them proves
 //! nothing, so tests define many.
 
-use std::{cell::Cell, marker::PhantomData};
+use std::{cell::Cell, marker::PhantomData, ptr::fn_addr_eq};
 
 use handfast_core::{
-    machine::{Machine, Output, Summary},
+    lock,
+    machine::{Machine, Misfit, Output, Summary},
     shard, transaction,
 };
 
@@ -55,6 +56,21 @@ impl<M: Machine> Functions<M> {
     /// Those of production.
     pub const RIGHT: Self =
         Self { step: M::step, apply: M::apply, restart: M::restart, restore: M::restore };
+
+    /// Applies a record, for models that have no partition.
+    ///
+    /// # Panics
+    /// If a record of the production machine does not fit. That of a mutant is applied, because
+    /// the invariants must find its mistake without this help.
+    pub fn apply_checked(&self, saved: &mut M::Saved, record: &M::Record) {
+        if let Err(Misfit(why)) = M::check(saved, record) {
+            let is_right = fn_addr_eq(self.step, Self::RIGHT.step)
+                && fn_addr_eq(self.apply, Self::RIGHT.apply)
+                && fn_addr_eq(self.restart, Self::RIGHT.restart);
+            assert!(!is_right, "{record:?} does not fit ({why}): {saved:?}");
+        }
+        (self.apply)(saved, record);
+    }
 }
 
 impl Mutant {
@@ -88,6 +104,7 @@ pub(crate) struct Mutable<M>(PhantomData<M>);
 
 pub(crate) type Transaction = Mutable<transaction::Transaction>;
 pub(crate) type Shard = Mutable<shard::Shard>;
+pub(crate) type Lock = Mutable<lock::Lock>;
 
 /// Finds a machine's functions in a mutant.
 pub(crate) trait Replaced: Machine + Sized {
@@ -97,6 +114,12 @@ pub(crate) trait Replaced: Machine + Sized {
 impl Replaced for transaction::Transaction {
     fn of(mutant: &'static Mutant) -> &'static Functions<Self> {
         &mutant.transaction
+    }
+}
+
+impl Replaced for lock::Lock {
+    fn of(_: &'static Mutant) -> &'static Functions<Self> {
+        &Functions::RIGHT
     }
 }
 
@@ -125,10 +148,20 @@ impl<M: Replaced> Machine for Mutable<M> {
     type Record = M::Record;
     type Effect = M::Effect;
 
+    const SNAPSHOT_RECORDS_MIN: u64 = M::SNAPSHOT_RECORDS_MIN;
+
     fn step(saved: &M::Saved, live: &mut M::Live, input: M::Input, out: &mut Output<Self>) {
         let mut own = Output::new();
         (M::of(MUTANT.get()).step)(saved, live, input, &mut own);
         Self::pass_on(own, out);
+    }
+
+    /// The invariants must find a mutant without this help.
+    fn check(saved: &M::Saved, record: &M::Record) -> Result<(), Misfit> {
+        match M::check(saved, record) {
+            Err(_) if MUTANT.get().name != Mutant::NONE.name => Ok(()),
+            checked => checked,
+        }
     }
 
     fn apply(saved: &mut M::Saved, record: &M::Record) {
@@ -143,6 +176,10 @@ impl<M: Replaced> Machine for Mutable<M> {
 
     fn is_open(saved: &M::Saved) -> bool {
         M::is_open(saved)
+    }
+
+    fn is_kept(saved: &M::Saved) -> bool {
+        M::is_kept(saved)
     }
 
     fn is_idle(live: &M::Live) -> bool {

@@ -165,7 +165,7 @@ impl Scans {
         let ((saved, live), mut out) = (&mut state.shards[at], Output::new());
         (self.shard.step)(saved, live, input, &mut out);
         let (records, effects, _) = out.into_parts();
-        records.iter().for_each(|record| (self.shard.apply)(saved, record));
+        records.iter().for_each(|record| self.shard.apply_checked(saved, record));
         // No message comes twice, and the order of the ends would only tell states apart.
         saved.finished = Finished::default();
         for effect in effects {

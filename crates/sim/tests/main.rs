@@ -12,6 +12,7 @@ mod keys;
 mod lab;
 mod leases;
 mod locks;
+mod misfits;
 mod mistakes;
 mod mutants;
 mod page;

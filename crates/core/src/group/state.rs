@@ -10,7 +10,12 @@ use alloc::{
 use serde::{Deserialize, Serialize};
 
 use super::{ENDED_MAX, Record, SKIPPED_MAX};
-use crate::{id::RequestId, plan::Patience, time::Now};
+use crate::{
+    id::RequestId,
+    machine::{Misfit, require},
+    plan::Patience,
+    time::Now,
+};
 
 /// Events with the same key are handled one after the other.
 pub type EventKey = Arc<str>;
@@ -192,6 +197,25 @@ impl Saved {
         match self.behind.get(key) {
             Some(behind) => position <= behind.after,
             None => position <= self.position || self.done.contains(&position),
+        }
+    }
+
+    pub(super) fn check(&self, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Created(_) => require(self.group.is_none(), "the group exists already"),
+            Record::Given { lease, .. } => require(*lease > self.token, "its token is not new"),
+            Record::Done { lease, .. } | Record::Returned { lease, .. } => {
+                require(self.leases.contains_key(lease), "its lease does not exist")
+            }
+            Record::Resumed { key: Some(key), .. } => {
+                require(self.behind.contains_key(key), "its key is not behind")
+            }
+            Record::Resumed { key: None, .. }
+            | Record::Parked { .. }
+            | Record::Skipped(_)
+            | Record::Passed { .. }
+            | Record::Deleted { .. }
+            | Record::Snapshot(_) => Ok(()),
         }
     }
 

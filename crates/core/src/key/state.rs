@@ -5,7 +5,11 @@ use alloc::{boxed::Box, collections::BTreeMap, string::String, sync::Arc, vec::V
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, RUNS_MAX, Record};
-use crate::{id::RequestId, time::Now};
+use crate::{
+    id::RequestId,
+    machine::{Misfit, require},
+    time::Now,
+};
 
 /// A request, as it asks to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -194,6 +198,16 @@ impl Saved {
     pub(super) fn ended(&self) -> Option<(&Run, &Ended)> {
         let last = self.runs.last()?;
         Some((last, last.end.as_ref()?))
+    }
+
+    pub(super) fn check(&self, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Began(_) | Record::Snapshot(_) => Ok(()),
+            Record::Renewed { .. }
+            | Record::Withdrawn { .. }
+            | Record::Reached { .. }
+            | Record::Ended { .. } => require(!self.runs.is_empty(), "the key has no run"),
+        }
     }
 
     pub(super) fn apply(&mut self, record: &Record) {

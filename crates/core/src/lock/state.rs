@@ -6,7 +6,10 @@ use core::mem;
 use serde::{Deserialize, Serialize};
 
 use super::{Queue, REMEMBERED_MAX, REMEMBERED_MIN, REMEMBERED_US, Record, SHARED_MAX};
-use crate::time::Now;
+use crate::{
+    machine::{Misfit, require},
+    time::Now,
+};
 
 /// How a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -169,6 +172,19 @@ impl Saved {
 
     fn place(&self, token: u64) -> Option<usize> {
         self.leases.binary_search_by_key(&token, |lease| lease.token).ok()
+    }
+
+    pub(super) fn check(&self, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Granted(lease) => require(lease.token > self.token, "its token is not new"),
+            Record::Renewed { token, .. }
+            | Record::Released { token, .. }
+            | Record::Lost { token, .. }
+            | Record::Freed { token, .. } => {
+                require(self.place(*token).is_some(), "its lease does not exist")
+            }
+            Record::TakenAway { .. } | Record::Snapshot(_) => Ok(()),
+        }
     }
 
     pub(super) fn apply(&mut self, record: &Record) {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{History, Locks, Mode, Range, Ranges, Record, Scanned, Snapshot};
 use crate::{
     id::{BranchId, RequestId},
+    machine::{Misfit, require},
     protocol::{
         Protocol,
         member_poll::MemberPoll,
@@ -150,6 +151,29 @@ impl Acceptors {
 }
 
 impl Saved {
+    pub(super) fn check(&self, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::Prepared { branch, .. } => {
+                let is_new =
+                    !self.prepared.contains_key(branch) && self.finished.end(branch).is_none();
+                require(is_new, "its branch is prepared or finished already")
+            }
+            Record::Committed { branch }
+            | Record::PreCommitted { branch }
+            | Record::Claimed { branch, .. } => {
+                require(self.prepared.contains_key(branch), "its branch is not prepared")
+            }
+            Record::Aborted { branch } => require(
+                self.finished.end(branch) != Some(End::Committed),
+                "its branch is committed",
+            ),
+            Record::Loaded { .. }
+            | Record::Promised { .. }
+            | Record::Accepted { .. }
+            | Record::Snapshot(_) => Ok(()),
+        }
+    }
+
     pub(super) fn apply(&mut self, record: &Record) {
         match record {
             Record::Loaded { keys } => {

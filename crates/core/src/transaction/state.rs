@@ -308,8 +308,8 @@ impl Known {
 }
 
 impl Saved {
-    /// See [`crate::machine::Machine::apply`]. Records that make no sense here (a damaged or
-    /// foreign log) change nothing.
+    /// See [`crate::machine::Machine::apply`]. The record must have passed
+    /// [`crate::machine::Machine::check`].
     pub fn apply(&mut self, record: &Record) {
         match (&mut self.known, record) {
             (known @ None, Record::Delegated(case)) => *known = Some(Known::new(case, None)),

@@ -47,6 +47,7 @@ impl<M: Machine> Node<M> {
         self.live = M::Live::default();
         self.saved = M::Saved::default();
         for record in &self.records {
+            assert_eq!(M::check(&self.saved, record), Ok(()), "{record:?}");
             M::apply(&mut self.saved, record);
         }
     }

@@ -163,6 +163,10 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
         let (is_elsewhere, Refused { input, why }) = (refused.is_elsewhere(), refused);
         if !is_elsewhere {
             tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
+            // A run that slept is first read when a timer wakes it.
+            if matches!(input.input, Input::Fired(_)) {
+                execution.runs.note_damaged(&input.stream);
+            }
         }
         let request = match input.input {
             Input::Begin(begin) => {

@@ -41,6 +41,11 @@ impl Coordinator {
         self.0.runs().open_and_stuck()
     }
 
+    /// The gids of some damaged transactions.
+    pub(crate) fn damaged_examples(&self, limit: usize) -> Vec<String> {
+        self.0.runs().damaged_examples(limit)
+    }
+
     /// The numbers of damaged transactions, and of those that the queue has refused lately.
     pub(crate) fn damaged_and_refused(&self) -> (u64, u64) {
         (self.0.runs().damaged(), self.0.isolation().refused_lately())

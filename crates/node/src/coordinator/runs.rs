@@ -1,12 +1,13 @@
 //! The open transactions: the partition of their machines, their log, and their callers.
 
 mod callers;
+pub(super) mod damaged;
 mod erasure;
 pub(super) mod loss;
 pub(super) mod sleep;
 mod table;
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use handfast_core::{
     id::{BranchId, Cluster, RunId},
@@ -51,9 +52,8 @@ pub(crate) struct Runs {
     recorded: RecordedRequests,
     results: ReturnedRows,
     loss: Loss,
-    damaged_at_start: usize,
-    /// The damaged transactions of the blocks that were loaded later.
-    damaged_gids: Mutex<HashSet<Arc<str>>>,
+    /// The transactions that do not go on here, because their records are damaged.
+    damaged_gids: Mutex<BTreeSet<Arc<str>>>,
 }
 
 /// The start and the end of a plain two-phase commit, of which only the decision is forced.
@@ -109,7 +109,7 @@ impl Runs {
             table.clock.clone(),
             role.tasks(),
         )?;
-        sleep::report(&recovered.damaged, telemetry.metrics());
+        let unread = damaged::report(&recovered.damaged, &loaded_gids, &mut recovered.partition);
         for (gid, saved, _) in recovered.partition.machines() {
             saved.known.iter().for_each(|known| table.insert(known.run, Arc::clone(gid)));
         }
@@ -129,9 +129,10 @@ impl Runs {
             recorded: RecordedRequests::default(),
             results: ReturnedRows::default(),
             loss,
-            damaged_at_start: recovered.damaged.len(),
             damaged_gids: Mutex::default(),
         });
+        unread.iter().for_each(|gid| runs.note_damaged(gid));
+        damaged::watch(&runs, &mut recovered.partition);
         sleep::watch(&runs, &mut recovered.partition);
         Ok((runs, LoadedTransactionLog { recovered, loaded_gids, sleeping_gids: open.later }))
     }
@@ -172,18 +173,6 @@ impl Runs {
 
     pub(crate) fn loss(&self) -> &Loss {
         &self.loss
-    }
-
-    /// How many transactions do not go on here, because their records are damaged.
-    pub(crate) fn damaged(&self) -> u64 {
-        (self.damaged_at_start + self.damaged_gids.lock().len()) as u64
-    }
-
-    /// Replaces the damaged transactions of these blocks.
-    pub(crate) fn set_damaged(&self, blocks: Blocks, gids: Vec<Arc<str>>) {
-        let mut damaged = self.damaged_gids.lock();
-        damaged.retain(|gid| !blocks.holds(gid));
-        damaged.extend(gids);
     }
 
     /// How many transactions are open and do more than wait, and how many wait for an operator.

@@ -192,6 +192,12 @@ impl Shared {
         Ok(OverviewWithWorkers::new(overview, workers))
     }
 
+    fn of_loss(&self, scope: &Scope) -> Option<wire::Concern> {
+        let mut loss = self.losses.known();
+        loss.held.retain(|gid| scope.shows_gid(gid));
+        concerns::of_loss(loss)
+    }
+
     /// An overview with all concerns, in no order, and the workers.
     async fn check(&self, scope: &Scope) -> Result<(wire::Overview, WorkerList), Problem> {
         let Self { coordinator, meter, .. } = self;
@@ -202,7 +208,7 @@ impl Shared {
             meter.measure(Some(scope)),
             self.transactions.within(scope).workers()
         );
-        let Measured { reading, damaged, refused, outcomes, .. } = measured;
+        let Measured { reading, damaged, damaged_gids, refused, outcomes, .. } = measured;
         let ((mut counts, mut concerns), uncounted) = census?;
         concerns.extend(concerns::of_failures(outcomes.failures(), &resources, scope, at_ms));
         resources.retain(|resource| scope.has_resource(&resource.name));
@@ -212,11 +218,10 @@ impl Shared {
         concerns.extend(workers::concerns(&workers, coordinator, at_ms));
         concerns.extend(concerns::of_resources(&resources, at_ms));
         let abandoned = resources.iter().filter(|it| coordinator.has_abandoned_branches(&it.name));
-        concerns.extend(abandoned.map(concerns::of_abandoned).chain(concerns::of_damaged(damaged)));
+        concerns.extend(abandoned.map(concerns::of_abandoned));
+        concerns.extend(concerns::of_damaged(damaged, damaged_gids, scope));
         concerns.extend(concerns::of_overload(refused).filter(|_| scope.is_all()));
-        let mut loss = self.losses.known();
-        loss.held.retain(|gid| scope.shows_gid(gid));
-        concerns.extend(concerns::of_loss(loss));
+        concerns.extend(self.of_loss(scope));
         unchecked.extend(self.flows.is_loading().then(|| "flows: their runs are loading".into()));
         concerns.extend(self.flows.within(scope).concerns());
         match self.unknown_keys.get(scope).await {

@@ -57,6 +57,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
         self.flush(now_ms)?;
         self.blocks = self.blocks.without(blocks);
         self.cache.clear();
+        self.stopped.retain(|stream, _| !blocks.holds(stream));
         let live = self.machines.extract_if(.., |stream, _| blocks.holds(stream));
         let evicted = self.evicted.extract_if(.., |stream, _| blocks.holds(stream));
         Ok(GivenUp {

@@ -50,6 +50,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             machines: BTreeMap::new(),
             evicted: BTreeMap::new(),
             cache: ReplayCache::new(0),
+            stopped: BTreeMap::new(),
             unwritten: Vec::new(),
             unwritten_records: 0,
             forced: false,
@@ -61,6 +62,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
             on_change: Vec::new(),
             on_evict: None,
             on_wake: None,
+            on_misfit: None,
         };
         let (staged, damaged) = partition.load(open)?;
         Ok((partition, staged, damaged))
@@ -75,7 +77,10 @@ impl<M: Machine, L: Log> Partition<M, L> {
         for streams in open.chunks(OPEN_AT_ONCE) {
             for (stream, page) in streams.iter().zip(self.first_pages(streams)?) {
                 match page.and_then(|page| self.replay(stream, page, FIRST_PAGE)) {
-                    Ok(Some(slot)) => self.restart(Arc::clone(stream), slot, &mut staged)?,
+                    Ok(Some(slot)) => {
+                        self.restart(Arc::clone(stream), slot, &mut staged)?;
+                        damaged.extend(self.check_not_stopped(stream).err());
+                    }
                     Ok(None) => {}
                     Err(error @ LogError::DamagedStream { .. }) => damaged.push(error),
                     Err(error) => return Err(error),
@@ -96,6 +101,6 @@ impl<M: Machine, L: Log> Partition<M, L> {
         let slot = self.machines.entry(Arc::clone(&stream)).or_insert(slot);
         let mut out = Output::new();
         M::restart(&slot.saved, &mut slot.live, &mut out);
-        self.take(stream, out, staged)
+        self.take_or_stop(stream, out, staged).map(drop)
     }
 }

@@ -68,7 +68,7 @@ impl<M: Machine, L: Log> Partition<M, L> {
     /// Whether the machine of an input must be read from the log before its step.
     pub(super) fn must_read(&self, Addressed { stream, fresh, .. }: &Addressed<M>) -> bool {
         let is_new = *fresh && !self.evicted.contains_key(stream);
-        !is_new && !self.machines.contains_key(stream)
+        !is_new && !self.machines.contains_key(stream) && !self.stopped.contains_key(stream)
     }
 
     /// Brings machines into memory: restores those that were evicted, and restarts the others.

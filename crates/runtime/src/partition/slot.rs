@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use handfast_core::machine::Machine;
+use handfast_core::machine::{Machine, Misfit};
 use handfast_log::{Change, Entry, LogError};
 use serde::Serialize;
 
@@ -38,15 +38,17 @@ impl<M: Machine> Slot<M> {
 
     /// Applies a record of the log.
     pub fn fold(&mut self, stream: &str, entry: &Entry) -> Result<(), LogError> {
-        let record =
-            serde_json::from_str(&entry.body).map_err(|cause| LogError::DamagedStream {
-                file: "the log".into(),
-                what: format!(
-                    "the record at position {}, version {} of stream `{stream}`, makes no sense \
-                 ({cause})",
-                    entry.position, entry.version
-                ),
-            })?;
+        let damaged = |fault: String| LogError::DamagedStream {
+            file: "the log".into(),
+            what: format!(
+                "the record at position {}, version {} of stream `{stream}`, {fault}",
+                entry.position, entry.version
+            ),
+        };
+        let record = serde_json::from_str(&entry.body)
+            .map_err(|cause| damaged(format!("makes no sense ({cause})")))?;
+        M::check(&self.saved, &record)
+            .map_err(|Misfit(why)| damaged(format!("does not fit its state ({why})")))?;
         M::apply(&mut self.saved, &record);
         self.length.add(entry.body.len());
         Ok(())

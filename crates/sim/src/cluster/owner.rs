@@ -4,9 +4,9 @@ use std::{mem, rc::Rc, sync::Arc};
 
 use handfast_core::{
     id::{RequestId, RunId},
-    lock::{self, Lock},
+    lock,
     time::Now,
-    transaction::{self, Answer, Command, Transaction},
+    transaction::{self, Answer, Command},
 };
 use handfast_log::Batch;
 
@@ -21,7 +21,10 @@ use super::{
     rows::{Append, Fence, Numbered, Part, Refusal, Tables},
     store::{Purpose, Statement},
 };
-use crate::sorted::SortedMap;
+use crate::{
+    mutants::{Lock, Transaction},
+    sorted::SortedMap,
+};
 
 /// The lease gets a batch so often.
 const HEARTBEAT_MS: u64 = 250;

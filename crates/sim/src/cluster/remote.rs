@@ -153,7 +153,11 @@ impl<M: Machine> Turns<M> {
         let inputs = self.inbox.iter().cloned();
         let inputs = inputs.map(|(stream, input)| Addressed { stream, input, fresh: false });
         // After a failed read, no input is taken and the partition is as it was.
-        let Ok(staged) = self.partition.stage(inputs) else { return Need::Read };
+        let staged = match self.partition.stage(inputs) {
+            Ok(staged) => staged,
+            Err(misfit @ LogError::DamagedStream { .. }) => panic!("{misfit}"),
+            Err(_) => return Need::Read,
+        };
         self.inbox.clear();
         self.commit(staged)
     }

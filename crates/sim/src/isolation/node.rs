@@ -20,7 +20,7 @@ use super::{
     locking::Locks,
     world::{DATABASES, Event, World},
 };
-use crate::sorted::SortedSet;
+use crate::{mutants::Functions, sorted::SortedSet};
 
 const CALL_MS: u64 = 1_500;
 const VOTES_MS: u64 = 4_000;
@@ -181,7 +181,9 @@ impl World {
     fn carry_out(&mut self, at: usize, out: Output<Transaction>) {
         let (records, effects, is_forced) = out.into_parts();
         let (run, epoch) = (&mut self.runs[at], self.node.epoch);
-        records.iter().for_each(|record| Transaction::apply(&mut run.saved, record));
+        records.iter().for_each(|record| {
+            Functions::<Transaction>::RIGHT.apply_checked(&mut run.saved, record)
+        });
         if is_forced {
             run.durable = run.saved.clone();
         }

@@ -198,7 +198,7 @@ impl Check {
     /// Applies and syncs the records, and notes the effects. Returns the answer among them.
     pub(super) fn take(&self, node: &mut Node, out: Output<Transaction>) -> Option<Answer> {
         let (records, effects, is_forced) = out.into_parts();
-        records.iter().for_each(|record| (self.case.machine.apply)(&mut node.saved, record));
+        records.iter().for_each(|record| self.case.machine.apply_checked(&mut node.saved, record));
         if is_forced {
             node.durable = node.saved.clone();
         }

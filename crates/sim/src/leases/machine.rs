@@ -14,7 +14,7 @@ use handfast_core::{
 };
 
 use super::{Check, State, Way, Work};
-use crate::world::commits;
+use crate::{mutants::Functions, world::commits};
 
 const REQUEST: RequestId = RequestId(1);
 
@@ -79,7 +79,9 @@ impl Node {
             }
         }
         let (records, effects, is_forced) = out.into_parts();
-        records.iter().for_each(|record| Transaction::apply(&mut self.saved, record));
+        records.iter().for_each(|record| {
+            Functions::<Transaction>::RIGHT.apply_checked(&mut self.saved, record)
+        });
         if is_forced {
             self.durable = self.saved.clone();
         }

@@ -95,7 +95,7 @@ impl Node {
     /// Applies and syncs the records, and arms the timers. Returns the effects.
     fn take(&mut self, machine: &Functions<Transaction>, out: Output<Transaction>) -> Vec<Effect> {
         let (records, effects, is_forced) = out.into_parts();
-        records.iter().for_each(|record| (machine.apply)(&mut self.saved, record));
+        records.iter().for_each(|record| machine.apply_checked(&mut self.saved, record));
         if is_forced {
             self.durable = self.saved.clone();
         }

@@ -95,7 +95,8 @@ impl Share {
         if !open.is_empty() {
             net.note(self.epoch, Situation::Adopted);
         }
-        let (staged, _) = self.partition.adopt(blocks, &open).expect(NO_ERROR);
+        let (staged, misfits) = self.partition.adopt(blocks, &open).expect(NO_ERROR);
+        assert!(misfits.is_empty(), "{misfits:?}");
         self.commit(staged)
     }
 

@@ -147,7 +147,7 @@ impl<S: Clone + Default + Eq, L: Clone + Default + Eq> Node<S, L> {
     ) -> (Vec<M::Record>, Vec<M::Effect>) {
         let (records, mut effects, is_forced) = out.into_parts();
         for record in &records {
-            (machine.apply)(&mut self.saved, record);
+            machine.apply_checked(&mut self.saved, record);
         }
         if is_forced {
             self.durable = self.saved.clone();

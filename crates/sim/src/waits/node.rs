@@ -129,7 +129,7 @@ impl Node {
             Event::Torn(input, written) => {
                 (machine.step)(&self.saved, &mut self.live, *input, &mut out);
                 let records = out.into_parts().0;
-                records[..written].iter().for_each(|it| (machine.apply)(&mut self.saved, it));
+                records[..written].iter().for_each(|it| machine.apply_checked(&mut self.saved, it));
                 self.durable = self.saved.clone();
                 return self.turn(machine, Event::Crash);
             }
@@ -139,7 +139,7 @@ impl Node {
             }
         }
         let (records, effects, is_forced) = out.into_parts();
-        records.iter().for_each(|record| (machine.apply)(&mut self.saved, record));
+        records.iter().for_each(|record| machine.apply_checked(&mut self.saved, record));
         if is_forced {
             self.durable = self.saved.clone();
         }

@@ -5,7 +5,7 @@
 
 use handfast_core::{
     id::RequestId,
-    machine::{Machine, Output, Summary},
+    machine::{Machine, Misfit, Output, Summary},
 };
 use handfast_flow::{Effect, Retry, Run, RunMachine};
 use serde::{Deserialize, Serialize};
@@ -73,6 +73,13 @@ impl Machine for RunOrPosition {
             Input::Run(input) => input,
         };
         of_run(out, |out| RunMachine::step(&saved.run, live, input, out));
+    }
+
+    fn check(saved: &Saved, record: &Record) -> Result<(), Misfit> {
+        match record {
+            Record::ReadTo(_) => Ok(()),
+            Record::Run(record) => RunMachine::check(&saved.run, record),
+        }
     }
 
     fn apply(saved: &mut Saved, record: &Record) {

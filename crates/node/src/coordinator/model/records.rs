@@ -2,7 +2,8 @@
 
 use handfast_core::{
     id::RunId,
-    transaction::{Known, Saved},
+    machine::Machine as _,
+    transaction::{Known, Saved, Transaction},
 };
 use handfast_log::Entry;
 
@@ -22,16 +23,18 @@ pub(crate) fn marked_run(label: &str) -> Option<RunId> {
     parse_run(label.split(' ').next()?.strip_prefix('!')?)
 }
 
-/// The state after these records; `None` if one cannot be read.
+/// The state after these records; `None` if one cannot be read, or does not fit.
 pub(crate) fn replay(entries: &[Entry]) -> Option<Saved> {
     let mut saved = Saved::default();
     for entry in entries {
-        saved.apply(&serde_json::from_str(&entry.body).ok()?);
+        let record = serde_json::from_str(&entry.body).ok()?;
+        Transaction::check(&saved, &record).ok()?;
+        saved.apply(&record);
     }
     Some(saved)
 }
 
-/// What all records of a transaction say; `None` if there are none, or one cannot be read.
+/// What all records of a transaction say; `None` if there are none, or one is damaged.
 pub(crate) fn known_from(entries: &[Entry]) -> Option<Known> {
     replay(entries)?.known
 }

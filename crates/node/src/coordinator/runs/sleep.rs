@@ -19,7 +19,7 @@ use handfast_runtime::{Armed, NotTaken};
 use super::{Runs, loss::Loss, table::RunTable};
 use crate::coordinator::{
     model::{Rejected, marked_run},
-    telemetry::{Metrics, Troubles},
+    telemetry::Troubles,
 };
 use crate::platform::partition_host::Partition;
 
@@ -78,14 +78,6 @@ impl UnfinishedTransactions {
                 table.began(run, line.changed_at_ms);
             }
         }
-    }
-}
-
-/// Reports the transactions that were not loaded.
-pub(crate) fn report(damaged: &[LogError], metrics: &Metrics) {
-    for error in damaged {
-        tracing::error!(%error, "a transaction does not go on, since its records are damaged");
-        metrics.damaged();
     }
 }
 

@@ -148,7 +148,7 @@ impl Metrics {
         let damaged = Counter::default();
         registry.register(
             "damaged_transactions",
-            "Transactions that were not continued at the start, because their records are damaged",
+            "Transactions that were not continued, because their records are damaged",
             damaged.clone(),
         );
         let sagas = sagas::Sagas::new();

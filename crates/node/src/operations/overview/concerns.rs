@@ -55,9 +55,10 @@ pub(super) fn of_abandoned(resource: &wire::Resource) -> Concern {
     Concern { resource: Some(resource.name.clone()), ..Concern::new(ConcernKind::InDoubt, why, 1) }
 }
 
-pub(super) fn of_damaged(count: u64) -> Option<Concern> {
+pub(super) fn of_damaged(count: u64, gids: Vec<String>, scope: &Scope) -> Option<Concern> {
     let error = "their records are damaged; the node's log names them";
-    (count > 0).then(|| Concern::new(ConcernKind::Damaged, error, count))
+    let examples = gids.into_iter().filter(|gid| scope.shows_gid(gid)).take(EXAMPLES).collect();
+    (count > 0).then(|| Concern { examples, ..Concern::new(ConcernKind::Damaged, error, count) })
 }
 
 pub(super) fn of_overload(refused: u64) -> Option<Concern> {

@@ -60,6 +60,9 @@ pub(super) struct Measured {
     /// As [`Coordinator::open_and_stuck`].
     pub open: (u64, u64),
     pub damaged: u64,
+    /// Some gids of the damaged transactions, of any scope.
+    #[serde(default)]
+    pub damaged_gids: Vec<String>,
     /// Transactions that the queue has refused lately.
     #[serde(default)]
     pub refused: u64,
@@ -77,6 +80,7 @@ impl Measured {
             reading: Reading::of(&coordinator.telemetry().metrics().own_text()),
             open: coordinator.open_and_stuck(),
             damaged,
+            damaged_gids: coordinator.damaged_examples(super::concerns::EXAMPLES),
             refused,
             outcomes: outcomes.unwrap_or_default(),
             unknown_key_ago: keys.last_unknown().map(|at| at.elapsed()),
@@ -124,9 +128,10 @@ impl Meter {
         let (mut sums, map) = (self.sums.lock(), shares.spread.map());
         sums.add(parts, |epoch| map.shares.iter().any(|share| share.epoch == epoch));
         all.reading.join(&sums.total);
-        for Measured { open, damaged, refused, .. } in sums.last.values() {
+        for Measured { open, damaged, damaged_gids, refused, .. } in sums.last.values() {
             all.open = (all.open.0 + open.0, all.open.1 + open.1);
             all.damaged += damaged;
+            all.damaged_gids.extend_from_slice(damaged_gids);
             all.refused += refused;
         }
         all

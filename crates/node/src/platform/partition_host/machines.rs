@@ -107,11 +107,17 @@ impl<M: Machine, A: Send + 'static> Machines<M, A> {
     /// longer than `retention` are forgotten.
     pub fn start(
         &self,
-        recovered: Recovered<M>,
+        mut recovered: Recovered<M>,
         retention: Duration,
         mut on_effects: impl FnMut(&mut Partition<M>, Effects<M>) + Send + 'static,
         request: fn(&M::Input) -> Option<RequestId>,
     ) {
+        let callers = self.0.callers.clone();
+        recovered.partition.on_misfit(Arc::new(move |name, why| {
+            tracing::error!(name = &**name, why, "a name cannot be used until a restart");
+            // Its callers would wait for ever, and callers are not kept by name.
+            callers.leave_all();
+        }));
         keep_pruned(&recovered.tasks, recovered.driver(), retention, |_| {});
         let (for_effects, for_refused) = (self.clone(), self.clone());
         recovered.start(

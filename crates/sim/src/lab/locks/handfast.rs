@@ -11,6 +11,7 @@ use super::{
     TTL_US,
     race::{Event, System, Time, WORKERS},
 };
+use crate::mutants::Functions;
 
 /// Longer than any worker waits.
 const WAIT_MS: u64 = 600_000;
@@ -48,7 +49,9 @@ impl System for Handfast {
         let mut out = Output::new();
         Lock::step(&self.saved, &mut self.live, input, &mut out);
         let (records, effects, forced) = out.into_parts();
-        records.iter().for_each(|record| Lock::apply(&mut self.saved, record));
+        records
+            .iter()
+            .for_each(|record| Functions::<Lock>::RIGHT.apply_checked(&mut self.saved, record));
         // No effect leaves before the sync.
         let sync_us = if forced { time.sync.draw(&mut time.random) } else { 0 };
         for effect in effects {

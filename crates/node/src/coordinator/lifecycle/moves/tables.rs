@@ -38,7 +38,7 @@ pub(super) fn dropped(lifecycle: &Lifecycle, blocks: Blocks, runs: &[(RunId, Arc
         }
     });
     lifecycle.resources.all_workers().for_each(|workers| workers.blocks_left(blocks));
-    lifecycle.runs.set_damaged(blocks, Vec::new());
+    lifecycle.runs.forget_damaged(blocks);
     lifecycle.isolation.drop_blocks(blocks, runs);
     lifecycle.runs.loss().hold_only(blocks, Vec::new());
 }

@@ -11,7 +11,7 @@ use super::tables;
 use crate::coordinator::{
     execution::lanes,
     lifecycle::Lifecycle,
-    runs::{UnfinishedTransactions, sleep},
+    runs::{UnfinishedTransactions, damaged, sleep},
 };
 use crate::platform::cluster::{held_blocks::Phase, node_calls::Members};
 
@@ -79,13 +79,9 @@ impl Lifecycle {
     ) -> Result<(), NotTaken> {
         let lifecycle = Arc::clone(self);
         let restarted = self.runs.driver().change(move |partition| {
-            let (staged, damaged) = partition.adopt(blocks, &gids)?;
-            sleep::report(&damaged, lifecycle.telemetry.metrics());
-            if !damaged.is_empty() {
-                // The errors name their gids only in their texts.
-                let unread = gids.iter().filter(|gid| partition.look(gid).is_err());
-                let unread = Vec::from_iter(unread.cloned());
-                lifecycle.runs.set_damaged(blocks, unread);
+            let (staged, errors) = partition.adopt(blocks, &gids)?;
+            for gid in damaged::report(&errors, &gids, partition) {
+                lifecycle.runs.note_damaged(&gid);
             }
             for gid in &gids {
                 let known = partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());

@@ -16,7 +16,7 @@ use handfast_wire as wire;
 use super::{at, committed_of, preparing};
 use crate::coordinator::{
     execution::within,
-    model::{CallKind, Rejected, known_from},
+    model::{CallKind, Rejected, replay},
     recovery::Recovery,
     resources::Resource,
 };
@@ -87,7 +87,7 @@ impl Recovery {
         let Some(gid) = gid else { return Ok(false) };
         let known = match self.role.holds(&gid) {
             true => self.runs.known(&gid).await?,
-            false => known_from(&self.runs.entries(&gid).await?),
+            false => replay(&self.runs.entries(&gid).await?).ok_or(Rejected::Damaged)?.known,
         };
         Ok(known.is_some_and(|known| known.decision == Some(Decision::Commit)))
     }
