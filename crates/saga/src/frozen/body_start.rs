@@ -30,7 +30,8 @@ fn is_list(template: &str) -> bool {
     if !list.starts_with('[') || !list.ends_with(']') {
         return false;
     }
-    let (mut without_strings, mut rest) = (String::new(), 0);
+    let mut without_strings = String::new();
+    let mut rest = 0;
     for place in strings_in(list) {
         without_strings.extend([&list[rest..place.start], "0"]);
         rest = place.end;

@@ -9,7 +9,7 @@ const NOT_TEXT: &str = "ATTACH ATTENDEE COMPLETED CONFERENCE CREATED DTEND DTSTA
     TZURL URL";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Position {
+enum LinePart {
     #[default]
     Name,
     Parameter,
@@ -20,7 +20,7 @@ enum Position {
 
 #[derive(Default)]
 pub(super) struct Calendar {
-    position: Position,
+    line_part: LinePart,
     /// The name of the current property, in upper case.
     property: String,
     last_char: Option<char>,
@@ -29,23 +29,23 @@ pub(super) struct Calendar {
 
 impl Calendar {
     fn read_char(&mut self, letter: char) {
-        use Position::{AfterBackslash, Name, Parameter, QuotedParameter, Value};
+        use LinePart::{AfterBackslash, Name, Parameter, QuotedParameter, Value};
         let begins_line = self.last_char.replace(letter) == Some('\n');
         // A line that begins with a space continues the one before it.
         if matches!(letter, '\r' | '\n') || begins_line && matches!(letter, ' ' | '\t') {
             return;
         }
         if begins_line {
-            self.position = Name;
+            self.line_part = Name;
             self.property.clear();
         }
-        self.is_value_empty = matches!(self.position, Name | Parameter);
-        match (self.position, letter) {
-            (Name | Parameter, ':') | (AfterBackslash, _) => self.position = Value,
-            (Name, ';') | (QuotedParameter, '"') => self.position = Parameter,
+        self.is_value_empty = matches!(self.line_part, Name | Parameter);
+        match (self.line_part, letter) {
+            (Name | Parameter, ':') | (AfterBackslash, _) => self.line_part = Value,
+            (Name, ';') | (QuotedParameter, '"') => self.line_part = Parameter,
             (Name, _) => self.property.push(letter.to_ascii_uppercase()),
-            (Parameter, '"') => self.position = QuotedParameter,
-            (Value, '\\') => self.position = AfterBackslash,
+            (Parameter, '"') => self.line_part = QuotedParameter,
+            (Value, '\\') => self.line_part = AfterBackslash,
             _ => {}
         }
     }
@@ -55,9 +55,9 @@ impl Calendar {
         if text.contains(|it: char| it.is_ascii_control() && !matches!(it, '\n' | '\t')) {
             return Err("a text with a control character, which a calendar cannot hold");
         }
-        match self.position {
-            Position::AfterBackslash => Err("used after a backslash in a calendar: double that"),
-            Position::Value => self.in_value(text, next),
+        match self.line_part {
+            LinePart::AfterBackslash => Err("used after a backslash in a calendar: double that"),
+            LinePart::Value => self.in_value(text, next),
             _ => self.in_parameter(&text, next),
         }
     }
@@ -80,7 +80,7 @@ impl Calendar {
     /// Parameters have the escapes of RFC 6868.
     fn in_parameter(&self, text: &str, next: &str) -> Result<String, Unfit> {
         let text = text.replace('^', "^^").replace('\n', "^n").replace('"', "^'");
-        if self.position == Position::QuotedParameter || !text.contains([';', ':', ',']) {
+        if self.line_part == LinePart::QuotedParameter || !text.contains([';', ':', ',']) {
             Ok(text)
         } else if self.last_char == Some('=') && next.starts_with([';', ':']) {
             Ok(format!("\"{text}\""))
@@ -97,7 +97,7 @@ impl Syntax for Calendar {
 
     /// In the place of a name, a value may be meant as whole lines.
     fn is_known(&self) -> bool {
-        self.position != Position::Name && self.last_char != Some('\n')
+        self.line_part != LinePart::Name && self.last_char != Some('\n')
     }
 
     fn write(&mut self, value: BodyValue<'_>, next: &str) -> Result<String, Unfit> {
