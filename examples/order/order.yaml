@@ -14,10 +14,11 @@ input:
     card: { type: string }
     address: { type: string }
 
-deadline_ms: 60000
+deadline: 7d
+defaults: { on_exhausted: pause }
 
-# A step comes after the one before it. If one is refused, or stays silent for 30 s, those before
-# it are undone, the last one first.
+# A step comes after the one before it. If one is refused, those before it are undone, the last one
+# first. If one keeps failing for 30 s, the run pauses until `handfast tx retry`.
 branches:
   - name: order
     resource: order
