@@ -41,7 +41,8 @@ pub struct Plan {
         alias = "terms_with_rules",
         alias = "terms_with_isolation",
         alias = "terms_with_choices",
-        alias = "terms_with_joins"
+        alias = "terms_with_joins",
+        alias = "terms_with_pauses"
     )]
     pub terms: Terms,
     /// The plan of each branch.
@@ -56,11 +57,13 @@ pub struct Plan {
 /// A plan with rules lacks the field `terms`, which older programs require. They must not read it
 /// from any storage: they would ignore the rules, and call what is to be skipped or to wait. The
 /// same holds for a serializable plan, which they would continue without its locks, and for
-/// lists, fallbacks and several signals. A joinable plan they would let anybody commit.
+/// lists, fallbacks and several signals. A joinable plan they would let anybody commit, and a
+/// run that is to pause they would abort.
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut plan = to.serialize_struct("Plan", 2 + usize::from(self.calls_after_sync))?;
         let terms = match self.terms.serializable {
+            _ if !self.terms.pausing_steps.is_empty() => "terms_with_pauses",
             _ if self.terms.is_joinable() => "terms_with_joins",
             _ if self.has_choices() => "terms_with_choices",
             true => "terms_with_isolation",
@@ -121,6 +124,13 @@ pub struct Terms {
     /// Every new plan says so. A run that an older node began ends by the rules it began with.
     #[serde(default, skip_serializing_if = "is_false")]
     pub strict_values: bool,
+    /// The steps that wait for an operator when their retries are used up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pausing_steps: Vec<Index>,
+    /// Whether a committed run releases its distributed locks without waiting for its deliveries.
+    /// Older programs may ignore this field: they only keep the locks for longer.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub releases_locks_early: bool,
 }
 
 /// The service that has added a branch with the transaction's ticket.
@@ -177,7 +187,8 @@ pub struct Planned {
     /// Its calls use the outputs of these branches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uses: Vec<Index>,
-    /// The retries of a step or reservation. When they are used up, the transaction aborts.
+    /// The retries of a step or reservation. When they are used up, the transaction aborts, unless
+    /// the step [pauses](Terms::pausing_steps).
     #[serde(default, skip_serializing_if = "Patience::is_for_steps")]
     pub patience: Patience,
     /// The retries after the decision, such as of an undo or a delivery. When they are used up, the

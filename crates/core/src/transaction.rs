@@ -30,7 +30,8 @@
 //!
 //! A branch with [rules](crate::rules) may be skipped or wait (`turns`, `signals`), get its result
 //! later (`replies`), be called for each of its items (`item_calls`), have a fallback (`refusals`),
-//! or bar the way back (`no_return`).
+//! or bar the way back (`no_return`). A call may be queued (`backlog`), a step may wait for an
+//! operator (`pause`), and a worker's attempt may end after its undo (`late`).
 //!
 //! Rules, with their sources (Mohan, Lindsay, Obermarck 1986, "R*"; Gray and Lamport 2006):
 //!
@@ -60,6 +61,7 @@
 use alloc::{format, string::String, vec::Vec};
 
 mod again;
+mod backlog;
 mod before_commit;
 mod branch;
 mod command;
@@ -72,6 +74,7 @@ mod fit;
 mod item_calls;
 mod items;
 mod joins;
+mod late;
 mod leased;
 mod live;
 mod lost;
@@ -79,6 +82,7 @@ mod lost_commit;
 mod messages;
 mod no_return;
 mod operate;
+mod pause;
 mod paxos;
 mod peers;
 mod queued;
@@ -99,6 +103,7 @@ mod trace;
 mod turns;
 
 pub use again::Again;
+pub use backlog::QueuedFor;
 pub use branch::{BranchState, NotDone};
 pub use command::Command;
 pub use course::{Course, Skip, Wait, WaitsFor};
@@ -176,6 +181,10 @@ impl Machine for Transaction {
                 step.item_answered(run, (branch, item), reply, took_ms);
             }
             Input::Fired(Timer::Due(run, branch, round)) => step.due(run, branch, round),
+            Input::Queued { run, branch, reason } => step.call_queued(run, branch, reason),
+            Input::LateResult { run, branch, item, attempt } => {
+                step.late_result(run, (branch, item), attempt);
+            }
             Input::Seen { run, branch, committed, detail } => {
                 step.seen(run, branch, committed, detail);
             }

@@ -25,23 +25,27 @@ pub enum TryState {
 }
 
 impl TryState {
-    /// The state of a transaction. The rollback of a prepared branch need not be awaited, because
-    /// the branch's locks protect later tries. Nor need a delayed delivery, which may take days.
+    /// The state of a transaction.
     pub fn of(known: &Known) -> Self {
-        let is_delayed =
-            |at| known.is_on_abort(at) && known.rules(at).is_some_and(|it| it.time.is_some());
-        let is_undo_due = |at| known.is_called(at) && known.is_pending(at) && !is_delayed(at);
         match known.decision {
             None => Self::Undecided,
             Some(Decision::Commit) => Self::Committed,
             Some(Decision::Abort(_)) if known.is_mixed() || known.is_stuck() => Self::Stuck,
             Some(Decision::Abort(_)) if known.finished => Self::Undone,
-            Some(Decision::Abort(_)) if (0..).take(known.branches.len()).any(is_undo_due) => {
-                Self::Undoing
-            }
+            Some(Decision::Abort(_)) if is_undo_due(known) => Self::Undoing,
             Some(Decision::Abort(_)) => Self::Undone,
         }
     }
+}
+
+/// Whether later tries wait for a call of this aborted run. The rollback of a prepared branch need
+/// not be awaited, because the branch's locks protect them. Nor need a delayed delivery, which may
+/// take days.
+pub(crate) fn is_undo_due(known: &Known) -> bool {
+    let is_delayed =
+        |at| known.is_on_abort(at) && known.rules(at).is_some_and(|it| it.time.is_some());
+    let is_due = |at| known.is_called(at) && known.is_pending(at) && !is_delayed(at);
+    (0..).take(known.branches.len()).any(is_due)
 }
 
 /// Whether a try may run.

@@ -11,6 +11,7 @@ mod lock;
 mod misfits;
 mod orders;
 mod orphans;
+mod outages;
 mod peers;
 mod protocol;
 mod records;

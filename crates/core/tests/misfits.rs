@@ -47,14 +47,19 @@ fn a_decision_is_not_changed() {
 #[test]
 fn a_transaction_refuses_what_its_state_excludes() {
     let finished = r#"{"kind":"finished"}"#;
+    let late_result = r#"{"kind":"late_result","branch":0,"attempt":""}"#;
+    let decided = "the transaction is decided already";
     for (story, count, record, why) in [
         (COMMIT, 0, finished, "no record has begun the transaction"),
         (ONE_PHASE, 1, finished, "the transaction is not decided"),
         (OPEN, 1, records(OPEN)[0], "the transaction has begun already"),
         (OPEN, 3, records(OPEN)[1], "the transaction is sealed"),
-        (OPEN, 4, records(OPEN)[1], "the transaction is decided already"),
+        (OPEN, 4, records(OPEN)[1], decided),
         (COMMIT, 1, r#"{"kind":"applied","branch":9}"#, "its branch does not exist"),
         (COMMIT, 1, r#"{"kind":"done","branch":0}"#, "the transaction has no plan"),
+        (OPEN, 4, r#"{"kind":"paused","branch":0,"detail":""}"#, decided),
+        (UNDONE, 1, r#"{"kind":"resumed","branch":0}"#, "it is not paused"),
+        (UNDONE, 1, late_result, "the transaction is not aborted"),
         (COMMIT, 5, records(COMMIT)[3], "the transaction is finished"),
         (ABORT, 1, r#"{"kind":"rerun","branch":0,"reason":""}"#, "the transaction is aborted"),
     ] {

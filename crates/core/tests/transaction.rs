@@ -8,7 +8,7 @@ use handfast_core::{
     plan::{Ask, Call, Calls, Joiner, Kind, Patience, Planned, Terms},
     transaction::{
         AckWhen, Begin, Branch, BranchState, Command, CommitRequest, Decision, Input, NotDone,
-        Record, Timer, Transaction, Tried,
+        QueuedFor, Record, Timer, Transaction, Tried,
     },
     vote::{Ack, Cause, Proof, Refusal, Reply, RetryAfter, Vote},
     work::{Sql, Statement, Work},
@@ -117,6 +117,14 @@ pub fn input(line: &str) -> Input {
             reply: self::reply(reply),
             took_ms: if reply.contains(&"slowly") { 9_000 } else { 10 },
         },
+        [branch, "is", "queued"] => {
+            Input::Queued { run: run("1.1"), branch: index(branch), reason: QueuedFor::Target }
+        }
+        [branch, "ends", "late", attempt, item @ ..] => {
+            let item = item.last().map(|item| item.parse().unwrap());
+            let attempt = (*attempt).into();
+            Input::LateResult { run: run("1.1"), branch: index(branch), item, attempt }
+        }
         ["asked-back", reply @ ..] => {
             Input::AskedBack { run: run("1.1"), reply: self::reply(reply) }
         }
@@ -205,7 +213,7 @@ fn named(words: &[&str]) -> Option<String> {
 /// `begin r1 A@checking B@savings [sql] [hold] [in-order] [applied] [one-phase] [run 1.2]
 /// [as other]`, and `[paxos | three-phase]
 /// [F=0]` for a protocol; see [`spec`] for branches of a plan, which may be `[open] [deadline]
-/// [ask]`.
+/// [ask] [pauses] [releases]`.
 fn begin(request: RequestId, words: &[&str]) -> Input {
     let has = |word: &str| words.contains(&word);
     let after = |word: &str| words.windows(2).find(|pair| pair[0] == word).map(|pair| pair[1]);
@@ -215,6 +223,8 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
     let branches: Vec<_> = (0..).zip(branches).map(|(at, word)| spec(word, words, at)).collect();
     let planned = has("open") || has("deadline") || words.iter().any(|word| word.contains(':'));
     let ask = has("ask").then(|| Ask { resource: "shop".into(), call: Call::default() }.into());
+    let steps = (0..).zip(&branches).filter(|(_, it)| it.planned.kind == Kind::Step);
+    let pausing_steps = steps.filter(|_| has("pauses")).map(|(at, _)| at).collect();
     Input::Begin(Begin {
         request,
         run,
@@ -234,6 +244,8 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
             deadline_ms: has("deadline").then_some(60_000),
             ask,
             ticket_hash: after("joinable").unwrap_or_default().into(),
+            pausing_steps,
+            releases_locks_early: has("releases"),
             ..Terms::default()
         }),
     })

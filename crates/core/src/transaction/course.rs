@@ -1,7 +1,7 @@
 //! What the log knows of a branch with [rules](crate::rules): whether its turn came, what it waits
 //! for, and what it got. Nothing of this is live state, so a run that waits needs no memory.
 
-use alloc::{boxed::Box, string::String};
+use alloc::{boxed::Box, string::String, vec::Vec};
 
 use super::{Decision, Fate, Index, Items, Known, Record, Voted, indices};
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
     work::Work,
 };
 
-/// The recorded course of a branch with rules, or with an output besides its proof.
+/// The recorded course of a branch with rules, a pause, a late result, or an output besides its
+/// proof.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Course {
     /// Whether nothing holds it back any more, so that it may have been called.
@@ -36,6 +37,9 @@ pub struct Course {
     pub(super) items: Option<Items>,
     /// The code and the message of the refusal after which the run went on.
     pub(super) refusal: Option<(String, String)>,
+    pub(super) is_paused: bool,
+    /// The leases of the last attempts that have ended after its undo began.
+    pub(super) late_attempts: Vec<String>,
 }
 
 /// The time in which a branch waits.

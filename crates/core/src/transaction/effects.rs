@@ -79,6 +79,7 @@ pub enum Effect {
         context: Option<CallContext>,
     },
     /// Call a service. A do or try is answered with `Answered`, all other calls with `Acked`.
+    /// A call that cannot be made now may be answered with `Queued`.
     Call {
         /// The run.
         run: RunId,

@@ -1,10 +1,12 @@
 //! The state of an evicted transaction. A hundred thousand transactions may wait for their
-//! services, each of them for minutes between two calls, and a million for a signal or a time.
+//! services, each of them for minutes between two calls, and a million for a signal, for a time
+//! or in a backlog.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
 use super::{
-    live::{Live, Progress, Voting},
+    backlog::QueuedFor,
+    live::{Activity, Live, Progress, Voting},
     messages::{AckWhen, Index},
     state::{Known, Saved},
 };
@@ -17,8 +19,39 @@ pub struct Evicted {
     said: Option<Said>,
     /// The number of branches, with those that [`Busy::progress`] omits.
     branches: Index,
+    /// Takes the place of [`Busy::progress`], if that loses nothing.
+    inline: Option<InlineProgress>,
     /// Absent if the records say everything.
     busy: Option<Box<Busy>>,
+}
+
+/// The progress of a run in which only one branch has any, and no call of it has failed. Most runs
+/// of a backlog are such, and need no allocation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct InlineProgress {
+    branch: Index,
+    queued: Option<QueuedFor>,
+    is_begun: bool,
+    may_be_done: bool,
+    may_be_late: bool,
+}
+
+impl InlineProgress {
+    /// `progress` has no trailing defaults.
+    fn of(progress: &[Progress]) -> Option<Self> {
+        let (last, others) = progress.split_last()?;
+        let Progress { queued, is_begun, may_be_done, may_be_late, .. } = *last;
+        let branch = others.len().try_into().ok()?;
+        let inline = Self { branch, queued, is_begun, may_be_done, may_be_late };
+        let is_alone = others.iter().all(|other| *other == Progress::default());
+        (is_alone && inline.restore() == *last).then_some(inline)
+    }
+
+    fn restore(self) -> Progress {
+        let Self { queued, is_begun, may_be_done, may_be_late, .. } = self;
+        let activity = Activity::Waiting;
+        Progress { activity, queued, is_begun, may_be_done, may_be_late, ..Progress::default() }
+    }
 }
 
 /// Tries and callers.
@@ -68,13 +101,14 @@ impl Evicted {
         };
         let (asks, ask_answer) = (*asks, ask_answer.clone());
         let rare = Rare { adders: adders.as_slice().into(), asks, ask_answer };
+        let inline = InlineProgress::of(&progress[..begun]);
         let busy = Busy {
-            progress: progress[..begun].into(),
+            progress: if inline.is_some() { Box::default() } else { progress[..begun].into() },
             waiters: waiters.as_slice().into(),
             rare: (rare != Rare::default()).then(|| Box::new(rare)),
         };
         let busy = (busy != Busy::default()).then(|| Box::new(busy));
-        Some(Self { said, branches: progress.len().try_into().ok()?, busy })
+        Some(Self { said, branches: progress.len().try_into().ok()?, inline, busy })
     }
 
     pub(super) fn restore(self, saved: &Saved) -> Live {
@@ -83,6 +117,9 @@ impl Evicted {
         let rare = busy.rare.map(|rare| *rare).unwrap_or_default();
         let mut progress = Vec::from(busy.progress);
         progress.resize(self.branches.into(), Progress::default());
+        if let Some(inline) = self.inline {
+            progress[usize::from(inline.branch)] = inline.restore();
+        }
         Live {
             voting: self.said.and_then(|said| said.voting(known?)),
             lead: None,

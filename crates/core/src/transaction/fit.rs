@@ -3,7 +3,7 @@
 //! A repeated outcome, `Sealed` or `Finished` fits, because it contradicts nothing. No rule reads
 //! the work of a branch, which may be erased from the log.
 
-use super::{Case, Decision, Index, Known, Record, Saved};
+use super::{Case, Decision, Index, ItemIndex, Known, Record, Saved};
 use crate::machine::{Misfit, require};
 
 impl Saved {
@@ -24,9 +24,7 @@ impl Known {
         let decided = require(self.decision.is_some(), "the transaction is not decided");
         let undecided = require(self.decision.is_none(), "the transaction is decided already");
         let unfinished = require(!self.finished, "the transaction is finished");
-        let has = |branch: &Index| {
-            require(usize::from(*branch) < self.branches.len(), "its branch does not exist")
-        };
+        let has = |branch: &Index| self.check_branch(*branch);
         match record {
             Record::Delegated(_) | Record::Begun { .. } | Record::PreCommitted { .. } => {
                 Err(Misfit("the transaction has begun already"))
@@ -66,14 +64,26 @@ impl Known {
             Record::Listed { branch, .. } => {
                 require(self.rules(*branch).is_some(), "its branch has no rules")
             }
-            Record::ItemEnded { branch, item, .. } => {
-                let state = self.items(*branch).and_then(|items| items.state(*item));
-                require(state.is_some(), "its item does not exist")
+            Record::ItemEnded { branch, item, .. } => self.check_item(*branch, *item),
+            Record::Paused { branch, .. } => has(branch).and(planned).and(undecided),
+            Record::Resumed { branch } => require(self.is_paused(*branch), "it is not paused"),
+            Record::LateResult { branch, .. } => {
+                has(branch).and(planned).and(unfinished)?;
+                require(self.is_aborted(), "the transaction is not aborted")
             }
             Record::Rescheduled { branch, .. } => {
                 require(self.period(*branch).is_some(), "its branch does not wait")
             }
         }
+    }
+
+    fn check_branch(&self, branch: Index) -> Result<(), Misfit> {
+        require(usize::from(branch) < self.branches.len(), "its branch does not exist")
+    }
+
+    fn check_item(&self, branch: Index, item: ItemIndex) -> Result<(), Misfit> {
+        let state = self.items(branch).and_then(|items| items.state(item));
+        require(state.is_some(), "its item does not exist")
     }
 
     fn check_decision(&self, decision: &Decision, case: Option<&Case>) -> Result<(), Misfit> {

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeSet, format, string::String, sync::Arc, vec::Vec};
 
 use super::{
-    ItemCalls,
+    ItemCalls, QueuedFor,
     again::Again,
     messages::{AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Reason, Tried, Voted},
     state::Known,
@@ -377,6 +377,10 @@ pub struct Progress {
     pub is_checked: bool,
     /// Whether an operator has changed the rules for the responses to its do or try.
     pub has_new_rules: bool,
+    /// Why it is `Waiting` without a timer; see [`Live::queued`].
+    pub queued: Option<QueuedFor>,
+    /// Whether an attempt of its do has ended after the current undo began.
+    pub repeats_undo: bool,
     /// Failed calls that may have arrived, since the node started.
     pub tries: u32,
     /// Failed calls that do not count as tries, since then: they did not arrive, or the service did
@@ -429,6 +433,7 @@ impl Progress {
 
     /// Ends a wait. Any other activity continues.
     pub(super) fn end_wait(&mut self) {
+        self.queued = None;
         if self.activity == Activity::Waiting {
             self.activity = Activity::Idle;
         }

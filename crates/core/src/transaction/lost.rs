@@ -123,7 +123,7 @@ impl Step<'_> {
         None
     }
 
-    fn found(&mut self, known: &Known, branch: Index, committed: bool, detail: String) {
+    pub(super) fn found(&mut self, known: &Known, branch: Index, committed: bool, detail: String) {
         *self.progress(known, branch) = Progress::default();
         let record = Record::Found { branch, committed, detail };
         self.out.force(record.clone());

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, ItemIndex, LeasedDecision, Response};
+use super::{Command, ItemIndex, LeasedDecision, QueuedFor, Response};
 use crate::{
     id::{RequestId, RunId},
     plan::{Planned, Terms},
@@ -168,6 +168,26 @@ pub enum Input {
     },
     /// The decision about a run under a leased name.
     Leased(Box<LeasedDecision>),
+    /// The answer to a `Call` that was not made. The driver fires `Timer::Retry` when it can be.
+    Queued {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Why the call must wait.
+        reason: QueuedFor,
+    },
+    /// A worker's attempt of a do has ended after its lease, and may have taken effect.
+    LateResult {
+        /// The run.
+        run: RunId,
+        /// The step.
+        branch: Index,
+        /// The item, if the step has items.
+        item: Option<ItemIndex>,
+        /// The attempt's lease, by which a repeated report is recognised.
+        attempt: String,
+    },
 }
 
 /// A transaction to run.

@@ -151,6 +151,9 @@ impl Step<'_> {
             progress.reset_tries();
             progress.last_answer = None;
         }
+        if known.is_paused(branch) {
+            return self.promise(Record::Resumed { branch }, |step| step.retry(known.run, branch));
+        }
         self.retry(known.run, branch);
     }
 
@@ -274,7 +277,7 @@ impl Step<'_> {
         if matches!(told.fate, Fate::Resolved { open: false, .. }) {
             return self.reply(request, Answer::WrongState("the branch is resolved already"));
         }
-        if known.items(branch).is_some() && !declared.anyway {
+        if known.items(branch).is_some() && !declared.anyway && !told.is_against {
             return self.declare_items(known, request, branch, declared);
         }
         let Declared { committed, anyway, reason } = declared;
@@ -288,6 +291,7 @@ impl Step<'_> {
         if open && activity.is_called() {
             return self.reply(request, Answer::CallUnderWay);
         }
+        self.progress(known, branch).queued = None;
         let record = Record::Resolved { branch, committed, open, reason: reason.clone() };
         self.out.force(record.clone());
         self.reply(request, Answer::Taken);

@@ -278,6 +278,26 @@ records! {
             /// The reason, and who gave the command.
             reason: String,
         },
+        /// A step has used up its retries, and is not called until an operator resumes it.
+        Paused {
+            /// The step.
+            branch: Index,
+            /// Its last answer.
+            detail: String,
+        },
+        /// An operator lets a paused step be called again.
+        Resumed {
+            /// The step.
+            branch: Index,
+        },
+        /// An attempt of a step has ended after its undo began, so the undo is repeated. With
+        /// items, the run is mixed instead when its undos are over.
+        LateResult {
+            /// The step.
+            branch: Index,
+            /// The attempt's lease.
+            attempt: String,
+        },
     }
 }
 

@@ -47,7 +47,8 @@ impl Step<'_> {
         let progress = self.progress(known, branch);
         // For the undo: whether the do may still come.
         let may_be_late = undo && (progress.may_be_late || progress.is_worked_on);
-        *progress = Progress { may_be_late, ..Progress::default() };
+        *progress =
+            Progress { may_be_late, repeats_undo: progress.repeats_undo, ..Progress::default() };
         self.begin_period(branch, undo, now_ms, Some(now_ms.saturating_add(within_ms)));
     }
 
@@ -70,6 +71,9 @@ impl Step<'_> {
             let Some(known) = step.known else { return };
             if undo || known.is_past_no_return() {
                 return step.call_again(known, branch, Failed::unknown(NO_REPLY.into()));
+            }
+            if step.pauses(branch, NO_REPLY) {
+                return;
             }
             let (code, cause) = ("reply_timeout".into(), Cause::Passing);
             let refusal = Refusal { code, message: NO_REPLY.into(), cause };

@@ -169,9 +169,11 @@ impl Known {
         self.calls(branch).is_some()
     }
 
-    /// Whether a branch has to do anything after the decision.
+    /// Whether a branch has to do anything after the decision. One that has ended against it must
+    /// be resolved, even if it had nothing to undo.
     pub fn concerns(&self, branch: Index) -> bool {
         self.is_affected(branch) && self.items(branch).is_none_or(Items::has_unfinished)
+            || self.branches.get(usize::from(branch)).is_some_and(|told| told.is_against)
     }
 
     /// As [`Known::concerns`], also if none of its items has anything left to do.
@@ -341,18 +343,16 @@ impl Known {
             self.end_periods(record);
             self.apply_to_items(record);
         }
+        if !self.pausing_steps().is_empty() {
+            self.apply_to_pauses(record);
+        }
         self.apply_to_run(record);
     }
 
     fn apply_to_run(&mut self, record: &Record) {
         match record {
             Record::Decided { decision, case } if self.takes_decision(decision) => {
-                self.decision = Some(decision.clone());
-                self.forget_refused_job(decision);
-                // The records before the decision do not contain the votes.
-                if let Some(case) = case.as_ref().filter(|case| case.run == self.run) {
-                    self.take_votes(case);
-                }
+                self.take_decision(decision, case.as_ref());
             }
             Record::Added(branch) => self.add(branch, None),
             Record::AddedWith { branch, rules } => self.add(branch, Some(rules)),
@@ -380,6 +380,7 @@ impl Known {
                 let (committed, open, reason) = (*committed, *open, reason.clone());
                 self.set_fate(*branch, Fate::Resolved { committed, open, reason });
             }
+            Record::LateResult { branch, attempt } => self.apply_late_result(*branch, attempt),
             Record::Finished => self.finished = true,
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
             Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
@@ -399,8 +400,19 @@ impl Known {
             | Record::Decided { .. }
             | Record::Listed { .. }
             | Record::ItemEnded { .. }
+            | Record::Paused { .. }
+            | Record::Resumed { .. }
             | Record::AskedBack
             | Record::Delegated(_) => {}
+        }
+    }
+
+    fn take_decision(&mut self, decision: &Decision, case: Option<&Case>) {
+        self.decision = Some(decision.clone());
+        self.forget_refused_job(decision);
+        // The records before the decision do not contain the votes.
+        if let Some(case) = case.filter(|case| case.run == self.run) {
+            self.take_votes(case);
         }
     }
 

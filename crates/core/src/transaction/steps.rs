@@ -51,7 +51,8 @@ impl Step<'_> {
         let Some(known) = self.known.filter(|known| !known.finished) else { return };
         let Some(plan) = &known.plan else { return };
         self.live.progress.resize(known.branches.len(), Progress::default());
-        for (progress, told) in self.live.progress.iter_mut().zip(&known.branches) {
+        for ((at, told), progress) in (0..).zip(&known.branches).zip(&mut self.live.progress) {
+            progress.repeats_undo = known.must_repeat_undo(at);
             progress.may_be_late = known.decision.is_some() && told.vote == Voted::Unknown;
         }
         if known.decision.is_some() {
@@ -75,6 +76,7 @@ impl Step<'_> {
             let reason = Reason::own(None, "node_restarted", message, Cause::Passing);
             return self.decide(Decision::Abort(reason));
         }
+        self.keep_pauses(known);
         self.arm_deadline();
         self.arm_periods(known);
         self.go_on();
@@ -147,6 +149,7 @@ impl Step<'_> {
         let (insists, patience) = (self.past_no_return().is_some(), self.patience(&plan, branch));
         let progress = &mut self.live.progress[usize::from(branch)];
         (progress.is_begun, progress.activity) = (true, Activity::Doing);
+        progress.queued = None;
         if let Some(known) = self.known.filter(|known| known.items(branch).is_some()) {
             return self.begin_round(known, branch);
         }
@@ -295,6 +298,8 @@ impl Step<'_> {
         if let Some(known) = self.ruled() {
             // Nothing reads it any more, and the run may wait for a year.
             *self.progress(known, branch) = Progress::default();
+        } else if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
+            progress.queued = None;
         }
         self.promise(record, |step| {
             step.answer_adders(branch, &output);
@@ -372,6 +377,9 @@ impl Step<'_> {
     }
 
     fn lose_patience(&mut self, run: RunId, branch: Index, detail: &str) {
+        if self.pauses(branch, detail) {
+            return;
+        }
         let plan = self.plan().map(|(_, plan)| plan);
         let reserves = plan.as_ref().is_some_and(|plan| plan.reserves(branch));
         let has_undo = plan.is_some_and(|plan| plan.has_undo(branch));
@@ -428,11 +436,14 @@ impl Step<'_> {
         }
     }
 
-    /// Retries a step after its wait; false if it is not waiting.
+    /// Retries a step after its wait, unless it is paused; false if it is not waiting.
     pub(super) fn do_now(&mut self, run: RunId, branch: Index) -> bool {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return false;
         };
+        if self.known.is_some_and(|known| known.is_paused(branch)) {
+            return true;
+        }
         let is_open = voting.vote(branch).is_none();
         let waits = is_open && self.live.activity(branch) == Activity::Waiting;
         if waits && !self.ruled().is_some_and(|known| self.holds_back(known, branch)) {

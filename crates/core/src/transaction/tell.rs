@@ -138,6 +138,9 @@ impl<'a> Step<'a> {
             return;
         }
         progress.activity = Activity::Idle;
+        progress.queued = None;
+        // After a failure the undo is called again anyway.
+        progress.repeats_undo &= matches!(ack, Ack::Finished | Ack::InProgress(_));
         if progress.is_begun && known.kind(branch) == Kind::Deliver {
             progress.may_be_done |= !matches!(ack, Ack::Unsent(_));
         }
@@ -177,7 +180,13 @@ impl<'a> Step<'a> {
     /// was run again, because sending the decision once more costs little. With a plan the record
     /// spares services a repeated call, keeps the order of the undos, and completes the timeline.
     pub(super) fn applied(&mut self, known: &Known, branch: Index, tried: Option<Tried>) {
-        self.progress(known, branch).activity = Activity::Finished;
+        let progress = self.progress(known, branch);
+        progress.queued = None;
+        if core::mem::take(&mut progress.repeats_undo) {
+            progress.activity = Activity::Idle;
+            return self.tell(known, branch);
+        }
+        progress.activity = Activity::Finished;
         let is_rerun = matches!(known.branches[usize::from(branch)].fate, Fate::Rerun(_));
         if known.is_aborted() && known.has_rules() {
             // The next undo may be answered by a reply, which counts only in its turn.
@@ -256,7 +265,9 @@ impl<'a> Step<'a> {
 
     /// Makes a branch wait before its next call. It must have an entry in `progress`.
     pub(super) fn wait(&mut self, run: RunId, branch: Index, wait_ms: u64) {
-        self.live.progress[usize::from(branch)].activity = Activity::Waiting;
+        let progress = &mut self.live.progress[usize::from(branch)];
+        progress.activity = Activity::Waiting;
+        progress.queued = None;
         self.arm(Timer::Retry(run, branch), wait_ms);
     }
 
@@ -283,6 +294,9 @@ impl<'a> Step<'a> {
     pub(super) fn finish_if_all_told(&mut self, known: &Known) {
         if known.finished || !self.is_all_told(known) {
             return;
+        }
+        if let Some(branch) = known.unreported_late_result() {
+            return self.report_late_result(known, branch);
         }
         self.out.note(Record::Finished);
         self.out.effect(Effect::Close { run: known.run });

@@ -1,5 +1,7 @@
 //! One-line texts of inputs, records and effects: for golden traces, the simulator and the log.
 
+mod course;
+
 use core::fmt::{self, Display, Formatter};
 
 use super::{
@@ -131,6 +133,10 @@ impl Display for Input {
             }
             Self::ItemAnswered { run, branch, item, reply, .. } => {
                 write!(f, "answered {run} #{branch}.{item} {reply}")
+            }
+            Self::Queued { run, branch, reason } => write!(f, "queued {run} #{branch} {reason:?}"),
+            Self::LateResult { run, branch, attempt, .. } => {
+                write!(f, "late result {run} #{branch} {attempt}")
             }
             Self::Returned { run, branch, output } => {
                 write!(f, "returned {run} #{branch} {}", output.0)
@@ -265,6 +271,7 @@ impl Display for Plan {
         for (at, planned) in (0..).zip(&self.branches) {
             let comma = if at == 0 { "" } else { ", " };
             write!(f, "{comma}{planned}")?;
+            f.write_str(word(self.terms.pausing_steps.contains(&at), " pauses"))?;
             self.rules(at).iter().try_for_each(|rules| write!(f, "{rules}"))?;
         }
         f.write_str(")")
@@ -362,50 +369,8 @@ impl Display for Record {
             Self::Promised { ballot } => write!(f, "Promised {ballot}"),
             Self::Accepted { proposal } => write!(f, "Accepted {proposal}"),
             Self::Finished => f.write_str("Finished"),
-            of_rules => write_course(of_rules, f),
+            of_rules => course::write_course(of_rules, f),
         }
-    }
-}
-
-/// The records of branches with rules or outputs.
-fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
-    match record {
-        Record::AddedWith { branch, rules } => write!(f, "Added {branch}{rules}"),
-        Record::Reached { branch } => write!(f, "Reached #{branch}"),
-        Record::Skipped { branch, cancelled } => {
-            write!(f, "Skipped #{branch}")?;
-            cancelled.iter().try_for_each(|reason| write!(f, " cancelled: {reason}"))
-        }
-        Record::Waiting { branch, undo, since_ms, until_ms } => {
-            write!(f, "Waiting #{branch}{} since {since_ms}", word(*undo, " undo"))?;
-            until_ms.iter().try_for_each(|until_ms| write!(f, " until {until_ms}"))
-        }
-        Record::TimedOut { branch } => write!(f, "TimedOut #{branch}"),
-        Record::Signalled { branch, data } => write!(f, "Signalled #{branch} {}", data.0),
-        Record::Replied { branch, undo, refused, late } => {
-            write!(f, "Replied #{branch}{}{}", word(*undo, " undo"), word(*late, " late"))?;
-            refused.iter().try_for_each(|reason| write!(f, " refused: {reason}"))
-        }
-        Record::Returned { branch, output } => write!(f, "Returned #{branch} {}", output.0),
-        Record::Responded { branch, response } => {
-            let polled = if response.begins_polling { ", polled" } else { "" };
-            write!(f, "Responded #{branch} {}{polled}", response.status)
-        }
-        Record::Listed { branch, items } => write!(f, "Listed #{branch} {} items", items.len()),
-        Record::ItemEnded { branch, item, end, output, declared } => {
-            write!(
-                f,
-                "Item #{branch}.{item} {end:?}{}{}",
-                word(!output.0.is_empty(), " "),
-                output.0
-            )?;
-            declared.iter().try_for_each(|reason| write!(f, " declared: {reason}"))
-        }
-        Record::Refused { branch, message, .. } => write!(f, "Refused #{branch} {message}"),
-        Record::Rescheduled { branch, until_ms, .. } => {
-            write!(f, "Rescheduled #{branch} until {until_ms}")
-        }
-        other => write!(f, "{other:?}"),
     }
 }
 

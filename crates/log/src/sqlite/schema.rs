@@ -86,6 +86,9 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- The directory may have leases, whose prepared branches are no orphans.
 ",
+    "
+    -- A step may pause, and a late result may repeat its undo.
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it
