@@ -272,6 +272,15 @@ async def test_a_session_whose_begin_fails_joins_at_the_node(pair, is_listed):
     assert (pair.ended(), pair.books()) == ("committed", ["deciding", "plain"])
 
 
+@over([("postgres", "session")])
+async def test_a_missing_procedure_is_explained(pair):
+    cause = "^Handfast: .* than `plain`, such as the old primary"
+    with fresh("postgres") as other, pytest.raises(sa.exc.ProgrammingError, match=cause):
+        pair.plain.db.bind = sa.create_engine(other.sqlalchemy(), poolclass=sa.NullPool)
+        async with pair.block("plain"):
+            pass
+
+
 @over(OWN_CONNECTIONS)
 async def test_a_connection_gets_the_quick_begin_while_it_is_set_up(pair, monkeypatch):
     app = pair.plain

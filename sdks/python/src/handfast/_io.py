@@ -18,12 +18,13 @@ import threading
 import time
 from asyncio import AbstractEventLoop
 from collections.abc import Coroutine, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
 import httpx
 
-from . import json
+from . import cancellation, json
 from ._lean_http import (
     ANSWER_BYTES_MAX,
     CONNECT_TIMEOUT,
@@ -48,6 +49,12 @@ _LIMITS = httpx.Limits(
     max_connections=None, max_keepalive_connections=None, keepalive_expiry=IDLE_SECONDS
 )
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+# How long a cancelled function still waits for a response, so that its undo follows the request.
+_LAST_RESPONSE_SECONDS = 0.5
+
+_wait_cancellation: ContextVar[cancellation.Cancellation | None] = ContextVar(
+    "handfast_wait_cancellation", default=None
+)
 
 
 def block(flow: Flow[T]) -> T:
@@ -60,6 +67,15 @@ def block(flow: Flow[T]) -> T:
     raise TypeError("a blocking client cannot await: use AsyncHandfast")
 
 
+def block_until_cancelled(flow: Flow[T]) -> T:
+    """As `block`, for a long wait. It raises `Cancelled` if a worker cancels its function."""
+    token = _wait_cancellation.set(cancellation._pending())
+    try:
+        return block(flow)
+    finally:
+        _wait_cancellation.reset(token)
+
+
 class Backoff:
     """Pauses that double, each shortened at random so that callers do not return together."""
 
@@ -67,8 +83,11 @@ class Backoff:
         self._first = self._next = first
         self._longest = longest
         self._end = time.monotonic() + within
+        self.ends_with: cancellation.Cancellation | None = None
 
     def left(self) -> float:
+        if self.ends_with and self.ends_with.is_set():
+            return 0.0
         return max(0.0, self._end - time.monotonic())
 
     def extend(self, seconds: float) -> float:
@@ -222,9 +241,21 @@ class BlockingIo:
         return httpx.HTTPTransport(verify=self.tls, limits=_LIMITS)
 
     async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
+        if watched := _wait_cancellation.get():
+            watched.sleep(seconds)
+        else:
+            time.sleep(seconds)  # noqa: ASYNC251
 
     async def exchange(self, request: Request, within: float) -> ReceivedResponse | Fault:
+        if _wait_cancellation.get() is None:
+            return await self._exchange(request, within)
+        # Nothing can interrupt a thread that reads from a socket.
+        job = self.spawn(self._exchange(request, within))
+        while not await self.ended(job, _LAST_RESPONSE_SECONDS):
+            pass
+        return job.result()
+
+    async def _exchange(self, request: Request, within: float) -> ReceivedResponse | Fault:
         end, body = time.monotonic() + within, bytearray()
         pool = self._pool(is_lean := isinstance(request, LeanRequest))
         transport: Any = pool.take() or self._new_transport(is_lean)
@@ -256,6 +287,8 @@ class BlockingIo:
         future.set_running_or_notify_cancel()
 
         def run() -> None:
+            # In some builds of Python, a thread inherits its context.
+            _wait_cancellation.set(None)
             try:
                 future.set_result(block(flow))
             except BaseException as error:
@@ -266,6 +299,11 @@ class BlockingIo:
 
     async def ended(self, job: Job[Any], within: float) -> bool:
         future = cast("concurrent.futures.Future[Any]", job)
+        watched = _wait_cancellation.get()
+        if watched and watched.is_set():
+            concurrent.futures.wait([future], _LAST_RESPONSE_SECONDS)
+            if not future.done():
+                watched.check()
         return bool(concurrent.futures.wait([future], within).done)
 
     async def shielded(self, flow: Flow[T]) -> T:

@@ -57,3 +57,9 @@ _current: ContextVar[Cancellation | None] = ContextVar("handfast_cancellation", 
 def current_cancellation() -> Cancellation:
     """That of the running function. Outside a worker, it is never set."""
     return _current.get() or Cancellation()
+
+
+def _pending() -> Cancellation | None:
+    """The cancellation that may end a wait which begins now. A clean-up's waits have none."""
+    cancellation = _current.get()
+    return None if cancellation is None or cancellation.is_set() else cancellation

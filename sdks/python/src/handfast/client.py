@@ -16,7 +16,7 @@ from ._blocks.outbox import OpenOutbox
 from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
-from ._io import BlockingIo, block
+from ._io import BlockingIo, block, block_until_cancelled
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
 from ._link.session_leases import Leases
@@ -160,7 +160,7 @@ class Handfast(BlockingClient):
         """
         fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
         flow = outcome.submit(self._link, branches, traceparent, **fields)
-        return outcome.committed(self._link, block(flow))
+        return outcome.committed(self._link, block_until_cancelled(flow))
 
     def apply_saga(
         self,
@@ -195,7 +195,9 @@ class Handfast(BlockingClient):
         `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
         """
         fields = {"gid": gid, "input": input, **fields}
-        return block(outcome.run_to_commit(self._link, name, within, traceparent, **fields))
+        return block_until_cancelled(
+            outcome.run_to_commit(self._link, name, within, traceparent, **fields)
+        )
 
     def start(
         self,
@@ -232,7 +234,7 @@ class Handfast(BlockingClient):
     def worker(self, *sagas: Saga, **options: Unpack[Options]) -> Worker:
         """A worker for the functions of these sagas. Use it in `with`, or call its `run`.
 
-        `handfast.worker.Options` explains `database`, `concurrency`, `grace` and `context`.
+        `handfast.worker.Options` explains the keywords.
         """
         return Worker(self._link, sagas, **options)
 
@@ -269,7 +271,7 @@ class Handfast(BlockingClient):
 
     def wait(self, gid: str, timeout: float = 60) -> Committed:
         """Waits for an outcome. Raises `NotFound` if the node does not know the gid."""
-        return block(outcome.wait(self._link, gid, timeout))
+        return block_until_cancelled(outcome.wait(self._link, gid, timeout))
 
     def lock(
         self,

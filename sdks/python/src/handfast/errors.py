@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
-    from .wire import Problem, Transaction
+    from .wire import BranchView, Problem, Transaction
 
 
 class _Picklable(Exception):
@@ -44,6 +44,20 @@ class Unknown(_Picklable):
         self.gid = gid
         self.ask_at = ask_at
         self.transaction = transaction
+
+
+class Paused(Unknown):
+    """`step` has used up its retries, and the run waits for an operator. It may still commit.
+
+    `exception` is the text of the step's last failure.
+    """
+
+    def __init__(self, transaction: Transaction, branch: BranchView, ask_at: str) -> None:
+        gid = transaction["gid"]
+        self.step = branch["name"]
+        self.exception = branch.get("last_answer", "")
+        why = f"it is paused at `{self.step}` until `handfast tx retry {gid}`: {self.exception}"
+        super().__init__(why, gid=gid, ask_at=ask_at, transaction=transaction)
 
 
 class AlreadyCommitted(_Picklable):

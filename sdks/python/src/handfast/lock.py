@@ -15,8 +15,9 @@ from collections.abc import Callable
 from typing import Any
 
 from ._fields.locks import AcquireLock, Lease, RenewedLeases
-from ._io import Backoff, block
+from ._io import Backoff, block, block_until_cancelled
 from ._link.node_calls import Link, escape
+from .cancellation import Cancelled
 from .errors import Busy, HandfastError, LockHeld, LockLost, ProblemError, Unknown, Unreachable
 from .fence import Fence
 
@@ -126,14 +127,18 @@ class _Lease:
                     raise Unreachable(str(error)) from error
                 raise
             except asyncio.CancelledError:
-                self._link.io.spawn(self._release_unseen_grant())
+                self._link.io.spawn(self._release_unseen_grant(0))
+                raise
+            except Cancelled:
+                # A thread's request stays in the queue, and may get the lock until its wait ends.
+                self._link.io.spawn(self._release_unseen_grant(wait))
                 raise
         self._lease = lease
         self._until = sent + _surely(lease.get("waited_ms", 0)) + _surely(lease["ttl_ms"])
 
-    async def _release_unseen_grant(self) -> None:
+    async def _release_unseen_grant(self, wait: float) -> None:
         with contextlib.suppress(HandfastError, Unknown):
-            lease = await self._ask(0)
+            lease = await self._ask(wait)
             await self._link.json("DELETE", f"/v1/leases/{escape(lease['lease'])}")
 
     async def _pause(self, seconds: float) -> None:
@@ -227,7 +232,7 @@ class Lock(_Lease):
         self.lost.set()
 
     def __enter__(self) -> Lock:
-        block(self._acquire())
+        block_until_cancelled(self._acquire())
         self._link.io.spawn(self._keep())
         return self
 

@@ -21,7 +21,7 @@ from ._sagas import values
 from ._waiting import own_steps
 from .audit import because
 from .branches import exact, refuse_rounded
-from .errors import Aborted, BadRequest, Busy, NotHandfast, Unknown, Unreachable
+from .errors import Aborted, BadRequest, Busy, NotHandfast, Paused, Unknown, Unreachable
 from .saga import Saga, Step
 
 T = TypeVar("T")
@@ -152,7 +152,15 @@ def trace(traceparent: str | None) -> dict[str, str]:
 
 
 def unknown(link: Link, gid: str, why: str, seen: wire.Transaction | None = None) -> Unknown:
-    return Unknown(why, gid=gid, ask_at=link.bases[link.at] + path_of(gid), transaction=seen)
+    ask_at = link.bases[link.at] + path_of(gid)
+    if seen and (branch := _paused_branch(seen)):
+        return Paused(seen, branch, ask_at)
+    return Unknown(why, gid=gid, ask_at=ask_at, transaction=seen)
+
+
+def _paused_branch(seen: wire.Transaction) -> wire.BranchView | None:
+    views = seen.get("branches", [])
+    return next((one for one in views if one.get("waits_for") == "operator"), None)
 
 
 def seen_in(link: Link, gid: str, call: Call) -> wire.Transaction:
@@ -201,7 +209,7 @@ def started(seen: wire.Transaction) -> Started:
 async def wait(
     link: Link, gid: str, within: float, seen: wire.Transaction | None = None
 ) -> Committed:
-    """Asks until the outcome is known or the time is over."""
+    """Asks until the outcome is known, the run is paused, or the time is over."""
     backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
     while seen is None or seen["outcome"] == "unknown":
         try:
@@ -209,6 +217,8 @@ async def wait(
         except (Unreachable, Busy, NotHandfast) as error:
             why = str(error)
         if seen and seen["outcome"] == "unknown":
+            if _paused_branch(seen):
+                break
             own_steps.warn_of_run(seen)
         if (seen is None or seen["outcome"] == "unknown") and not await backoff.wait(link.io):
             raise unknown(link, gid, why, seen)

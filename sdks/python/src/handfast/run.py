@@ -7,7 +7,7 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar, cast, overload
 
 from . import outcome, wire
-from ._io import block
+from ._io import block, block_until_cancelled
 from ._link.node_calls import Link, present
 from .errors import BadRequest, TooLate
 from .outcome import Committed, Started
@@ -55,9 +55,9 @@ class Run(_Base):
     def wait(self, timeout: float | None = None) -> Committed:
         """Waits for the commit, also while the node is down. Raises `Aborted` after an abort.
 
-        Raises `Unknown` after `timeout` seconds, and the run goes on.
+        Raises `Unknown` after `timeout` seconds, and the run goes on. A pause raises `Paused`.
         """
-        return block(self._wait(timeout))
+        return block_until_cancelled(self._wait(timeout))
 
     @overload
     def output(self, step: Step[..., Coroutine[Any, Any, T]]) -> T: ...

@@ -15,6 +15,7 @@ from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
 from ._sagas import losses, values
 from ._sagas.functions import OWN_PARAMETERS, Function, Source
+from ._sagas.options import check_choice, check_concurrency, merged
 from .branches import Adds, Time, exact
 from .errors import BadRequest
 from .template import Template
@@ -59,6 +60,7 @@ class Step(Generic[P, T]):
         self._branch: dict[str, Any] = {}
         self._in_workers = in_workers
         self._timeout: Duration | None = None
+        self._concurrency: int | None = None
         self._saga: Saga | None = None
         self._originals: list[Step[..., Any]] = []
         """The steps that this one reuses, directly or not. It is among their `_copies`."""
@@ -157,7 +159,8 @@ class Saga(Adds[None]):
 
     A function takes what it needs by the names of its parameters: `input`, `db`, `key`, `gid`,
     `call`, `item`, `index`, `reason`, and the output of any earlier branch. Its decorator takes
-    `name`, `timeout`, `database`, and the options of `step` or `deliver`.
+    `name`, `timeout`, `database`, `on_exhausted`, and the options of `step` or `deliver`.
+    With `concurrency`, one worker runs the function at most so many times at once.
 
     The methods of `Branches` add waits, SQL steps and calls to other services. Their plain strings
     are always text.
@@ -173,12 +176,17 @@ class Saga(Adds[None]):
         input: Any = None,
         deadline: Time | None = None,
         prefix: str = _DEFAULT_PREFIX,
+        on_exhausted: wire.OnExhausted | None = None,
+        release_locks: wire.ReleaseLocks | None = None,
         **fields: Any,
     ) -> None:
         """The functions run in workers, at the resource `workers` unless that names another.
 
         With `resource`, the node's name for this application, they run behind a route at `prefix`.
         `input` is a type. Further keywords are fields of the definition, such as `locks`.
+
+        With `on_exhausted="pause"`, a step that has used up its retries waits for an operator.
+        With `release_locks="before_deliveries"`, a failing delivery keeps no lock.
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
@@ -199,6 +207,10 @@ class Saga(Adds[None]):
         self.resource = (workers or "workers") if resource is None else resource
         self._input = Any if input is None else input
         self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
+        check_choice(on_exhausted, wire.OnExhausted, "`on_exhausted`")
+        check_choice(release_locks, wire.ReleaseLocks, "`release_locks`")
+        if defaults := present(on_exhausted=on_exhausted, release_locks=release_locks):
+            self._fields = merged(self._fields, {"defaults": defaults})
         self._library_schema = schema
         self._branches: list[dict[str, Any]] = []
         self._steps: dict[str, Step[..., Any]] = {}
@@ -244,7 +256,16 @@ class Saga(Adds[None]):
             )
         if any(other["name"] == name for other in self._branches):
             raise ValueError(f"`{self}` has a branch `{name}` already: give this one a `name`")
-        self._branches.append(dict(branch))
+        fields: dict[str, Any] = dict(branch)
+        if "concurrency" in fields:
+            raise ValueError(f"`concurrency` of `{name}` is for a function in a worker: remove it")
+        if (on_exhausted := fields.pop("on_exhausted", None)) is not None:
+            check_choice(on_exhausted, wire.OnExhausted, f"`on_exhausted` of `{name}`")
+            if fields.get("kind", "step") != "step":
+                raise ValueError(f"`on_exhausted` of `{name}` is only for a step: remove it")
+            steps = {name: {"on_exhausted": on_exhausted}}
+            self._fields = merged(self._fields, {"defaults": {"steps": steps}})
+        self._branches.append(fields)
 
     def definition(self) -> wire.SagaDefinition:
         """The definition as the API takes it. Its strings are templates."""
@@ -299,6 +320,9 @@ class Saga(Adds[None]):
         if timeout is not None:
             options["retry"] = _with_timeout(options.get("retry") or {}, timeout, name, in_workers)
             step._timeout = timeout
+        if in_workers and options.get("concurrency") is not None:
+            step._concurrency = options.pop("concurrency")
+            check_concurrency(step._concurrency, f"`concurrency` of `{name}`")
         body = step._functions["do"].body(has_items=has_items, is_after_abort=is_after_abort)
         call = {"call": f"{self._call_of(self.name, self.version)}/{name}", "body": body}
         if kind in ("committed", "aborted"):

@@ -6,6 +6,8 @@ A class with an underscore holds the fields that are always there.
 from typing import Any, Literal, TypedDict
 
 AckWhen = Literal["decided", "applied"]
+OnExhausted = Literal["abort", "pause"]
+ReleaseLocks = Literal["at_end", "before_deliveries"]
 Statement = list[Any]
 
 
@@ -577,9 +579,16 @@ class Problem(_Problem, total=False):
     transaction: Transaction
 
 
+class StepOptions(TypedDict, total=False):
+    on_exhausted: OnExhausted
+
+
 class Defaults(TypedDict, total=False):
+    on_exhausted: OnExhausted
+    release_locks: ReleaseLocks
     responses: Responses
     retry: Retry
+    steps: dict[str, StepOptions]
     undo_retry: Retry
 
 

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import contextlib
 import math
-import os
-import signal
-import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, TypedDict
 
 from ._fields import durations
 from ._io import block
 from ._link.node_calls import Link
-from ._workers import decided_runs
-from ._workers.dispatcher import CONCURRENCY_MAX, Dispatcher
+from ._sagas.options import check_concurrency
+from ._workers import decided_runs, health
+from ._workers.dispatcher import Dispatcher
 from ._workers.functions import Functions
+from ._workers.signals import StopSignals
 from .saga import Duration, Saga
 
 __all__ = ["AsyncWorker", "Options", "Worker"]
@@ -37,6 +35,8 @@ class Options(TypedDict, total=False):
     """How long functions may go on after a stop, before they are cancelled. No limit if `None`."""
     context: Callable[[], Any] | None
     """Makes a context manager for each call, as Flask's `app.app_context` does."""
+    health_address: str | None
+    """The `HOST:PORT` at which it serves `GET /livez` and `GET /readyz`."""
 
 
 class _Base:
@@ -49,15 +49,22 @@ class _Base:
         concurrency: int | None = None,
         grace: Duration | None = None,
         context: Callable[[], Any] | None = None,
+        health_address: str | None = None,
     ) -> None:
         self._functions = Functions(sagas, database, context)
         if concurrency is None:
             concurrency = _THREADS if self._functions.has_blocking else _TASKS
-        if type(concurrency) is not int or not 1 <= concurrency <= CONCURRENCY_MAX:
-            raise ValueError(f"`concurrency` is a whole number from 1 to {CONCURRENCY_MAX}")
+        check_concurrency(concurrency, "`concurrency`")
         seconds = math.inf if grace is None else durations.to_seconds(grace, "grace")
-        self._dispatcher = Dispatcher(link.blocking_copy(), self._functions, concurrency, seconds)
+        address = None if health_address is None else health.parse_address(health_address)
+        self._dispatcher = Dispatcher(
+            link.blocking_copy(), self._functions, concurrency, seconds, address
+        )
         self._link, self._grace, self._is_stopping = link, seconds, False
+
+    def is_healthy(self) -> bool:
+        """Whether it has started, has not ended, and has a place that no overdue function holds."""
+        return self._dispatcher.is_healthy()
 
     def request_stop(self, *, cancel: bool = False) -> None:
         """Stops as SIGTERM does, and returns at once. Any thread or signal handler may call it."""
@@ -74,26 +81,6 @@ class _Base:
             block(decided_runs.wait_until_finished(link, sagas, within, lambda: self._is_stopping))
         finally:
             block(link.io.close())
-
-    @contextlib.contextmanager
-    def _stopped_by_signals(self) -> Iterator[None]:
-        received, pid, earlier = [], os.getpid(), dict[int, Any]()
-
-        def stop(number: int, _: object) -> None:
-            # A process that a function has forked inherits the handler, but not the worker.
-            if os.getpid() != pid:
-                signal.signal(number, earlier[number])
-                signal.raise_signal(number)
-                return
-            received.append(number)
-            self.request_stop(cancel=len(received) > 1)
-
-        with contextlib.ExitStack() as stack:
-            if threading.current_thread() is threading.main_thread():
-                for number in (signal.SIGTERM, signal.SIGINT):
-                    earlier[number] = signal.signal(number, stop)
-                    stack.callback(signal.signal, number, earlier[number])
-            yield
 
 
 class Worker(_Base):
@@ -124,8 +111,9 @@ class Worker(_Base):
         """Works until SIGTERM, SIGINT or `stop`. A second signal cancels the running functions.
 
         It waits for a node that is down, also at the start, and raises a refusal that cannot pass.
+        The handlers that the application has for these signals run too.
         """
-        with self._stopped_by_signals():
+        with StopSignals(self.request_stop):
             self._dispatcher.start(None, waits_for_node=True)
             self._wait()
 
@@ -171,11 +159,8 @@ class AsyncWorker(_Base):
             raise
 
     async def run(self) -> None:
-        """As `Worker.run`, whose handlers replace the application's meanwhile.
-
-        Cancelling it stops the worker as a signal does.
-        """
-        with self._stopped_by_signals():
+        """As `Worker.run`. Cancelling it stops the worker as a signal does."""
+        with StopSignals(self.request_stop):
             await self._start(waits_for_node=True)
             try:
                 await self._wait()

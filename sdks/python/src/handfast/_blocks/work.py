@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, cast
 
 from .. import wire
-from .._db.driver_errors import is_conflict
+from .._db.driver_errors import explain_failed_begin, is_conflict
 from .._fields.templates import Strings
 from .._io import Backoff, Flow, ReceivedResponse
 from .._link.node_calls import Call, Link
@@ -287,7 +287,8 @@ class Work:
         try:
             await self._begin_session(name, local, session)
             self._require_open()
-        except BaseException:
+        except BaseException as error:
+            explain_failed_begin(error, resource)
             await self.link.io.shielded(roll_back(local))
             raise
         self._sessions[name] = session

@@ -16,6 +16,8 @@ _REFUSALS = ("25006", "25P02", "25P03")
 _DISCONNECTS = (1053, 1927, 2006, 2013, 2055, 4031)
 # A statement was interrupted, or `XA START` met another transaction.
 _INTERRUPTS_AND_XA_ERRORS = (1317, 1399, 1400, 1440, 1969)
+# PostgreSQL lacks a procedure, which the node creates only in the database that it uses.
+_UNDEFINED_FUNCTION = "42883"
 
 
 def is_of_a_database(error: BaseException) -> bool:
@@ -55,6 +57,18 @@ def may_leave_mysql_timeouts(error: BaseException) -> bool:
 def needs_full_begin(error: BaseException) -> bool:
     """Whether MariaDB has refused a lease's `quick_begin`, without any effect."""
     return any(_has_code(one, (1231, 1243)) for one in _causes(error))
+
+
+def explain_failed_begin(error: BaseException, resource: str) -> None:
+    """Puts the cause before PostgreSQL's "does not exist". Programs rely on the error's type."""
+    is_missing = any(_sqlstate(one) == _UNDEFINED_FUNCTION for one in _causes(error))
+    if is_missing and error.args:
+        cause = (
+            "Handfast: this connection probably leads to another server or database than "
+            f"`{resource}`, such as the old primary after a switch-over. Connect to the database "
+            "that the node uses."
+        )
+        error.args = (f"{cause}\n{error.args[0]}", *error.args[1:])
 
 
 def _has_code(error: BaseException, codes: tuple[str | int, ...]) -> bool:

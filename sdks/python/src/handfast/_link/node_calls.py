@@ -20,7 +20,7 @@ from urllib.parse import quote
 
 import httpx
 
-from .. import json, wire
+from .. import cancellation, json, wire
 from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
@@ -127,6 +127,7 @@ class Link:
         self.timeout = timeout
         self.at = 0
         self.literal_strings = False
+        self.ca_file: str | None = None
         # How the token's gids must begin; empty until the node has refused one.
         self.gid_prefix = ""
         self._headers = {"user-agent": "handfast-python/0.4.0"}
@@ -200,7 +201,7 @@ class Link:
         patience = self.timeout if patience is None else patience
         attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
         fixed = None if callable(body) else self.encoded(body)
-        backoff = Backoff(0.05, 1, patience)
+        backoff = self._retry_backoff(patience)
         at, within, arrived, failed = self.at, attempt, False, list[str]()
         while True:
             content = self.encoded(body()) if callable(body) else fixed
@@ -237,6 +238,19 @@ class Link:
             last = Fault("; ".join(failed), last.sent)
         return Call(last, arrived and method != "GET" and not reads)
 
+    def _retry_backoff(self, patience: float) -> Backoff:
+        backoff = Backoff(0.05, 1, patience)
+        # A task is cancelled by asyncio, which spares what is shielded.
+        if isinstance(self.io, BlockingIo):
+            backoff.ends_with = cancellation._pending()
+        return backoff
+
+    def headers(self, own: Mapping[str, str] | None) -> dict[str, str]:
+        sent = {**self._headers, **(own or {})}
+        if self._token:
+            sent.setdefault("authorization", self._token.header())
+        return sent
+
     @staticmethod
     def encoded(body: Any) -> bytes | None:
         return body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -253,9 +267,7 @@ class Link:
         lean: bool = False,
     ) -> Request:
         """A request for the address with the index `at`."""
-        sent = {**self._headers, **(headers or {})}
-        if self._token:
-            sent.setdefault("authorization", self._token.header())
+        sent = self.headers(headers)
         if content is not None:
             sent.setdefault("content-type", "application/json")
         params = present(**query) if query else None
@@ -319,4 +331,5 @@ def link_to(
     bases = addresses(url)
     link = Link(io(tls(bases, ca_file)), bases, token, timeout)
     link.literal_strings = literal_strings
+    link.ca_file = None if ca_file is None else os.path.abspath(ca_file)
     return link

@@ -10,23 +10,32 @@ from typing import Any
 
 from .._call import Call, Fence, _keep_ms, pairs
 from ..cancellation import Cancellation, Reason
-from .results import Result, from_application
+from .results import Result, failed, from_application
 
 _log = logging.getLogger("handfast")
 
 
 class Attempt:
-    """`fields` are those of the call in the node's response."""
+    """`fields` are those of the call in the node's response to the poll of `polled_at`."""
 
-    def __init__(self, fields: Mapping[str, Any]) -> None:
+    def __init__(self, fields: Mapping[str, Any], polled_at: float) -> None:
         self.fields = fields
         self.lease: str = fields["lease"]
         self.saga = f"{fields['saga']}@{fields['version']}"
+        self.limit_key = f"{self.saga}/{fields['step']}" if fields["verb"] == "do" else None
+        """Its name in `take_by_step`. Undos have no limit."""
+        self.polled_at = polled_at
+        self.renewed_at = polled_at
+        """When the last request was sent that has given or renewed its lease."""
         self.headers = dict(pairs(fields.get("headers") or {}))
         self.timeout_at = time.monotonic() + fields["timeout_ms"] / 1000
         self.cancellation = Cancellation()
         self.task: asyncio.Task[Any] | None = None
-        self.is_lost = False
+        self.is_lost = self.is_logged_as_overdue = False
+        self.has_external_effect = False
+        """Whether it is the do of an external step, and has begun."""
+        self.has_ended_late = False
+        """Whether its lease may have been over when the function ended."""
         self.result: Result | None = None
         self.report_at = 0.0
 
@@ -41,6 +50,16 @@ class Attempt:
             body=fields["body"].encode(),
             keep_ms=_keep_ms([*self.headers.items()]),
         )
+
+    def report(self) -> Result:
+        """Its entry in `results`, which tells the node of an effect that may follow the undo."""
+        result = self.result or {}
+        if self.has_ended_late and self.has_external_effect:
+            # In a refusal, `needs_undo` does not say that it is late.
+            if self.is_lost and result.get("needs_undo"):
+                result = failed(RuntimeError("the function has refused after losing its lease"))
+            result = {"needs_undo": True, **result}
+        return {"lease": self.lease, **result}
 
     def cancel(self, reason: Reason) -> None:
         """Only the first reason counts, so that a function's clean-up is not interrupted."""

@@ -1,36 +1,39 @@
 """Takes calls, reports their results, and stops, each in a thread of its own.
 
 The threads never run the application's code, so a function that blocks a thread or the event loop,
-or waits at a breakpoint, stops no renewal.
+or waits at a breakpoint, stops no renewal. While one holds the GIL, a second process renews.
 """
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import functools
 import logging
 import math
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from .._io import Backoff, block
 from .._link.lease_renewal import may_pass
 from .._link.node_calls import Link
+from .._sagas.options import CONCURRENCY_MAX
 from .._serving import deployment
 from ..errors import HandfastError, Unknown
-from . import results
+from . import health, results
 from .attempt import Attempt
 from .executor import Executor, start_thread
 from .functions import Functions
 from .polls import PAUSE_MAX, Polls, ReportRefused
+from .renewer import Renewed, Renewer
 from .results import Result
 
 _log = logging.getLogger("handfast")
 
-CONCURRENCY_MAX = 4096
 # JSON's escapes can double the length of a body, and a report may have 512 KiB.
 _REPORT_BODY_BYTES_MAX = 240 << 10
 _RESULT_OVERHEAD_BYTES = 256
@@ -45,9 +48,19 @@ _START_ATTEMPT_SECONDS = 3.0
 class Dispatcher:
     """A worker's life. `ended` gets its end, or the error that has ended it."""
 
-    def __init__(self, link: Link, functions: Functions, concurrency: int, grace: float) -> None:
+    def __init__(
+        self,
+        link: Link,
+        functions: Functions,
+        concurrency: int,
+        grace: float,
+        health_address: health.Address | None,
+    ) -> None:
         self._link, self._functions = link, functions
         self._concurrency, self._grace = concurrency, grace
+        self._health_address = health_address
+        self._health_server = contextlib.ExitStack()
+        self._renewer = Renewer()
         self.ended: concurrent.futures.Future[None] = concurrent.futures.Future()
         self.ended.set_running_or_notify_cancel()
         # Reentrant, because a signal's handler takes it.
@@ -55,9 +68,10 @@ class Dispatcher:
         self._has_reports = threading.Condition(self._lock)
         self._has_alarm = threading.Condition(self._lock)
         self._running: dict[str, Attempt] = {}
+        self._running_by_step: Counter[str | None] = Counter()
         self._unreported: dict[str, Attempt] = {}
         self._alarm_at = self._cancel_at = self._give_up_at = math.inf
-        self.was_started = self._is_stopping = self._is_over = False
+        self.was_started = self._is_registered = self._is_stopping = self._is_over = False
         self._may_get_calls = False
         """Whether a request is under way that does not tell the node of a stop."""
         self._error: BaseException | None = None
@@ -70,6 +84,10 @@ class Dispatcher:
         self._polls = Polls(self._link, self._functions.sagas, self._concurrency)
         self._executor = Executor(self._functions, loop, self._end_attempt)
         try:
+            if self._health_address:
+                checks = {"/livez": self.is_healthy, "/readyz": self._is_ready}
+                self._health_server.enter_context(health.serving(self._health_address, checks))
+            self._renewer.start(self._polls.urls, self._link.ca_file)
             self._executor.install_barriers()
             self._register(waits_for_node)
         except BaseException:
@@ -89,13 +107,24 @@ class Dispatcher:
             self._has_reports.notify()
             self._has_alarm.notify()
 
+    def is_healthy(self) -> bool:
+        with self._lock:
+            now = time.monotonic()
+            overdue = sum(now >= one.timeout_at for one in self._running.values())
+        return self.was_started and not self.ended.done() and overdue < self._concurrency
+
+    def _is_ready(self) -> bool:
+        is_taking = self._is_registered and not self._is_stopping
+        return is_taking and self._polls.has_recent_response() and self.is_healthy()
+
     def _register(self, waits_for_node: bool) -> None:
         if waits_for_node:
             self._link.timeout = _START_ATTEMPT_SECONDS
         while not self._is_stopping:
             try:
-                self._polls.check()
+                self._polls.check(self._functions.step_limits)
                 block(deployment.register(self._link, self._functions.sagas, ()))
+                self._is_registered = True
                 return
             except (HandfastError, Unknown) as error:
                 if not (waits_for_node and may_pass(error)):
@@ -123,15 +152,51 @@ class Dispatcher:
                 if self._is_over or self._is_drained():
                     return
                 count = 0 if is_stopping else self._free_places()
-                # A lease is renewed until its result is settled.
-                held = [*self._running.values(), *self._unreported.values()]
-            leases = [one.lease for one in held if not one.is_lost]
-            if response := self._polls.take(leases, count, is_stopping=is_stopping):
+                limits = self._functions.step_limits.items()
+                by_step = {step: limit - self._running_by_step[step] for step, limit in limits}
+                self._read_renewer()
+                leases = self._leases()
+            polled_at = time.monotonic()
+            if response := self._polls.take(leases, count, by_step, is_stopping=is_stopping):
                 backoff.reset()
-                self._start_attempts(response.get("calls", ()))
-                self._cancel_attempts(response.get("stop", ()))
+                self._accept(response, polled_at)
             else:
                 time.sleep(backoff.pause())
+
+    def _leases(self) -> list[str]:
+        """A lease is renewed until its result is settled."""
+        held = [*self._running.values(), *self._unreported.values()]
+        return [one.lease for one in held if not one.is_lost]
+
+    def _accept(self, response: Mapping[str, Any], polled_at: float) -> None:
+        attempts = [Attempt(call, polled_at) for call in response.get("calls", ())]
+        with self._lock:
+            leases = self._leases() + [one.lease for one in attempts]
+        # This comes first, because a function that has started may keep this thread from running.
+        self._renewer.update(self._polls.renewal(leases, polled_at, is_stopping=self._is_stopping))
+        with self._lock:
+            self._running.update({one.lease: one for one in attempts})
+            self._note_renewal(Renewed(polled_at, polled_at, response.get("stop", [])))
+        for attempt in attempts:
+            self._start_attempt(attempt)
+
+    def _read_renewer(self) -> None:
+        for renewed in self._renewer.take_renewals():
+            self._note_renewal(renewed)
+
+    def _note_renewal(self, renewed: Renewed) -> None:
+        self._cancel_attempts(renewed.stops)
+        for attempt in self._running.values():
+            if attempt.polled_at <= renewed.polled_at:
+                attempt.renewed_at = max(attempt.renewed_at, renewed.sent_at)
+        self._polls.note_renewal(renewed.sent_at)
+
+    def _may_be_lost(self, attempt: Attempt, now: float) -> bool:
+        lease = self._polls.lease_seconds
+        # The other process renews no sooner, so short functions save the system call.
+        if now - attempt.renewed_at >= lease / 3:
+            self._read_renewer()
+        return attempt.is_lost or now - attempt.renewed_at >= lease
 
     def _is_drained(self) -> bool:
         return self._is_stopping and not (self._may_get_calls or self._running or self._unreported)
@@ -141,29 +206,42 @@ class Dispatcher:
         held_max = min(2 * self._concurrency, CONCURRENCY_MAX)
         return min(self._concurrency, held_max - len(self._unreported)) - len(self._running)
 
-    def _start_attempts(self, calls: Sequence[Mapping[str, Any]]) -> None:
-        for attempt in map(Attempt, calls):
-            with self._lock:
-                self._running[attempt.lease] = attempt
-                # The step of an overdue call may be undone by now.
-                if self._is_stopping or self._polls.is_overdue():
-                    self._end_attempt(attempt, results.NOT_STARTED)
-                    continue
-                if attempt.timeout_at < self._alarm_at:
-                    self._has_alarm.notify()
-            self._executor.start(attempt)
+    def _start_attempt(self, attempt: Attempt) -> None:
+        with self._lock:
+            self._running_by_step[attempt.limit_key] += 1
+            limit = self._functions.step_limits.get(attempt.limit_key or "", math.inf)
+            is_surplus = self._running_by_step[attempt.limit_key] > limit
+            # Without its lease, the step may be undone by now.
+            if self._is_stopping or is_surplus or self._may_be_lost(attempt, time.monotonic()):
+                self._end_attempt(attempt, results.NOT_STARTED)
+                return
+            if attempt.timeout_at < self._alarm_at:
+                self._has_alarm.notify()
+        self._executor.start(attempt)
 
     def _cancel_attempts(self, stops: Sequence[Mapping[str, Any]]) -> None:
         with self._lock:
             for stop in stops:
+                is_lost = stop["reason"] == "lost"
                 if attempt := self._running.get(stop["lease"]):
+                    if is_lost and not attempt.is_lost:
+                        self._log_loss(attempt, "has lost its lease")
                     attempt.cancel(stop["reason"])
                 if attempt := attempt or self._unreported.get(stop["lease"]):
-                    attempt.is_lost |= stop["reason"] == "lost"
+                    attempt.is_lost |= is_lost
+
+    def _log_loss(self, attempt: Attempt, event: str) -> None:
+        cause = f"which needs a renewal at the node within `lease_ms`, {self._polls.lease_ms} ms"
+        attempt.log(logging.WARNING, f"{event}, {cause}")
 
     def _end_attempt(self, attempt: Attempt, result: Result) -> None:
+        ended_at = time.monotonic()
         with self._lock:
+            attempt.has_ended_late = self._may_be_lost(attempt, ended_at)
+            if attempt.has_ended_late and not attempt.is_lost:
+                self._log_loss(attempt, "may have lost its lease")
             attempt.result = result
+            self._running_by_step[attempt.limit_key] -= 1
             self._unreported[attempt.lease] = self._running.pop(attempt.lease)
             self._has_reports.notify()
             if self._is_stopping:
@@ -202,7 +280,7 @@ class Dispatcher:
 
     def _report(self, batch: list[Attempt]) -> bool:
         """Whether the node has responded."""
-        sent = [{"lease": one.lease, **(one.result or {})} for one in batch]
+        sent = [one.report() for one in batch]
         try:
             response = self._polls.report(sent, is_stopping=self._is_stopping)
         except ReportRefused as refusal:
@@ -249,18 +327,27 @@ class Dispatcher:
 
     def _cancel_due(self, now: float) -> float:
         """Cancels the functions whose time is over, and returns when to look again."""
+        lease = self._polls.lease_seconds
         for attempt in self._running.values():
             if now >= min(attempt.timeout_at, self._cancel_at):
                 attempt.cancel("timeout" if now >= attempt.timeout_at else "stopping")
+            if now >= attempt.timeout_at + lease and not attempt.is_logged_as_overdue:
+                attempt.is_logged_as_overdue = True
+                event = f"is overdue, {self._polls.lease_ms} ms (`lease_ms`) past its timeout"
+                attempt.log(logging.WARNING, f"{event}, and keeps its place until it returns")
         if now >= self._cancel_at:
             self._give_up_at = min(self._give_up_at, now + _CANCELLED_SECONDS)
         elif self._is_stopping and not self._running:
             self._give_up_at = min(self._give_up_at, now + _UNREPORTED_SECONDS)
         times = [self._cancel_at, *(one.timeout_at for one in self._running.values())]
+        times += [one.timeout_at + lease for one in self._running.values()]
         return min([self._give_up_at, *(at for at in times if at > now)])
 
     def _close(self) -> None:
         self._polls.has_ended = True
+        with self._lock:
+            self._renewer.close()
+        self._health_server.close()
         self._executor.close()
         block(self._link.io.close())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -54,6 +54,12 @@ class Functions:
             for step in saga._steps.values()
             for verb, one in step._functions.items()
         }
+        self.step_limits = {
+            f"{saga}/{step.name}": step._concurrency
+            for saga in sagas
+            for step in saga._steps.values()
+            if step._concurrency is not None
+        }
         served = self._served.values()
         self.has_async = any(one.function.is_async for one in served)
         self.has_blocking = any(not one.function.is_async for one in served)
@@ -88,9 +94,12 @@ class Functions:
             async with contextlib.AsyncExitStack() as stack:
                 served = self._served[_key(attempt)]
                 stack.enter_context(_in_trace(attempt))
-                if not served.function.is_async:
+                if served.function.is_async:
+                    await stack.enter_async_context(_closing_broken_django_connections())
+                else:
                     stack.enter_context(_as_django_request())
                 await _enter(stack, self._context())
+                attempt.has_external_effect = served.function.is_external
                 run = self._run_transaction if served.has_barrier else self._run_external
                 return await run(served, attempt.call())
             raise RuntimeError("the worker's `context` has suppressed the function's error")
@@ -212,8 +221,7 @@ def _in_trace(attempt: Attempt) -> Iterator[None]:
 @contextlib.contextmanager
 def _as_django_request() -> Iterator[None]:
     """Django keeps a connection for each thread, also a broken one, until a request ends."""
-    conf = sys.modules.get("django.conf")
-    if not ("django.db" in sys.modules and conf and conf.settings.configured):
+    if not _uses_django():
         yield
         return
     from django.db import close_old_connections
@@ -223,3 +231,30 @@ def _as_django_request() -> Iterator[None]:
         yield
     finally:
         close_old_connections()
+
+
+@contextlib.asynccontextmanager
+async def _closing_broken_django_connections() -> AsyncIterator[None]:
+    """Django's async queries share one thread, whose sound connections others may be using."""
+
+    def close_broken() -> None:
+        from django.db import connections
+
+        for one in connections.all():
+            if one.connection is not None and one.errors_occurred and not one.is_usable():
+                one.close()
+
+    try:
+        yield
+    except Exception:
+        if _uses_django():
+            from asgiref.sync import sync_to_async
+
+            with contextlib.suppress(Exception):
+                await sync_to_async(close_broken)()
+        raise
+
+
+def _uses_django() -> bool:
+    conf = sys.modules.get("django.conf")
+    return bool("django.db" in sys.modules and conf and conf.settings.configured)

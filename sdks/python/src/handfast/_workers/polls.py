@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import os
 import re
 import secrets
@@ -12,9 +13,11 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+import httpx
+
 from .._io import Fault, block
 from .._link.node_calls import Link, escape
-from ..errors import HandfastError, NotFound, NotHandfast, Unknown
+from ..errors import BadRequest, HandfastError, NotFound, NotHandfast, Unknown
 from ..saga import Saga
 
 _log = logging.getLogger("handfast")
@@ -38,36 +41,74 @@ class Polls:
         self._link, self._path = link, f"/v1/workers/{escape(sagas[0].resource)}:poll"
         names = sorted({*map(str, sagas)})
         self._identity = {"worker": self._name, "sagas": names, "capacity": capacity}
-        self._lease_ms = 10_000
+        self.lease_ms = 10_000
         self._renewed_at: float | None = None
+        self._responded_at = -math.inf
         self._is_away, self._away_lock = False, threading.Lock()
         self.has_ended = False
         """The worker does not wait for its last renewal, whose failure then means nothing."""
 
-    def check(self) -> None:
+    def check(self, step_limits: dict[str, int]) -> None:
         """Raises unless the node lets this worker take calls."""
-        body = self._body({"running": [], "take": 0, "wait_ms": 0})
+        body = self._body({"running": [], "take": 0, "wait_ms": 0, **_by_step(step_limits)})
         try:
             response = block(self._link.json("POST", self._path, body, reads=True))
+        except BadRequest as error:
+            if not step_limits:
+                raise
+            # The limits are the cause only if the node takes the request without them.
+            self.check({})
+            cure = "Upgrade the node, or remove `concurrency` from the steps."
+            problem = error.problem | {"detail": "this node cannot limit a step", "cure": cure}
+            raise BadRequest(problem, error.status) from error
         except NotFound as error:
             if error.code == "no_such_route":
                 cure = "Upgrade the node, or give the saga a `resource` and mount it."
                 problem = error.problem | {"detail": "this node has no workers", "cure": cure}
                 raise NotFound(problem, error.status) from None
             raise
-        self._lease_ms = response["lease_ms"]
+        self.lease_ms = response["lease_ms"]
+        self._responded_at = time.monotonic()
 
-    def take(self, running: list[str], count: int, *, is_stopping: bool) -> Any:
+    def take(
+        self, running: list[str], count: int, by_step: dict[str, int], *, is_stopping: bool
+    ) -> Any:
         """Renews the leases, and waits for calls or for news of the leases."""
-        sent, wait_ms = time.monotonic(), self._lease_ms // 4
+        wait_ms = self.lease_ms // 4
         fields = {"running": running, "take": count, "wait_ms": wait_ms, "stopping": is_stopping}
-        if response := self._send(fields):
-            self._renewed_at, self._lease_ms = sent, response["lease_ms"]
+        if response := self._send(fields | _by_step(by_step)):
+            self.lease_ms = response["lease_ms"]
+            self._responded_at = time.monotonic()
         return response
 
-    def is_overdue(self) -> bool:
-        """Whether the leases of the last response may have ended, as in a pause of this process."""
-        return time.monotonic() - (self._renewed_at or 0) >= self._lease_ms / 1000
+    @property
+    def lease_seconds(self) -> float:
+        return self.lease_ms / 1000
+
+    @property
+    def urls(self) -> list[str]:
+        return [str(httpx.URL(base + self._path)) for base in self._link.bases]
+
+    def has_recent_response(self) -> bool:
+        return time.monotonic() - self._responded_at < self.lease_seconds
+
+    def note_renewal(self, sent_at: float) -> None:
+        self._renewed_at = max(self._renewed_at or sent_at, sent_at)
+
+    def renewal(self, running: list[str], polled_at: float, *, is_stopping: bool) -> dict[str, Any]:
+        """What the renewing process sends if the poll after that of `polled_at` is late."""
+        lease = self.lease_seconds
+        identity = {name: self._identity[name] for name in ("worker", "capacity")}
+        return {
+            "running": running,
+            "polled_at": polled_at,
+            # Each of the two polls waits for a quarter of a lease at most.
+            "due_at": min(time.monotonic() + lease / 3, polled_at + lease * 0.6),
+            "lease_ms": self.lease_ms,
+            "address": self._link.at,
+            "headers": self._link.headers({"content-type": "application/json"}),
+            "body": {**identity, "take": 0, "wait_ms": 0, "stopping": is_stopping},
+        }
 
     def report(self, results: list[dict[str, Any]], *, is_stopping: bool) -> Any:
         return self._send({"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping})
@@ -84,7 +125,7 @@ class Polls:
         return {**self._identity, **fields, "silent_ms": round(silent * 1000)}
 
     def _send(self, fields: dict[str, Any]) -> Any:
-        within = fields["wait_ms"] / 1000 + max(self._lease_ms / 2000, _RESPONSE_SECONDS_MIN)
+        within = fields["wait_ms"] / 1000 + max(self.lease_ms / 2000, _RESPONSE_SECONDS_MIN)
         options: dict[str, Any] = {"patience": 0, "attempt": within, "reads": True, "lean": True}
         # `silent_ms` grows while an address is silent, so each attempt gets a new body.
         call = block(self._link.call("POST", self._path, lambda: self._body(fields), **options))
@@ -106,3 +147,8 @@ class Polls:
                 _log.info("the worker %s has reached the node", self._name)
             self._is_away = False
         return response
+
+
+def _by_step(counts: dict[str, int]) -> dict[str, Any]:
+    """An older node refuses the field even if it is empty."""
+    return {"take_by_step": counts} if counts else {}
