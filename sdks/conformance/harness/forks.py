@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 import subprocess
+import threading
 from pathlib import Path
 
 from . import PATIENCE
@@ -14,6 +15,7 @@ class Original:
 
     def __init__(self, command: list[str], directory: Path, variables: dict[str, str]) -> None:
         self._requests, other_end = socket.socketpair()
+        self._lock = threading.Lock()
         self._requests.settimeout(PATIENCE)
         with other_end:
             self._process = subprocess.Popen(
@@ -22,15 +24,17 @@ class Original:
 
     def fork(self, urls: str, token: str) -> "Copy":
         (its_input, stdin), (stdout, its_output) = os.pipe(), os.pipe()
-        socket.send_fds(self._requests, [f"{urls} {token}".encode()], [its_input, its_output])
-        os.close(its_input)
-        os.close(its_output)
-        return Copy(self, int(self._response()), stdin, stdout)
+        with self._lock:
+            socket.send_fds(self._requests, [f"{urls} {token}".encode()], [its_input, its_output])
+            os.close(its_input)
+            os.close(its_output)
+            return Copy(self, int(self._response()), stdin, stdout)
 
     def await_halt(self, pid: int) -> None:
         """Returns once this copy has stopped or ended. Only its parent can wait for that."""
-        self._requests.sendall(str(pid).encode())
-        self._response()
+        with self._lock:
+            self._requests.sendall(str(pid).encode())
+            self._response()
 
     def _response(self) -> bytes:
         try:

@@ -35,6 +35,8 @@ class Lease:
     lost_at: float = math.inf
     result: Json | None = None
     is_held: bool = False
+    is_late: bool = False
+    """Whether its result has told a node that its effect may have followed the undo."""
 
     def has_ended(self) -> bool:
         return min(self.reported_at, self.lost_at) < math.inf
@@ -121,7 +123,8 @@ class Leases:
         with self._lock:
             running = [self._by_name[it] for it in poll.get("running") or [] if it in self._by_name]
             results = poll.get("results") or []
-            held = [it["lease"] for it in results if self._note_result(it, sent_at)]
+            was_silent = poll.get("silent_ms", 0) >= LEASE * 1000
+            held = [it["lease"] for it in results if self._note_result(it, sent_at, was_silent)]
         poll["results"] = [result for result in results if result["lease"] not in held]
         if held and not poll["results"] and not running:
             # Otherwise the repeated reports would take most of the processor.
@@ -144,7 +147,7 @@ class Leases:
             200, json=orders | {"send_again": orders.get("send_again", []) + held}
         )
 
-    def _note_result(self, result: Json, now: float) -> bool:
+    def _note_result(self, result: Json, now: float, was_silent: bool) -> bool:
         """Whether it is held."""
         if not (lease := self._by_name.get(result["lease"])):
             return False
@@ -153,6 +156,8 @@ class Leases:
             self._to_hold.pop(lease.call).set()
         if not lease.is_held:
             lease.result, lease.reported_at = result, min(lease.reported_at, now)
+            if result.get("needs_undo") and (result["outcome"] != "refused" or was_silent):
+                lease.is_late = True
         return lease.is_held
 
     def _note_orders(self, orders: Json, span: Span) -> None:

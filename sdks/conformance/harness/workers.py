@@ -115,6 +115,7 @@ class Scene:
         self.sagas = [worker_saga(f"{name}-{it}", BRANCHES) for it in SDKS]
         self.runs: list[Run] = []
         self._ends: dict[str, Any] = {}
+        self._ended_at: dict[str, float] = {}
         leases.reset(topology)
 
     def employ(self, crew: Crew, *sagas: list[Json]) -> None:
@@ -191,6 +192,11 @@ class Scene:
                 ended = eventually(lambda run=run: look(run))
             except AssertionError:
                 raise AssertionError(f"it never ended: {self.describe(run)}") from None
+            # A late result can mark an aborted run at any time.
+            if ended["state"] == "mixed":
+                assert any(it.is_late for it in self.leases.by_gid[run.gid]), self.describe(run)
+                ended["state"] = "aborted"
+            self._ended_at.setdefault(run.gid, time.monotonic())
             first = self._ends.setdefault(run.gid, ended)
             assert (first["state"], outputs_of(first)) == (ended["state"], outputs_of(ended))
 
@@ -200,6 +206,7 @@ class Scene:
         self.await_ends(self.runs)
         for crew in crews:
             crew.stop()
+        self.await_ends([run for run in self.runs if run.ending != "commit"])
         for run in self.runs:
             try:
                 self._judge(run, self._ends[run.gid])
@@ -220,8 +227,12 @@ class Scene:
             assert not all(self.leases.was_kept(it, it.reported_at) for it in leases), "late charge"
         for name, output in outputs.items():
             assert output in self.leases.outputs((run.gid, name, "do")), f"{name} has no evidence"
+        late = [lease for lease in leases if lease.is_late]
+        assert all(it.call[1:] == (CHARGE, "do") for it in late), "only an external do can be late"
         for call in account.calls:
-            if call["call"] == "undo" and call["step"] in outputs:
+            # The undo that a late result repeats may lack the output.
+            may_be_repeated = late and call["step"] == CHARGE and call.get("output") is None
+            if call["call"] == "undo" and call["step"] in outputs and not may_be_repeated:
                 assert call["output"] == outputs[call["step"]], "an undo has another output"
         if run.ending == "commit":
             assert (ended["state"], account.refunded) == ("committed", set())
@@ -231,6 +242,8 @@ class Scene:
             assert (ended["state"], account.refunded) == ("aborted", account.charged)
             assert len(entries) in (0, 2) and sum(entries) == 0, entries
             assert entries or "book" not in outputs, "`book` has no entry"
+            if any(lease.reported_at > self._ended_at[run.gid] for lease in late):
+                eventually(lambda: self.show(run)["state"] == "mixed")
 
 
 def outputs_of(shown: Any) -> Json:

@@ -47,6 +47,8 @@ def outcome_of(end: Any) -> Json:
     if isinstance(end, handfast.Aborted):
         retryable = {"retryable": True} if end.retryable else {}
         return {"outcome": "aborted", "gid": end.gid, "code": end.code} | retryable
+    if isinstance(end, handfast.Paused):
+        return {"outcome": "paused", "gid": end.gid, "step": end.step}
     if isinstance(end, handfast.Unknown):
         return {"outcome": "unknown", "gid": end.gid}
     outputs = handfast.Committed(end.transaction).outputs

@@ -1,8 +1,11 @@
 """The commands for sagas in code."""
 
+import asyncio
 import contextlib
+import ctypes
 import dataclasses
 import inspect
+import os
 from decimal import Decimal
 from typing import Any
 
@@ -49,6 +52,29 @@ def error_of(told: Json) -> Exception:
     return default_exceptions[told["status"]]()
 
 
+async def hang(url: str) -> None:
+    if not IS_ASYNC:
+        http().get(url)
+        return
+    request = asyncio.create_task(http().get(url))
+    while not request.done():
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.wait([request])
+
+
+async def fall_sick(told: Json) -> None:
+    if "block_ms" in told:
+        # A call through `PyDLL` keeps the GIL.
+        ctypes.PyDLL(None).poll(None, 0, told["block_ms"])
+    if "hang" in told:
+        await hang(told["hang"])
+    if told.get("exit"):
+        os._exit(1)
+    if "await_run" in told:
+        run = await done(client(60_000, False).get_run(told["await_run"]))
+        await done(run.wait())
+
+
 def function(hook: str, place: Json, branch: Json) -> Any:
     """A function whose parameters are those that this branch needs."""
 
@@ -65,6 +91,7 @@ def function(hook: str, place: Json, branch: Json) -> Any:
         if "end" in told:
             with contextlib.suppress(Exception):
                 await done(getattr(db, told["end"])())
+        await fall_sick(told)
         if "pause" in told:
             await done(http().get(told["pause"]))
         if "refuse" in told:
@@ -90,7 +117,7 @@ def as_template(text: Any) -> Any:
 
 
 def declare(command: Json, declared: Json) -> handfast.Saga:
-    fields = {name: declared[name] for name in ("version", "deadline_ms")}
+    fields = {name: declared.get(name) for name in ("version", "deadline_ms", "on_exhausted")}
     if not declared.get("in_workers"):
         fields |= {"resource": "service", "prefix": command["prefix"]}
     saga = handfast.Saga(declared["name"], input=Order, **fields)
@@ -166,7 +193,8 @@ async def code_run(hf: Any, command: Json) -> Json:
 
 async def code_work(hf: Any, command: Json) -> Json:
     sagas = [declare(command, saga) for saga in command["sagas"]]
-    WORKERS.append(hf.worker(*sagas, database=sessions(command["database"])))
+    database = sessions(command["database"])
+    WORKERS.append(hf.worker(*sagas, database=database, concurrency=command.get("concurrency")))
     await done(WORKERS[-1].start())
     return {"working": True}
 

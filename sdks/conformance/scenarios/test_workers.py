@@ -132,7 +132,7 @@ def test_another_language_finishes_the_runs_of_a_killed_worker(scene, crews):
 
 
 @pytest.mark.together("workers")
-def test_a_paused_worker_changes_nothing_when_it_wakes(scene, crews):
+def test_a_paused_worker_only_reports_its_late_effects_when_it_wakes(scene, crews):
     first, second = crews
     hold_runs_at_every_stop(scene, first)
     unread = [
