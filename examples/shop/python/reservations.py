@@ -18,7 +18,14 @@ class NewOrder(BaseModel):
 
 def reservation(version: int) -> Saga:
     """Version 1 charges the card after the confirmation, and version 2 before it."""
-    saga = Saga("reservation", version=version, resource="shop", input=NewOrder, deadline="2d")
+    saga = Saga(
+        "reservation",
+        version=version,
+        resource="shop",
+        input=NewOrder,
+        deadline="2d",
+        on_exhausted="pause",
+    )
 
     @saga.transaction
     def hold(input: NewOrder, db: Session) -> int:

@@ -25,7 +25,7 @@ class Order:
     address: str
 
 
-checkout = Saga("checkout", version=1, input=Order, deadline="10m")
+checkout = Saga("checkout", version=1, input=Order, deadline="1d", on_exhausted="pause")
 checkout.step(
     "charge",
     "payments",

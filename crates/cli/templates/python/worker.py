@@ -14,7 +14,7 @@ class Order:
     address: str
 
 
-purchase = Saga("purchase", version=1, input=Order, deadline="1d")
+purchase = Saga("purchase", version=1, input=Order, deadline="1d", on_exhausted="pause")
 
 
 @purchase.external
