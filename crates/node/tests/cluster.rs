@@ -1,6 +1,7 @@
 //! Owners of one storage with epochs: take-overs, hand-overs, and a store that is down.
 #![allow(clippy::unwrap_used)]
 
+mod backlog;
 pub mod databases;
 mod outages;
 mod sleepers;

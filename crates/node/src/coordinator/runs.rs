@@ -1,5 +1,6 @@
 //! The open transactions: the partition of their machines, their log, and their callers.
 
+mod backlog;
 mod callers;
 pub(super) mod damaged;
 mod erasure;
@@ -19,12 +20,16 @@ use handfast_runtime::{Addressed, Callers, Waiting};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use self::callers::{RecordedRequests, ReturnedRows};
 pub(crate) use self::{
+    backlog::entry_of,
     callers::{CallerResult, ResponseDetail, TrackedRequest, TransactionAnswer, ViewWithAttempts},
     loss::{LISTED_MAX, Loss},
     sleep::UnfinishedTransactions,
     table::{OpenRun, ResourceIndex, RunTable},
+};
+use self::{
+    backlog::{Backlog, OrderedDelivery},
+    callers::{RecordedRequests, ReturnedRows},
 };
 use super::{
     model::{Begin, Rejected},
@@ -84,6 +89,8 @@ pub(crate) struct LoadedTransactionLog {
     pub(crate) loaded_gids: Vec<Arc<str>>,
     /// The open transactions that sleep, and have no timers yet.
     pub(crate) sleeping_gids: Vec<Arc<str>>,
+    /// Empty unless there is a backlog, whose order the loaded machines cannot restore.
+    pub(crate) ordered_deliveries: Vec<OrderedDelivery>,
 }
 
 /// Most reads of the log at once. Each has a thread, and a backlog would start hundreds.
@@ -102,7 +109,10 @@ impl Runs {
         let scans = Scans::new(settings.has_many_writers);
         let loss = Loss::new(&*log, settings)?;
         let mut open = UnfinishedTransactions::read(|visit| log.visit_open(visit), &table, &loss)?;
+        let backlog =
+            Backlog::take_from(&mut open.first, &mut *log, &table, &loss, telemetry.troubles())?;
         let loaded_gids = open.take_first();
+        open.later.extend(backlog.gids.into_iter().rev());
         let mut recovered = Recovered::<Transaction>::open_only(
             log,
             &loaded_gids,
@@ -134,7 +144,13 @@ impl Runs {
         unread.iter().for_each(|gid| runs.note_damaged(gid));
         damaged::watch(&runs, &mut recovered.partition);
         sleep::watch(&runs, &mut recovered.partition);
-        Ok((runs, LoadedTransactionLog { recovered, loaded_gids, sleeping_gids: open.later }))
+        let loaded = LoadedTransactionLog {
+            recovered,
+            loaded_gids,
+            sleeping_gids: open.later,
+            ordered_deliveries: backlog.deliveries,
+        };
+        Ok((runs, loaded))
     }
 
     /// Syncs and closes the log.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{begin, code, config, from, open, saga, until};
 
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 /// More than a start loads before it is ready.
 const MANY: usize = 2_600;
 
@@ -23,12 +23,12 @@ fn waits(gid: &str) -> Value {
     ] })
 }
 
-async fn advance(node: &Node, by_ms: u64) {
+pub(super) async fn advance(node: &Node, by_ms: u64) {
     node.advance_clock(&wire::AdvanceClock { by_ms }).await.unwrap();
 }
 
 /// The unfinished transactions, by the metrics.
-async fn open_count(node: &Node) -> usize {
+pub(super) async fn open_count(node: &Node) -> usize {
     let metrics = node.metrics().await;
     let names = ["handfast_transactions_open ", "handfast_transactions_waiting{"];
     let lines = metrics.lines().filter(|line| names.iter().any(|name| line.starts_with(name)));

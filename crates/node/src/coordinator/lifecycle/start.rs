@@ -217,7 +217,9 @@ impl Lifecycle {
         loaded: LoadedTransactionLog,
         retention: Duration,
     ) -> Result<(), LogError> {
-        let LoadedTransactionLog { mut recovered, loaded_gids, sleeping_gids } = loaded;
+        let LoadedTransactionLog { mut recovered, loaded_gids, sleeping_gids, ordered_deliveries } =
+            loaded;
+        self.execution.restore_order(ordered_deliveries);
         let (partition, tasks) = (&mut recovered.partition, self.role.tasks());
         let decided_at = ordered::entered_in(partition, Blocks::ALL)?;
         for (gid, ..) in partition.machines() {
@@ -230,6 +232,8 @@ impl Lifecycle {
         }
         roles::connect(self, partition);
         gates::watch(&self.isolation, partition);
+        self.isolation.watch_locks(partition);
+        execution::backlog::watch(&self.execution, partition);
         let (execution, runs) = (Arc::clone(&self.execution), Arc::clone(&self.runs));
         let on_effects = dispatch::dispatcher(Arc::clone(&execution), decided_at);
         let on_refused = move |refused| execution::refuse(&execution, refused);

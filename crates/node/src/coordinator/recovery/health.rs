@@ -176,7 +176,7 @@ impl Recovery {
     pub(crate) async fn resource_views(&self) -> Vec<wire::Resource> {
         // The count below walks over all open transactions, of which millions may be waiting.
         // It would also include those of other nodes.
-        if self.runs.scans().has_many_writers() || self.telemetry.troubles().waiting.count() > 0 {
+        if self.runs.scans().has_many_writers() || self.runs.table().waited() > 0 {
             return self.resources_now();
         }
         let stuck =

@@ -2,6 +2,9 @@
 //!
 //! So a million of them cost a gid and a timer each, and a start need not read their records before
 //! the node is ready: the log's labels tell which they are.
+//!
+//! A run whose call is queued or paused leaves memory too. It is only evicted, and wakes without a
+//! restart, so it keeps its tries, its time, and whether a call may have arrived.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -11,9 +14,9 @@ use std::{
 use handfast_core::{
     id::RunId,
     share::Blocks,
-    transaction::{Input, Known, Live, Timer, Transaction},
+    transaction::{Activity, Input, Known, Live, Timer, Transaction},
 };
-use handfast_log::{Line, LogError};
+use handfast_log::{Line, LogError, Position};
 use handfast_runtime::{Armed, NotTaken};
 
 use super::{Runs, loss::Loss, table::RunTable};
@@ -34,10 +37,31 @@ const AGAIN: Duration = Duration::from_millis(5);
 /// An input that changes nothing, because no run has this id.
 const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
 
+/// The part of a [`Line`] that a start needs. A backlog may have millions.
+#[derive(Clone)]
+pub(super) struct OpenStream {
+    pub(super) gid: Arc<str>,
+    pub(super) last_position: Position,
+    pub(super) changed_at_ms: u64,
+    decided_run: Option<RunId>,
+}
+
+impl From<Line> for OpenStream {
+    fn from(line: Line) -> Self {
+        let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
+        Self {
+            decided_run: marked_run(&line.label).filter(|_| is_decided),
+            gid: line.name.into(),
+            last_position: line.last_position,
+            changed_at_ms: line.changed_at_ms,
+        }
+    }
+}
+
 /// The open transactions of a log.
 pub(crate) struct UnfinishedTransactions {
     /// Those to load now.
-    pub(crate) first: Vec<Line>,
+    pub(super) first: Vec<OpenStream>,
     /// The gids of those that sleep, the latest to wake first.
     pub(crate) later: Vec<Arc<str>>,
 }
@@ -55,27 +79,26 @@ impl UnfinishedTransactions {
             (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
                 asleep.push((until_ms, run, Arc::<str>::from(line.name)));
             }
-            _ => first.push(line),
+            _ => first.push(OpenStream::from(line)),
         })?;
-        first.sort_unstable_by_key(|line| line.last_position);
+        first.sort_unstable_by_key(|stream| stream.last_position);
         asleep.sort_unstable_by_key(|(until_ms, run, _)| std::cmp::Reverse((*until_ms, *run)));
-        table.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid))));
+        table.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid), None)));
         Ok(Self { first, later: asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect() })
     }
 
     /// The streams to load before the node is ready.
     pub(crate) fn take_first(&mut self) -> Vec<Arc<str>> {
         let soonest = self.later.drain(self.later.len().saturating_sub(LOADED_FIRST)..).rev();
-        self.first.iter().map(|line| Arc::from(&*line.name)).chain(soonest).collect()
+        self.first.iter().map(|stream| Arc::clone(&stream.gid)).chain(soonest).collect()
     }
 
     /// Restores since when transactions of an earlier process fail, and are in doubt.
     pub(crate) fn date(&self, of: Blocks, table: &RunTable, troubles: &Troubles) {
-        for line in self.first.iter().filter(|line| of.holds(&line.name)) {
-            troubles.date(&line.name, line.changed_at_ms);
-            let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
-            if let Some(run) = marked_run(&line.label).filter(|_| is_decided) {
-                table.began(run, line.changed_at_ms);
+        for stream in self.first.iter().filter(|stream| of.holds(&stream.gid)) {
+            troubles.date(&stream.gid, stream.changed_at_ms);
+            if let Some(run) = stream.decided_run {
+                table.began(run, stream.changed_at_ms);
             }
         }
     }
@@ -88,21 +111,34 @@ fn asleep_until(line: &Line) -> Option<u64> {
 /// Follows which runs of a partition wait, and lets them sleep.
 pub(crate) fn watch(runs: &Arc<Runs>, partition: &mut Partition<Transaction>) {
     let [for_change, for_evict, for_wake] = [(); 3].map(|()| Arc::clone(runs));
-    partition.on_change(Arc::new(move |_, saved, _, _| {
-        if let Some(known) = saved.known.as_ref().filter(|known| known.only_waits()) {
+    partition.on_change(Arc::new(move |_, saved, live, is_evicted| {
+        let Some(known) = &saved.known else { return };
+        if known.only_waits() {
             for_change.table.rests(known.run);
+        } else if live.progress.iter().any(|branch| branch.activity == Activity::Waiting)
+            && (is_evicted || is_queued_or_paused(known, live))
+            && known.may_sleep(live)
+        {
+            for_change.table.count_as_waiting(known.run);
         }
     }));
     partition.on_evict(Arc::new(move |gid, saved, live| {
-        let known = saved.known.as_ref();
-        let useless = known.and_then(|known| for_evict.fall_asleep(gid, known, live));
-        useless.map(|all| all.into_iter().for_each(|it| for_evict.driver.disarm(it))).is_some()
+        let Some(known) = &saved.known else { return false };
+        let useless = for_evict.fall_asleep(gid, known, live);
+        let will_restart = useless.is_some();
+        let useless = useless.or_else(|| for_evict.sleep_evicted(gid, known, live));
+        useless.into_iter().flatten().for_each(|armed| for_evict.driver.disarm(armed));
+        will_restart
     }));
     partition.on_wake(Arc::new(move |_, saved, _| {
         if let Some(armed) = saved.known.as_ref().and_then(|known| for_wake.table.wake(known.run)) {
             for_wake.driver.disarm(armed);
         }
     }));
+}
+
+fn is_queued_or_paused(known: &Known, live: &Live) -> bool {
+    (0..).take(known.branches.len()).any(|at| live.queued(at).is_some() || known.is_paused(at))
 }
 
 /// Wakes each run once, the earliest first: that arms its timer, and counts it.
@@ -130,6 +166,16 @@ impl Runs {
         (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
         self.table
             .fall_asleep(known.run, until_ms)
+            .inspect(|_| self.telemetry.spans().forget(known.run))
+    }
+
+    /// Shrinks the entry of an evicted run that waits for a queue or an operator. Returns the
+    /// timers to disarm.
+    fn sleep_evicted(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
+        let may_sleep = is_queued_or_paused(known, live) && known.may_sleep(live);
+        (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
+        self.table
+            .sleep_evicted(known.run, known.decision.is_some())
             .inspect(|_| self.telemetry.spans().forget(known.run))
     }
 

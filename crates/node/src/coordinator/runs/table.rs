@@ -393,9 +393,13 @@ impl RunTable {
 
     /// When a timer of a run expires, in ms since 1970; `None` if it does not run.
     pub(crate) fn due_ms(&self, run: RunId, wanted: Timer) -> Option<u64> {
-        let open = &self.lock().awake;
-        let kept = open.get(&run)?.timers.iter().find(|kept| kept.what == wanted.into())?;
-        let left_ms = u64::try_from(kept.armed.left_on(&self.clock).as_millis()).ok()?;
+        let table = self.lock();
+        let armed = match table.awake.get(&run) {
+            Some(open) => open.timers.iter().find(|kept| kept.what == wanted.into())?.armed,
+            None if wanted == Timer::Deadline(run) => table.asleep.get(&run)?.deadline()?,
+            None => return None,
+        };
+        let left_ms = u64::try_from(armed.left_on(&self.clock).as_millis()).ok()?;
         (left_ms > 0).then(|| self.clock.now_ms() + left_ms)
     }
 
@@ -431,7 +435,7 @@ impl RunTable {
             gone.push((run, open.gid));
         }
         for (run, sleeper) in asleep.extract_if(.., |_, sleeper| goes(&sleeper.gid)) {
-            *unread -= usize::from(!sleeper.is_read);
+            *unread -= usize::from(sleeper.is_unread());
             gone.push((run, sleeper.gid));
         }
         gone

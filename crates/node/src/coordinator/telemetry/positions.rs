@@ -22,7 +22,7 @@ const SLICE: usize = 2_000;
 const _: () = assert!(BRANCHES_MAX <= u64::BITS as usize);
 
 /// Where a run is. Each set of branches has a bit for each index.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RunPosition {
     /// The saga, with its version: `order@3`.
     pub saga: Arc<str>,
@@ -67,7 +67,9 @@ pub(crate) struct Positions(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
-    runs: HashMap<Arc<str>, RunPosition, RandomState>,
+    runs: HashMap<Arc<str>, Arc<RunPosition>, RandomState>,
+    /// The runs of a backlog all have the same position, which is stored once.
+    distinct: HashSet<Arc<RunPosition>, RandomState>,
     /// Each version's name is stored once.
     names: HashSet<Arc<str>, RandomState>,
 }
@@ -83,9 +85,9 @@ impl Positions {
         if !(leaves || known.finished) || known.saga().is_none() {
             return;
         }
-        let Table { runs, names } = &mut *self.0.lock();
+        let Table { runs, distinct, names } = &mut *self.0.lock();
         match RunPosition::of(known, live, names) {
-            Some(position) => drop(runs.insert(Arc::clone(gid), position)),
+            Some(position) => drop(runs.insert(Arc::clone(gid), share(distinct, position))),
             None if runs.remove(gid).is_some() && runs.is_empty() => runs.shrink_to_fit(),
             None => {}
         }
@@ -93,8 +95,26 @@ impl Positions {
 
     /// A copy, so that the partition's thread does not wait for more than that.
     pub(crate) fn evicted(&self) -> PositionsByGid {
-        self.0.lock().runs.clone().into_iter().collect()
+        let runs = self.0.lock().runs.clone();
+        runs.into_iter().map(|(gid, position)| (gid, RunPosition::clone(&position))).collect()
     }
+}
+
+fn share(
+    distinct: &mut HashSet<Arc<RunPosition>, RandomState>,
+    position: RunPosition,
+) -> Arc<RunPosition> {
+    if let Some(same) = distinct.get(&position) {
+        return Arc::clone(same);
+    }
+    if distinct.len() == distinct.capacity() {
+        distinct.retain(|other| Arc::strong_count(other) > 1);
+        // The room keeps these searches rare.
+        distinct.reserve(distinct.len());
+    }
+    let position = Arc::new(position);
+    distinct.insert(Arc::clone(&position));
+    position
 }
 
 /// Runs by gid.

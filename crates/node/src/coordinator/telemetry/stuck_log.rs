@@ -61,6 +61,21 @@ impl StuckLog {
     }
 }
 
+/// A paused step is not retried, so [`StuckLog`] never hears of it.
+pub(super) fn warn_of_pause(gid: &str, known: &Known, branch: Index) {
+    let Some(step) = known.branches.get(usize::from(branch)) else { return };
+    let Fate::Stuck(answer) = &step.fate else { return };
+    let answer = pattern(without_stack(known, branch, answer));
+    tracing::warn!(
+        gid,
+        branch = &*step.name,
+        resource = &*step.resource,
+        answer,
+        "a step has used up its retries, and its run is paused: fix the cause and `handfast tx \
+         retry` it, or `tx abort` it; `handfast tx show` says more"
+    );
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

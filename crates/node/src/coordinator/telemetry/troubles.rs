@@ -29,7 +29,7 @@ use handfast_wire::{self as wire, ConcernKind};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::{pattern::pattern, waiting::WaitCounts};
-use super::positions::Positions;
+use super::{positions::Positions, stuck_log};
 use crate::{
     coordinator::model::{functions::without_stack, view},
     platform::partition_host::Partition,
@@ -56,6 +56,8 @@ pub(crate) struct Troubles {
 #[derive(Default)]
 struct Table {
     entries: BTreeMap<Arc<str>, TroubledRun>,
+    /// The evicted runs without a trouble. A backlog may have millions, so nothing walks them.
+    untroubled: BTreeMap<Arc<str>, Arc<FailureSignature>>,
     shapes: HashMap<Arc<FailureSignature>, TransactionsOfSignature, RandomState>,
 }
 
@@ -75,6 +77,8 @@ struct FailureSignature {
     saga: Option<String>,
     /// Sorted, and each once.
     troubles: Vec<Trouble>,
+    /// A bit for each step that is paused.
+    paused_steps: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,7 +116,7 @@ impl Troubles {
     }
 
     /// Notes a machine that may have changed.
-    fn note(&self, gid: &Arc<str>, saved: &Saved, live: &Live, is_evicted: bool) {
+    pub(crate) fn note(&self, gid: &Arc<str>, saved: &Saved, live: &Live, is_evicted: bool) {
         let only_waits = saved.known.as_ref().is_some_and(|known| {
             let only_waits = self.waiting.note(gid, known);
             self.positions.note(gid, known, live, is_evicted || only_waits);
@@ -124,17 +128,27 @@ impl Troubles {
             if self.has_entries.load(Ordering::Relaxed) {
                 let mut table = self.table.lock();
                 table.remove(gid);
-                self.has_entries.store(!table.entries.is_empty(), Ordering::Relaxed);
+                self.has_entries.store(!table.shapes.is_empty(), Ordering::Relaxed);
             }
             return;
         };
         let (shape, answers) = shape(known, live);
         let mut table = self.table.lock();
         let shape = table.share(shape, answers);
-
-        let since_ms = table.remove(gid).unwrap_or_else(|| self.clock.now_ms());
-        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
+        let before = table.remove(gid);
         self.has_entries.store(true, Ordering::Relaxed);
+        if shape.troubles.is_empty() {
+            table.untroubled.insert(Arc::clone(gid), shape);
+            return;
+        }
+        let paused_before = before.as_ref().map_or(0, |entry| entry.shape.paused_steps);
+        let newly_paused = shape.paused_steps & !paused_before;
+        let since_ms = before.map_or_else(|| self.clock.now_ms(), |entry| entry.since_ms);
+        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
+        drop(table);
+        for at in branches(known).filter(|at| newly_paused & (1 << *at) != 0) {
+            stuck_log::warn_of_pause(gid, known, at);
+        }
     }
 
     /// Forgets a transaction that has moved to another node.
@@ -178,9 +192,13 @@ impl Table {
         shape
     }
 
-    /// Returns since when the entry was there.
-    fn remove(&mut self, gid: &str) -> Option<u64> {
-        let TroubledRun { shape, since_ms, .. } = self.entries.remove(gid)?;
+    /// Returns the entry, if the run had a trouble.
+    fn remove(&mut self, gid: &str) -> Option<TroubledRun> {
+        let entry = self.entries.remove(gid);
+        let shape = match &entry {
+            Some(entry) => Arc::clone(&entry.shape),
+            None => self.untroubled.remove(gid)?,
+        };
         let sharers = self.shapes.get_mut(&shape)?;
         sharers.count -= 1;
         if sharers.count == 0 {
@@ -190,8 +208,16 @@ impl Table {
             // Frees the memory that an outage needed.
             *self = Self::default();
         }
-        Some(since_ms)
+        entry
     }
+
+    fn contains(&self, gid: &str) -> bool {
+        self.entries.contains_key(gid) || self.untroubled.contains_key(gid)
+    }
+}
+
+fn branches(known: &Known) -> impl Iterator<Item = Index> {
+    (0..).take(known.branches.len())
 }
 
 fn shape(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
@@ -204,7 +230,9 @@ fn shape(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
     let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
-    (FailureSignature { state: state(Some(known), live), saga, troubles }, answers)
+    let paused_steps =
+        branches(known).filter(|at| known.is_paused(*at)).map(|at| 1_u64 << at).sum();
+    (FailureSignature { state: state(Some(known), live), saga, troubles, paused_steps }, answers)
 }
 
 /// The name of the state of an open transaction.
@@ -217,8 +245,7 @@ fn state(known: Option<&Known>, live: &Live) -> &'static str {
 }
 
 fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = FailingCall<'a>> {
-    let branches = (0..).take(known.branches.len()).filter_map(|at| of_branch(known, live, at));
-    branches.chain(of_question(known, live))
+    branches(known).filter_map(|at| of_branch(known, live, at)).chain(of_question(known, live))
 }
 
 fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingCall<'a>> {

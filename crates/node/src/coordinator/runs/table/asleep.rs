@@ -1,22 +1,54 @@
 //! The entries of runs that wait. One that sleeps keeps only what its records cannot tell.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
 use handfast_core::id::RunId;
-use handfast_runtime::Armed;
+use handfast_runtime::{Armed, now_ms};
 
-use super::{OpenRun, RunTable};
+use super::{ArmedTimer, OpenRun, RunTable, TimerKind};
 use crate::coordinator::telemetry::Outcome;
 
-/// A run whose machine is not in memory at all.
+/// A run whose machine is not in memory.
 pub(super) struct Sleeper {
     pub(super) gid: Arc<str>,
-    /// Its earliest timer. The restart that wakes it arms the others again.
+    kind: SleepKind,
     timer: Option<Armed>,
-    pub(super) is_read: bool,
+    /// When its work began, in seconds since 1970. A backlog ages, but a wait does not.
+    since_s: Option<NonZeroU32>,
     is_measured: bool,
     may_queue: bool,
     pub(super) decided: Option<Outcome>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SleepKind {
+    /// It was not loaded since the start, and has no timer.
+    Unread,
+    /// It keeps its earliest timer. The restart that wakes it arms them all again.
+    Restarting,
+    /// It keeps the timer of its deadline, which nothing arms again.
+    Evicted,
+}
+
+impl Sleeper {
+    fn of(open: OpenRun, kind: SleepKind, timer: Option<Armed>) -> Self {
+        let is_measured = open.is_measured();
+        let OpenRun { gid, may_queue, decided, .. } = open;
+        Self { gid, kind, timer, since_s: None, is_measured, may_queue, decided }
+    }
+
+    pub(super) fn is_unread(&self) -> bool {
+        self.kind == SleepKind::Unread
+    }
+
+    pub(super) fn deadline(&self) -> Option<Armed> {
+        self.timer.filter(|_| self.kind == SleepKind::Evicted)
+    }
+}
+
+/// Rounds to the nearest second, so that a time does not drift when its run sleeps many times.
+fn whole_seconds(at_ms: u64) -> Option<NonZeroU32> {
+    NonZeroU32::new((at_ms.saturating_add(500) / 1_000).try_into().ok()?)
 }
 
 impl RunTable {
@@ -59,18 +91,31 @@ impl RunTable {
         }
     }
 
-    /// Adds runs that began before this process, and are not loaded.
-    pub(crate) fn insert_asleep(&self, all: impl Iterator<Item = (RunId, Arc<str>)>) {
-        let sleeper = |gid| Sleeper {
+    /// Moves a run whose call must wait from `open_max` to `waiting_max`, for good.
+    pub(crate) fn count_as_waiting(&self, run: RunId) {
+        let table = &mut *self.lock();
+        if let Some(open) = table.awake.get_mut(&run) {
+            table.waited += usize::from(!open.has_waited);
+            open.has_waited = true;
+            open.works();
+        }
+    }
+
+    /// Adds runs that began before this process, and are not loaded. One that has work to do comes
+    /// with the time of its last change, in ms since 1970.
+    pub(crate) fn insert_asleep(&self, all: impl Iterator<Item = (RunId, Arc<str>, Option<u64>)>) {
+        let sleeper = |gid, since_ms: Option<u64>| Sleeper {
             gid,
+            kind: SleepKind::Unread,
             timer: None,
-            is_read: false,
+            since_s: since_ms.and_then(whole_seconds),
             is_measured: false,
             may_queue: true,
             decided: None,
         };
         // Built at once, a tree is full. One by one, its nodes would be half empty.
-        let mut all: BTreeMap<_, _> = all.map(|(run, gid)| (run, sleeper(gid))).collect();
+        let mut all: BTreeMap<_, _> =
+            all.map(|(run, gid, since_ms)| (run, sleeper(gid, since_ms))).collect();
         let mut table = self.lock();
         table.unread += all.len();
         table.asleep.append(&mut all);
@@ -86,22 +131,51 @@ impl RunTable {
         }
         let open = table.remove(run)?;
         let others = open.timers().filter(|armed| Some(*armed) != timer).collect();
-        let (is_measured, OpenRun { gid, may_queue, decided, .. }) = (open.is_measured(), open);
-        table
-            .asleep
-            .insert(run, Sleeper { gid, timer, is_read: true, is_measured, may_queue, decided });
+        table.asleep.insert(run, Sleeper::of(open, SleepKind::Restarting, timer));
         Some(others)
+    }
+
+    /// Lets an evicted run sleep. Returns the timers to disarm; `None` if it needs another timer
+    /// than that of its deadline. A timer that is due already still fires, and wakes it.
+    pub(crate) fn sleep_evicted(&self, run: RunId, is_decided: bool) -> Option<Vec<Armed>> {
+        let mut table = self.lock();
+        let mut deadline = None;
+        let mut useless = Vec::new();
+        for kept in &table.awake.get(&run)?.timers {
+            match kept.what {
+                TimerKind::Deadline | TimerKind::Votes if is_decided => useless.push(kept.armed),
+                TimerKind::Deadline if kept.awaited.is_none() => deadline = Some(kept.armed),
+                _ if kept.armed.left_on(&self.clock).is_zero() => {}
+                _ => return None,
+            }
+        }
+        let open = table.remove(run)?;
+        let took_ms = open.took().as_millis().try_into().unwrap_or(u64::MAX);
+        let since_s = whole_seconds(now_ms().saturating_sub(took_ms));
+        let sleeper = Sleeper { since_s, ..Sleeper::of(open, SleepKind::Evicted, deadline) };
+        table.asleep.insert(run, sleeper);
+        Some(useless)
     }
 
     /// Gives a run that slept its full entry back. Returns the timer to disarm.
     pub(crate) fn wake(&self, run: RunId) -> Option<Armed> {
         let mut table = self.lock();
-        let Sleeper { gid, timer, is_read, is_measured, may_queue, decided } =
-            table.asleep.remove(&run)?;
-        let open = OpenRun { has_begun: true, has_waited: true, ..OpenRun::new(gid, is_measured) };
+        let sleeper = table.asleep.remove(&run)?;
+        table.unread -= usize::from(sleeper.is_unread());
+        let deadline = sleeper.deadline();
+        let Sleeper { gid, timer, since_s, is_measured, may_queue, decided, .. } = sleeper;
+        let mut open =
+            OpenRun { has_begun: true, has_waited: true, ..OpenRun::new(gid, is_measured) };
+        if let Some(armed) = deadline {
+            open.keep_timer(ArmedTimer { what: TimerKind::Deadline, armed, awaited: None });
+        }
+        if let Some(since_s) = since_s {
+            let age_ms = now_ms().saturating_sub(u64::from(since_s.get()) * 1_000);
+            open.since =
+                open.since.checked_sub(Duration::from_millis(age_ms)).unwrap_or(open.since);
+        }
         table.awake.insert(run, OpenRun { may_queue, decided, ..open });
         table.waited += 1;
-        table.unread -= usize::from(!is_read);
-        timer
+        timer.filter(|_| deadline.is_none())
     }
 }

@@ -110,8 +110,7 @@ impl Troubles {
         for (gid, saved, live) in machines.by_ref().take(AT_ONCE) {
             let known = saved.known.as_ref();
             let is_open = known.map_or(live.voting.is_some(), |known| !known.finished);
-            if is_open && !known.is_some_and(Known::only_waits) && !table.entries.contains_key(gid)
-            {
+            if is_open && !known.is_some_and(Known::only_waits) && !table.contains(gid) {
                 count_state(counts, state(known, live), 1);
             }
         }
@@ -120,8 +119,11 @@ impl Troubles {
 
     /// The states and the troubles of the transactions that have an entry.
     pub(crate) fn census(&self) -> Census {
-        let entries = self.entries();
-        (counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1))), self.concerns(&entries))
+        (self.state_counts(), self.concerns(&self.entries()))
+    }
+
+    fn state_counts(&self) -> wire::StateCounts {
+        counts(self.table.lock().shapes.iter().map(|(shape, them)| (&**shape, them.count)))
     }
 
     /// The troubles in a scope. If the scope has resources, `gids` are its open transactions.
@@ -145,7 +147,7 @@ impl Troubles {
 
     /// How many transactions wait for an operator.
     pub(crate) fn stuck(&self) -> u64 {
-        counts(self.table.lock().shapes.iter().map(|(shape, them)| (&**shape, them.count))).stuck
+        self.state_counts().stuck
     }
 
     /// The same for each resource.
