@@ -27,7 +27,7 @@ pub struct Options {
     /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
     /// `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and `/go`,
     /// `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as does `backlog`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -50,6 +50,18 @@ pub struct Options {
     /// The messages in the smaller and the larger backlog of `brokers`, with a comma between them.
     #[arg(long)]
     backlog: Option<String>,
+    /// The numbers of runs in `backlog`, with commas between them.
+    #[arg(long)]
+    backlog_runs: Option<String>,
+    /// The storage of `backlog`.
+    #[arg(long, value_parser = ["directory", "store", "spread"])]
+    backlog_on: Option<String>,
+    /// The calls that wait in `backlog`; both kinds by default.
+    #[arg(long, value_parser = ["deliveries", "workers"])]
+    backlog_of: Option<String>,
+    /// The sizes of the payloads in `backlog`, in bytes, with commas between them.
+    #[arg(long)]
+    backlog_payloads: Option<String>,
     /// The ways that `sessions` measures, with commas between them: hand, hand-in-turn,
     /// four-requests, two-requests, client.
     #[arg(long)]
@@ -98,6 +110,11 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.waiting.as_ref().map(|sagas| format!("--waiting={sagas}")));
     bench.args(options.waiting_timers.map(|timers| format!("--waiting-timers={timers}")));
     bench.args(options.backlog.as_ref().map(|messages| format!("--backlog={messages}")));
+    bench.args(options.backlog_runs.as_ref().map(|runs| format!("--backlog-runs={runs}")));
+    bench.args(options.backlog_on.as_ref().map(|storage| format!("--backlog-on={storage}")));
+    bench.args(options.backlog_of.as_ref().map(|kind| format!("--backlog-of={kind}")));
+    bench
+        .args(options.backlog_payloads.as_ref().map(|sizes| format!("--backlog-payloads={sizes}")));
     bench.args(options.ways.as_ref().map(|ways| format!("--ways={ways}")));
     bench.args(options.callers.as_ref().map(|callers| format!("--callers={callers}")));
     bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));

@@ -10,6 +10,7 @@ mod store;
 
 use std::time::{Duration, Instant};
 
+pub use self::{nodes::until_even_shares, store::Store};
 use crate::{Args, Line, Result, link::connect};
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -23,7 +24,7 @@ pub async fn run(args: &Args) -> Result<Vec<Line>> {
         return Err(format!("cluster has no part `{odd}`, but {}", PARTS.join(", ")).into());
     }
     let is_all = named.is_empty() || args.only.iter().any(|one| one == "cluster");
-    let store = store::Store::start()?;
+    let store = Store::start()?;
     let mut lines = Vec::new();
     // `idle` is first, so that the servers have no work left from the others.
     for part in PARTS.into_iter().filter(|part| is_all || named.contains(part)) {

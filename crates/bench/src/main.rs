@@ -3,6 +3,7 @@
 //!
 //! `cargo xtask bench` runs it: it builds the binary for production and starts the databases.
 
+mod backlog;
 mod backup;
 mod bank;
 mod brokers;
@@ -48,7 +49,7 @@ struct Args {
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
     /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
-    /// `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`,
+    /// `backlog`, `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`,
     /// `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
@@ -119,6 +120,8 @@ struct Args {
     /// The sagas a second that each node gets in `cluster/scale`.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     scale_rate: u32,
+    #[command(flatten)]
+    backlog_cases: backlog::Options,
     #[command(flatten)]
     sessions: sessions::Options,
     /// Rounds of each measurement; the median counts.
@@ -238,6 +241,9 @@ fn one_thread() -> std::io::Result<Runtime> {
 fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result<Vec<Line>> {
     let named = |name: &str| args.only.iter().any(|only| only == name);
     let mut lines = Vec::new();
+    if named("backlog") {
+        lines.extend(one_thread.block_on(backlog::run(args))?);
+    }
     if named("waiting") {
         lines.extend(one_thread.block_on(waiting::run(args))?);
     }

@@ -16,6 +16,9 @@ use tempfile::TempDir;
 
 use crate::Result;
 
+/// A node reads its whole backlog before it is ready.
+const START_WITHIN: Duration = Duration::from_secs(300);
+
 /// A running process; killed with SIGKILL when dropped.
 pub struct Process {
     process: handfast_testkit::Process,
@@ -46,11 +49,14 @@ impl Process {
 
     /// Starts `handfast` with all its arguments, and waits until it is ready at `port`.
     pub async fn ready(program: &mut Command, port: u16) -> Result<Self> {
-        let process = Self::listening(program.env("HANDFAST_LOG_LEVEL", "warn"), port).await?;
+        let mut process = Self::listening(program.env("HANDFAST_LOG_LEVEL", "warn"), port).await?;
         let client = Handfast::builder(&process.url).timeout(Duration::from_secs(1)).build()?;
         let start = Instant::now();
         while client.ready().await.is_err() {
-            if start.elapsed() > Duration::from_secs(60) {
+            if let Some(status) = process.process.ended()? {
+                return Err(format!("{} ended: {status}", process.url).into());
+            }
+            if start.elapsed() > START_WITHIN {
                 return Err(format!("{} did not become ready", process.url).into());
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -69,7 +75,7 @@ impl Process {
             if let Some(status) = process.process.ended()? {
                 return Err(format!("{name} ended: {status}").into());
             }
-            if start.elapsed() > Duration::from_secs(60) {
+            if start.elapsed() > START_WITHIN {
                 return Err(format!("{name} takes no connections").into());
             }
             tokio::time::sleep(Duration::from_millis(2)).await;

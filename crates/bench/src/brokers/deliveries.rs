@@ -15,7 +15,7 @@ use crate::{
     saga::{Ask, CLIENTS, Connection, Gid, HANDFAST, Load, Pace, Service, WARM_UP_SECONDS},
 };
 
-/// The node's `open_max` during the outage. Half of it may wait for the broker.
+/// The node's `open_max` during the outage. The backlog must grow beyond it.
 const OPEN_MAX: usize = 40_000;
 
 /// The caller gets its answer when the service has answered.
@@ -106,7 +106,7 @@ pub async fn outage(args: &Args, bus: &Bus) -> Result<Vec<Line>> {
     Ok(vec![
         line(&others, meanwhile, before, "deliveries/s, against before", "about 1"),
         line(cost, each, 1.0, "KiB resident, against 1 KiB", "none"),
-        line("deliveries taken", waiting as f64, OPEN_MAX as f64, "against `open_max`", "0.5"),
+        line("deliveries taken", waiting as f64, OPEN_MAX as f64, "against `open_max`", "1.5"),
     ])
 }
 

@@ -56,17 +56,7 @@ impl Nodes {
     pub async fn spread(&self) -> Result<()> {
         let client = Handfast::builder(&self.all[self.find(NodeRole::Owner).await?].url).build()?;
         client.spread().await?;
-        let since = Instant::now();
-        loop {
-            let status = client.cluster().await?;
-            let shares = status.nodes.iter().filter_map(|node| node.share.as_ref());
-            let blocks: Vec<_> = shares.map(|share| share.blocks).collect();
-            let is_even = blocks.iter().all(|one| blocks.iter().all(|other| *one <= other + 1));
-            if status.free_blocks == Some(0) && blocks.len() == self.all.len() && is_even {
-                return Ok(());
-            }
-            look_again(since, "the nodes do not get even shares").await?;
-        }
+        until_even_shares(&client, self.all.len()).await
     }
 
     /// Waits for a node with this role, and returns its index.
@@ -91,5 +81,20 @@ impl Nodes {
     pub async fn epoch(&self) -> Result<u32> {
         let owner = &self.all[self.find(NodeRole::Owner).await?];
         Ok(Handfast::builder(&owner.url).build()?.cluster().await?.epoch.ok_or("no epoch")?)
+    }
+}
+
+/// Waits until so many nodes hold all blocks, in even shares.
+pub async fn until_even_shares(client: &Handfast, nodes: usize) -> Result<()> {
+    let since = Instant::now();
+    loop {
+        let status = client.cluster().await?;
+        let shares = status.nodes.iter().filter_map(|node| node.share.as_ref());
+        let blocks: Vec<_> = shares.map(|share| share.blocks).collect();
+        let is_even = blocks.iter().all(|one| blocks.iter().all(|other| *one <= other + 1));
+        if status.free_blocks == Some(0) && blocks.len() == nodes && is_even {
+            return Ok(());
+        }
+        look_again(since, "the nodes do not get even shares").await?;
     }
 }
