@@ -86,6 +86,24 @@ fn a_version_without_a_worker_is_named_everywhere() {
 }
 
 #[test]
+fn a_function_that_outruns_its_timeout_is_shown_as_overdue() {
+    let node = Node::with(&[]);
+    let step = json!({ "name": "pay", "resource": "workers", "kind": "step",
+        "do": "RUN /order/1/pay", "retry": { "call_ms": 1 } });
+    post(&node, "transactions", &json!({ "wait": "none", "branches": [step] }));
+    let renewal = json!({ "worker": "w-1", "running": [take(&node)] });
+    for (command, part) in [
+        ("workers", "w-1 workers taking calls 1 (1 overdue) 4"),
+        ("status", "functions of order@1 are overdue"),
+    ] {
+        until(part, || {
+            post(&node, "workers/workers:poll", &renewal);
+            words(&node.run(&[command]).1).contains(part)
+        });
+    }
+}
+
+#[test]
 fn an_exception_is_whole_on_its_page_and_one_line_in_lists() {
     let (node, show) = (node_with_run(600_000), ["tx", "show", "o"]);
     let end = |outcome| report(&node, &take(&node), outcome);

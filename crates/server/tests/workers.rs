@@ -3,6 +3,7 @@
 mod leases;
 mod locks;
 mod refusals;
+mod sick;
 
 use std::time::Duration;
 

@@ -21,11 +21,13 @@ pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
 }
 
 fn page(list: &WorkerList) -> String {
-    let row = |WorkerLine { resource, name, sagas, capacity, running, stopping, .. }: &_| {
-        let state = if *stopping { "stopping" } else { "taking calls" };
-        let (running, capacity) = (running.to_string(), capacity.to_string());
-        vec![name.clone(), resource.clone(), state.into(), running, capacity, sagas.join(", ")]
-    };
+    let row =
+        |WorkerLine { resource, name, sagas, capacity, running, overdue, stopping, .. }: &_| {
+            let state = if *stopping { "stopping" } else { "taking calls" };
+            let running = running_cell(*running, *overdue);
+            let capacity = capacity.to_string();
+            vec![name.clone(), resource.clone(), state.into(), running, capacity, sagas.join(", ")]
+        };
     let head = ["WORKER", "RESOURCE", "STATE", "RUNNING", "CAPACITY", "SAGAS"];
     let workers = match list.workers.is_empty() {
         true => "no worker is running\n".into(),
@@ -43,11 +45,15 @@ pub fn queue_table(queues: &[WorkerQueue]) -> Option<String> {
             queue.saga.clone(),
             queue.resource.clone(),
             if queue.workers == 0 { "NONE".into() } else { queue.workers.to_string() },
-            queue.running.to_string(),
+            running_cell(queue.running, queue.overdue),
             queue.waiting.to_string(),
             if queue.waiting == 0 { "-".into() } else { span(queue.oldest_waiting_ms) },
         ]
     };
     let head = ["SAGA", "RESOURCE", "WORKERS", "RUNNING", "WAITING", "LONGEST WAIT"];
     (!queues.is_empty()).then(|| table(&head, &queues.iter().map(row).collect::<Vec<_>>()))
+}
+
+fn running_cell(running: usize, overdue: usize) -> String {
+    if overdue == 0 { running.to_string() } else { format!("{running} ({overdue} overdue)") }
 }

@@ -29,9 +29,14 @@ async fn only_attempt(leases_ms: &mut std::slice::Iter<'_, &str>, more: Json) ->
 }
 
 #[tokio::test]
-async fn a_result_from_a_lost_lease_changes_nothing() {
-    let once = json!({ "retry": { "attempts": 1 }, "undo_retry": { "first_ms": 1 } });
+async fn the_third_loss_costs_a_try_and_the_result_of_a_lost_lease_does_not_count() {
+    let once = json!({ "retry": { "attempts": 1, "first_ms": 1 },
+        "undo_retry": { "first_ms": 1 } });
     let (world, lost) = only_attempt(&mut LEASES_MS.iter(), once).await;
+    while world.get("/v1/transactions/g").await.body["state"] != "aborting" {
+        let call = first_of(&world, "calls", json!({ "take": 1 })).await;
+        assert!(call["verb"] == "undo" || call["attempt"].as_u64() <= Some(3), "{call}");
+    }
     let reason = ended(&world, "g", "aborting").await["reason"]["message"].take();
     assert!(reason.as_str().unwrap().contains("the worker one has lost its lease"), "{reason}");
     let stop = first_of(&world, "stop", json!({ "running": [lost["lease"]] })).await;
@@ -52,15 +57,25 @@ async fn a_function_is_told_of_its_timeout() {
 }
 
 #[tokio::test]
-async fn every_try_of_an_undo_gets_the_output_of_an_attempt_that_was_given_up() {
+async fn an_undo_is_stuck_behind_an_overdue_attempt_and_then_gets_its_output() {
     let mut leases_ms = LEASES_MS.iter();
-    loop {
+    'leases: loop {
         let short = json!({ "retry": { "attempts": 1, "call_ms": 1 },
             "undo_retry": { "first_ms": 1 } });
         let (world, call) = only_attempt(&mut leases_ms, short).await;
-        while world.get("/v1/transactions/g").await.body["state"] != "aborting" {
-            poll(&world, json!({ "running": [call["lease"]], "wait_ms": 50 })).await;
-        }
+        let (shown, list) = loop {
+            let shown = world.get("/v1/transactions/g").await.body;
+            let list = world.get("/v1/workers").await.body;
+            let orders = poll(&world, json!({ "running": [call["lease"]], "wait_ms": 50 })).await;
+            if orders["stop"][0]["reason"] == "lost" {
+                continue 'leases;
+            }
+            if shown["stuck"] == true && list["workers"][0]["overdue"] == 1 {
+                break (shown["branches"][0].to_string(), list);
+            }
+        };
+        assert!(shown.contains("the undo waits for order@1/a, which is overdue"), "{shown}");
+        assert_eq!([&list["workers"][0]["running"], &list["queues"][0]["overdue"]], [1, 1]);
         done(&world, &call, json!({ "id": 7 })).await;
         let undo = take(&world, "undo a").await;
         // The result of a lost lease is void.

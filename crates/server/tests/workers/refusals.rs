@@ -4,7 +4,7 @@ use axum::{body::Body, http::Request};
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{POLL, World, shows, step};
+use super::{POLL, World, done, shows, start, step, take};
 use crate::{
     pauses::Pauses,
     requests::{Answer, nowhere},
@@ -31,6 +31,7 @@ async fn what_does_not_fit_is_refused() {
         ("/v1/workers/workers", json!({ "worker": "w" }), "no_such_route"),
         (POLL, json!({ "worker": "a b" }), "bad_name"),
         (POLL, json!({ "worker": "w", "sagas": ["order"] }), "bad_name"),
+        (POLL, json!({ "worker": "w", "take_by_step": { "mail": 1 } }), "bad_name"),
         (POLL, json!({ "worker": "w", "take": 4097 }), "bad_call"),
     ] {
         assert_eq!(world.post(path, &body).await.code(), code, "{path} {body}");
@@ -39,8 +40,9 @@ async fn what_does_not_fit_is_refused() {
 
 #[tokio::test]
 async fn runs_that_no_worker_takes_leave_room_for_others() {
-    let world = World::new(&[("open_max", "4")]);
+    let world = World::new(&[("open_max", "64"), ("waiting_max", "4")]);
     let mut code = String::new();
+    let mut accepted = 0;
     for number in 0..40 {
         let gid = format!("g{number}");
         let run = json!({ "gid": gid, "wait": "none", "input": {},
@@ -50,9 +52,22 @@ async fn runs_that_no_worker_takes_leave_room_for_others() {
             code = format!("{}: {}", answer.code(), answer.body["detail"]);
             break;
         }
+        accepted += 1;
         shows(&world, &gid, |it| it["branches"][0]["waits_for"].is_string()).await;
     }
     assert!(code.starts_with("busy: \"`workers` is down or behind"), "{code}");
+    assert!(code.contains("waiting_max"), "{code}");
+    let other = json!({ "do": "RUN /refund/1/a", "undo": "RUN /refund/1/a" });
+    start(&world, "other", json!([step("a", other)])).await;
+    let pauses = Pauses::start();
+    while world.get("/v1/workers").await.body["queues"][0]["waiting"] != accepted {
+        pauses.wait().await;
+    }
+    for _ in 0..accepted {
+        let call = take(&world, "do a").await;
+        assert_eq!(call["attempt"], 1);
+        done(&world, &call, Json::Null).await;
+    }
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 //! A call waits at the holder of its run. In a spread cluster, the node that gets a worker's
 //! request therefore brings a part of it to each share: see [`shares`].
 
+mod leases;
 pub(super) mod shares;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use handfast_core::id::{BranchId, check_name};
+use handfast_core::id::check_name;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,
@@ -25,7 +26,7 @@ use crate::{
     coordinator::{
         model::{Rejected, functions::function_of},
         resources::workers::{
-            CallLease, PollContext, Workers,
+            CallLease, HeardPoll, PollContext, TakeLimits, Workers,
             protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
         },
     },
@@ -72,7 +73,7 @@ impl Scoped<'_> {
         let mut rounds = 0..ROUNDS_MAX;
         loop {
             let Exchanged { mut orders, has_news } = match api.role.ownership().members() {
-                None => api.exchange(at, &mut poll).await?,
+                None => api.exchange(at, &mut poll, false).await?,
                 Some(members) => shares::exchange(members, at, &mut poll, (share, lease / 4)).await,
             };
             orders.lease_ms = lease.as_millis() as u64;
@@ -84,7 +85,10 @@ impl Scoped<'_> {
             is_waiting = is_waiting || permit.wait().is_ok();
             let woken = async {
                 match api.role.ownership().members() {
-                    None => workers.wait(&poll.worker, poll.take > 0).await.then_some(None),
+                    None => {
+                        let limits = TakeLimits::new(poll.take_by_step.clone(), false);
+                        workers.wait(&poll.worker, poll.take > 0, limits).await.then_some(None)
+                    }
                     Some(members) => shares::wait(members, resource, &poll).await.map(Some),
                 }
             };
@@ -125,6 +129,7 @@ impl Api {
         &self,
         (resource, scope): (&str, &Scope),
         poll: &mut WorkerPoll,
+        bars_suspects: bool,
     ) -> Result<Exchanged, Problem> {
         let workers = self.workers(resource)?;
         let foreign = self.leases_of_other_sagas(workers, scope, poll).await?;
@@ -144,8 +149,14 @@ impl Api {
             foreign: &foreign,
             is_taken_over: &is_taken_over,
         };
-        let (mut orders, has_news) = workers.hear((poll, results), &context)?;
+        let HeardPoll { mut orders, has_news, late, unclaimed } =
+            workers.hear((poll, results), &context)?;
         drop(receipt);
+        unclaimed.iter().for_each(|lease| self.wake_call_of(lease));
+        if !late.is_empty() {
+            orders.send_again = Box::pin(self.send_late_results(resource, &late)).await;
+            orders.send_again.retain(|lease| is_here(lease));
+        }
         if !reported.is_empty() {
             receipts.recv().await;
             // Its job runs after the turn that has taken these results, and has synced them.
@@ -153,11 +164,11 @@ impl Api {
         }
         // A block that has left meanwhile has taken its leases along.
         orders.stop.retain(|stop| is_here(&stop.lease));
-        orders.send_again = reported.into_iter().filter(|lease| !is_here(lease)).collect();
+        orders.send_again.extend(reported.into_iter().filter(|lease| !is_here(lease)));
         orders.send_again.extend(elsewhere.into_iter().map(|result| result.lease));
         if poll.take > 0 {
             self.role.ownership().check_for_open_work().await?;
-            orders.calls = workers.take(poll, scope, self.role.time_of_day_ms());
+            orders.calls = workers.take(poll, scope, bars_suspects, self.role.time_of_day_ms());
         }
         Ok(Exchanged { orders, has_news })
     }
@@ -192,7 +203,7 @@ impl Api {
             return Ok(Some(saga));
         }
         let known = Box::pin(self.runs.known(&lease.gid)).await?;
-        let id = lease.branch.split('.').next().and_then(BranchId::parse);
+        let id = lease.branch_and_item().map(|(id, _)| id);
         let function = known.as_ref().zip(id).and_then(|(known, id)| function_of(known, id.index));
         Ok(function.map(|function| function.saga.into()))
     }
@@ -215,7 +226,9 @@ impl Api {
     fn own_workers(&self, scope: &Scope) -> WorkerList {
         let mut list = WorkerList::default();
         for resource in self.resources.values().filter(|it| scope.has_resource(&it.name)) {
-            resource.workers.iter().for_each(|it| it.list(&resource.name, scope, &mut list));
+            let Some(workers) = &resource.workers else { continue };
+            let asleep = self.execution.queued_functions(&resource.name, scope);
+            workers.list(&resource.name, scope, &asleep, self.runs.table(), &mut list);
         }
         list
     }
@@ -235,10 +248,18 @@ fn check(poll: &WorkerPoll) -> Result<(), Problem> {
     if let Some(saga) = poll.sagas.iter().find(|saga| !is_saga(saga)) {
         return bad_name("sagas", &format!("{saga:?} is not a name with a version: `order@1`"));
     }
+    let is_step = |step: &str| {
+        step.split_once('/').is_some_and(|(saga, name)| is_saga(saga) && check_name(name).is_ok())
+    };
+    if let Some(step) = poll.take_by_step.keys().find(|step| !is_step(step)) {
+        let why = format!("{step:?} is not a step with its saga and version: `order@1/mail`");
+        return bad_name("take_by_step", &why);
+    }
     let counts = [
         ("sagas", poll.sagas.len(), SAGAS_MAX),
         ("capacity", poll.capacity, CAPACITY_MAX),
         ("take", poll.take, CAPACITY_MAX),
+        ("take_by_step", poll.take_by_step.len(), CAPACITY_MAX),
         ("running", poll.running.len(), CAPACITY_MAX),
         ("results", poll.results.len(), CAPACITY_MAX),
     ];
@@ -260,8 +281,10 @@ fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
     for list in lists {
         for worker in list.workers {
             let key = (worker.resource.clone(), worker.name.clone());
-            let all = workers.entry(key).or_insert(WorkerLine { running: 0, ..worker.clone() });
+            let idle = WorkerLine { running: 0, overdue: 0, ..worker.clone() };
+            let all = workers.entry(key).or_insert(idle);
             all.running += worker.running;
+            all.overdue += worker.overdue;
             all.stopping |= worker.stopping;
         }
         for part in list.queues {
@@ -269,6 +292,7 @@ fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
             let all = queues.entry(key).or_insert(empty);
             all.workers = all.workers.max(part.workers);
             all.running += part.running;
+            all.overdue += part.overdue;
             all.waiting += part.waiting;
             all.oldest_waiting_ms = all.oldest_waiting_ms.max(part.oldest_waiting_ms);
         }

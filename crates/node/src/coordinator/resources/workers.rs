@@ -3,37 +3,32 @@
 //! To the machines they are a service. [`table`] decides; this file gives it a clock, and wakes the
 //! calls and the requests that wait.
 
+mod participant;
 pub mod protocol;
 mod running;
 mod table;
 mod texts;
+mod views;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use handfast_core::{
-    id::{BranchId, RunId},
+    id::RunId,
     share::{Blocks, block},
     transaction::Index,
-    vote::{Ack, Cause, Proof, Refusal, Reply},
-    work::Work,
-};
-use handfast_participants::{
-    Asked, Branch, Capabilities, Finding, InDoubt, Participant, Pending, Prepared,
+    vote::Reply,
 };
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::table::{CallEnding, CallLease, FunctionCall, Purpose};
+pub(crate) use self::table::{CallEnding, CallLease, FunctionCall, Purpose, TakeLimits};
 use self::{
-    protocol::{
-        WorkerCall, WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue, WorkerResult,
-        WorkerStop, WorkerStopReason,
-    },
-    table::{CallTable, LeaseHolder, Renewal, StopReason},
+    protocol::{WorkerCall, WorkerOrders, WorkerPoll, WorkerResult, WorkerStop, WorkerStopReason},
+    table::{CallTable, LeaseHolder, ReadyCall, Renewal, StopReason},
 };
 use crate::{
     config::Scope,
@@ -48,7 +43,6 @@ const WORKERS_MAX: usize = 10_000;
 const BODIES_BYTES_MAX: usize = 2 << 20;
 /// The table's clock advances so often in one lease.
 const TICKS: u32 = 20;
-const ONLY_FUNCTIONS: &str = "workers only run functions";
 
 /// The result of a function.
 pub(crate) struct Returned {
@@ -111,7 +105,28 @@ struct Worker {
 struct WaitingPoll {
     worker: Arc<str>,
     takes: bool,
+    limits: TakeLimits,
     wake: oneshot::Sender<()>,
+}
+
+/// Whether a waiting request is out of date, so that its worker should send a new one.
+fn is_outdated(takes: bool, limits: &TakeLimits, is_stopping: bool, has_reported: bool) -> bool {
+    match takes {
+        true => is_stopping || has_reported && limits.is_any_reached(),
+        false => has_reported,
+    }
+}
+
+/// The result of [`Workers::hear`].
+#[derive(Default)]
+pub(crate) struct HeardPoll {
+    pub(crate) orders: WorkerOrders,
+    /// Whether one of the orders is new to the worker.
+    pub(crate) has_news: bool,
+    /// The dos that may have had an effect after their undos.
+    pub(crate) late: Vec<CallLease>,
+    /// The attempts that have attached while their calls were not in the table.
+    pub(crate) unclaimed: Vec<CallLease>,
 }
 
 struct CallsAndWorkers {
@@ -222,35 +237,38 @@ impl Workers {
         self.change(None, |state| state.table.forget(|gid| blocks.holds(gid)));
     }
 
-    /// Notes a worker, takes its results and renews its leases. Also returns whether one of the
-    /// orders is new to it.
+    /// Notes a worker, takes its results and renews its leases.
     pub(crate) fn hear(
         &self,
         (poll, results): (&WorkerPoll, Vec<WorkerResult>),
         context: &PollContext<'_>,
-    ) -> Result<(WorkerOrders, bool), Problem> {
+    ) -> Result<HeardPoll, Problem> {
         let (worker, lease_ms) = (Arc::from(&*poll.worker), self.lease.as_millis() as u64);
+        let was_silent = poll.silent_ms >= lease_ms;
         let claimed = |text: &str| {
             let (lease, run) = CallLease::parse(text).filter(|it| {
                 context.scope.has_name(&it.0.gid) && !context.foreign.contains(text)
             })?;
             let is_taken_over = (context.is_taken_over)(&lease.gid, run);
-            let was_silent = poll.silent_ms >= lease_ms;
             Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent }))
         };
-        let results =
-            results.into_iter().filter_map(|it| Some((claimed(&it.lease)?, it.returned())));
+        let results = results.into_iter().filter_map(|it| {
+            Some((claimed(&it.lease)?, it.may_be_late(was_silent), it.returned()))
+        });
         let (results, running): (Vec<_>, Vec<_>) =
             (results.collect(), poll.running.iter().map(|text| (text, claimed(text))).collect());
         self.change(Some(context.receipt), |state| {
             state.note_worker(&worker, poll, context.scope, !results.is_empty())?;
-            for ((lease, holder), returned) in results {
+            let mut heard = HeardPoll::default();
+            heard.orders.lease_ms = lease_ms;
+            for ((lease, holder), may_be_late, returned) in results {
+                if may_be_late && !lease.is_undo && !state.table.has_held(&lease) {
+                    heard.late.push(lease.clone());
+                }
                 let is_done = |it: &Returned| matches!(it.reply, Reply::Done(_));
                 let result = returned.map(|it| (is_done(&it), it)).map(|(done, it)| (it, done));
                 state.table.report(&lease, holder, result);
             }
-            let (mut orders, mut has_news) =
-                (WorkerOrders { lease_ms, ..Default::default() }, false);
             for (text, claimed) in running {
                 let renewal = claimed.map(|(lease, holder)| state.table.renew(&lease, holder));
                 let (reason, is_news) = match renewal.unwrap_or(Renewal::Lost) {
@@ -261,22 +279,32 @@ impl Workers {
                     }
                     Renewal::Stop { is_news, .. } => (WorkerStopReason::Timeout, is_news),
                 };
-                orders.stop.push(WorkerStop { lease: text.clone(), reason });
-                has_news |= is_news;
+                heard.orders.stop.push(WorkerStop { lease: text.clone(), reason });
+                heard.has_news |= is_news;
             }
-            Ok((orders, has_news))
+            heard.unclaimed = state.table.take_unclaimed();
+            Ok(heard)
         })
     }
 
     /// Hands out calls to a worker that was heard.
-    pub(crate) fn take(&self, poll: &WorkerPoll, scope: &Scope, now_ms: u64) -> Vec<WorkerCall> {
+    pub(crate) fn take(
+        &self,
+        poll: &WorkerPoll,
+        scope: &Scope,
+        bars_suspects: bool,
+        now_ms: u64,
+    ) -> Vec<WorkerCall> {
         let (mut calls, mut bytes) = (Vec::new(), 0);
         self.change(None, |CallsAndWorkers { table, workers, .. }| {
             let worker = workers.get_key_value(&*poll.worker).filter(|it| !it.1.is_stopping);
             // A request with another scope may have used the name since this one was heard.
             let Some((name, worker)) = worker.filter(|it| it.1.scope == *scope) else { return };
-            let may_take = |gid: &str| scope.has_name(gid);
-            table.take((name, &worker.sagas, poll.take), may_take, now_ms, |lease, task, late| {
+            let mut limits = TakeLimits::new(poll.take_by_step.clone(), bars_suspects);
+            table.restrict(&mut limits, name, worker.capacity);
+            let is_in_scope = |gid: &str| scope.has_name(gid);
+            let taker = (name, &worker.sagas[..], poll.take);
+            table.take(taker, limits, is_in_scope, now_ms, |lease, task, late| {
                 task.since = Instant::now();
                 let call = task.call_with(&lease, late);
                 bytes += call.body.len();
@@ -288,7 +316,7 @@ impl Workers {
     }
 
     /// Returns when there is something to tell a worker: true if that may be a call or an order.
-    pub(crate) async fn wait(&self, name: &str, takes: bool) -> bool {
+    pub(crate) async fn wait(&self, name: &str, takes: bool, mut limits: TakeLimits) -> bool {
         let (wake, woken) = oneshot::channel();
         // A worker that is not known here waits in vain, until its request ends.
         let mut wake_up = Some(wake);
@@ -298,66 +326,17 @@ impl Workers {
             if worker.has_function_to_stop {
                 return true;
             }
-            if if takes { worker.is_stopping } else { worker.has_reported } {
+            table.restrict(&mut limits, name, worker.capacity);
+            if is_outdated(takes, &limits, worker.is_stopping, worker.has_reported) {
                 return false;
             }
-            if takes && table.has_calls(&worker.sagas, |gid| worker.scope.has_name(gid)) {
+            if takes && table.has_calls(&worker.sagas, &limits, |gid| worker.scope.has_name(gid)) {
                 return true;
             }
             let worker = Arc::clone(name);
-            polls.extend(wake_up.take().map(|wake| WaitingPoll { worker, takes, wake }));
+            polls.extend(wake_up.take().map(|wake| WaitingPoll { worker, takes, limits, wake }));
         }
         woken.await.is_ok()
-    }
-
-    /// What a branch waits for, if it has a call that no worker has.
-    pub(crate) fn waits_for(&self, gid: &str, branch: Index) -> Option<String> {
-        let state = self.state.lock();
-        let calls = || state.table.calls_of(gid).filter(|(call, _)| call.caller.index == branch);
-        let (call, _) = calls().next().filter(|_| calls().all(|(_, worker)| worker.is_none()))?;
-        let (saga, mut workers) = (&call.saga, state.workers.values());
-        Some(match call.is_queued() {
-            false => "an earlier attempt, which may still be running".into(),
-            true if workers.any(|it| it.takes(saga, gid)) => format!("a free worker of {saga}"),
-            true => format!("a worker that has {saga}; none is running"),
-        })
-    }
-
-    /// Adds the workers and calls that a token may see. A queue also counts the workers that it
-    /// may not see.
-    pub(crate) fn list(&self, resource: &str, scope: &Scope, list: &mut WorkerList) {
-        let state = self.state.lock();
-        let (mut queues, mut running) = (BTreeMap::new(), HashMap::new());
-        for (_, call, worker) in state.table.calls().filter(|(gid, ..)| scope.has_name(gid)) {
-            let queue: &mut WorkerQueue = queues.entry(&*call.saga).or_default();
-            if let Some(worker) = worker {
-                queue.running += 1;
-                *running.entry(worker).or_default() += 1;
-            } else {
-                let waited_ms = call.caller.since.elapsed().as_millis() as u64;
-                queue.waiting += 1;
-                queue.oldest_waiting_ms = queue.oldest_waiting_ms.max(waited_ms);
-            }
-        }
-        list.queues.extend(queues.into_iter().map(|(saga, queue)| WorkerQueue {
-            resource: resource.into(),
-            saga: saga.into(),
-            workers: state.workers.values().filter(|worker| worker.has(saga)).count(),
-            ..queue
-        }));
-        let is_shown = |worker: &Worker| {
-            let is_within = |own: &[String]| own.iter().all(|prefix| scope.has_name(prefix));
-            scope.prefixes().is_none() || worker.scope.prefixes().is_some_and(is_within)
-        };
-        let shown = state.workers.iter().filter(|(_, worker)| is_shown(worker));
-        list.workers.extend(shown.map(|(name, worker)| WorkerLine {
-            resource: resource.into(),
-            name: name.to_string(),
-            sagas: worker.sagas.clone(),
-            capacity: worker.capacity,
-            running: running.get(&**name).copied().unwrap_or_default(),
-            stopping: worker.is_stopping,
-        }));
     }
 
     /// Changes the state, and wakes whom that concerns.
@@ -369,8 +348,8 @@ impl Workers {
         let mut state = self.state.lock();
         let changed = change(&mut state);
         let changes = state.table.changes();
-        for (saga, gid) in changes.ready {
-            state.wake_one(&saga, &gid);
+        for call in changes.ready {
+            state.wake_one(&call);
         }
         for name in changes.stopping {
             state.workers.get_mut(&name).into_iter().for_each(|it| it.has_function_to_stop = true);
@@ -433,7 +412,8 @@ impl CallsAndWorkers {
         worker.is_stopping |= poll.stopping;
         worker.has_reported |= has_results;
         if has_results || poll.stopping {
-            let ends = |it: &WaitingPoll| if it.takes { poll.stopping } else { has_results };
+            let ends =
+                |it: &WaitingPoll| is_outdated(it.takes, &it.limits, poll.stopping, has_results);
             self.remove_polls(|it| it.worker == *name && ends(it));
         }
         Ok(())
@@ -449,49 +429,22 @@ impl CallsAndWorkers {
     }
 
     /// Wakes the request that has waited longest among those that can take a call.
-    fn wake_one(&mut self, saga: &str, gid: &str) {
-        let Self { workers, polls, .. } = self;
+    fn wake_one(&mut self, call: &ReadyCall) {
+        let Self { table, workers, polls } = self;
+        let idle_worker = |poll: &WaitingPoll| {
+            let worker = workers.get(&poll.worker).filter(|_| poll.takes)?;
+            (worker.has(&call.saga) && poll.limits.allow(call)).then_some(worker)
+        };
         let can_take = |poll: &WaitingPoll| {
-            poll.takes && workers.get(&poll.worker).is_some_and(|worker| worker.takes(saga, gid))
+            idle_worker(poll).is_some_and(|worker| worker.scope.has_name(&call.gid))
         };
         while let Some(poll) = polls.iter().position(can_take).and_then(|at| polls.remove(at)) {
             if poll.wake.send(()).is_ok() {
                 return;
             }
         }
-    }
-}
-
-impl Participant for Workers {
-    fn kind(&self) -> &'static str {
-        "worker"
-    }
-
-    fn capabilities(&self) -> Capabilities {
-        let mut can = Capabilities::NONE;
-        can.takes_calls = true;
-        can
-    }
-
-    fn prepare(&self, _: Branch, _: Work, _: Duration) -> Pending<'_, Prepared> {
-        let (code, message) = (codes::WRONG_WORK.name.into(), ONLY_FUNCTIONS.into());
-        Box::pin(async { Prepared::no(Refusal { code, message, cause: Cause::Request }) })
-    }
-
-    fn commit(&self, _: BranchId, _: Proof) -> Pending<'_, Ack> {
-        Box::pin(async { Ack::Broken(ONLY_FUNCTIONS.into()) })
-    }
-
-    fn abort(&self, _: BranchId, _: Proof) -> Pending<'_, Ack> {
-        Box::pin(async { Ack::Broken(ONLY_FUNCTIONS.into()) })
-    }
-
-    /// It is never down: without workers, its calls wait.
-    fn in_doubt(&self) -> Asked<'_, InDoubt> {
-        Box::pin(async { Ok(InDoubt::default()) })
-    }
-
-    fn check(&self) -> Pending<'_, Vec<Finding>> {
-        Box::pin(async { Vec::new() })
+        if polls.iter().any(|poll| idle_worker(poll).is_some()) {
+            table.pass_over(call);
+        }
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn known(
 }
 
 /// The kinds of concerns cannot grow. So a version without a worker is `down`, and one whose
-/// workers do not keep up is `overloaded`.
+/// workers do not keep up, or have overdue functions, is `overloaded`.
 pub(super) fn concerns(list: &WorkerList, coordinator: &Coordinator, now_ms: u64) -> Vec<Concern> {
     let concern = |queue: &WorkerQueue| {
         let workers = coordinator.participants().get(&queue.resource)?.workers.as_ref()?;
@@ -77,7 +77,7 @@ pub(super) fn concerns(list: &WorkerList, coordinator: &Coordinator, now_ms: u64
             resource: Some(queue.resource.clone()),
             saga: Some(queue.saga.clone()),
             oldest_at_ms: Some(now_ms.saturating_sub(queue.oldest_waiting_ms)),
-            ..Concern::new(kind, &error, queue.waiting as u64)
+            ..Concern::new(kind, &error, (queue.waiting + queue.overdue) as u64)
         })
     };
     list.queues.iter().filter_map(concern).collect()
@@ -88,6 +88,13 @@ fn fault(queue: &WorkerQueue, lease_ms: u64) -> Option<(ConcernKind, String)> {
     if *workers == 0 && *oldest_waiting_ms > lease_ms.min(NO_WORKER_MS_MAX) {
         let error = format!("no worker has {saga}: start one with this version of the saga");
         return Some((ConcernKind::Down, error));
+    }
+    if queue.overdue > 0 {
+        let error = format!(
+            "functions of {saga} are overdue, and hold their workers' places after their timeout: \
+             restart those workers if the functions do not end"
+        );
+        return Some((ConcernKind::Overloaded, error));
     }
     (*oldest_waiting_ms > WAITING_MS_MAX).then(|| {
         let error = format!(
@@ -156,7 +163,15 @@ mod tests {
 
     fn queue(saga: &str, workers: usize, oldest_waiting_ms: u64) -> WorkerQueue {
         let (resource, saga) = ("workers".into(), saga.into());
-        WorkerQueue { resource, saga, workers, running: 0, waiting: 1, oldest_waiting_ms }
+        WorkerQueue {
+            resource,
+            saga,
+            workers,
+            running: 0,
+            overdue: 0,
+            waiting: 1,
+            oldest_waiting_ms,
+        }
     }
 
     #[test]

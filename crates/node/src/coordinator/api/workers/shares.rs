@@ -18,7 +18,7 @@ use super::Exchanged;
 use crate::{
     coordinator::{
         api::Api,
-        resources::workers::{CallLease, protocol::WorkerPoll},
+        resources::workers::{CallLease, TakeLimits, protocol::WorkerPoll},
     },
     platform::{
         cluster::{
@@ -36,6 +36,9 @@ pub(crate) struct ExchangeWithWorker {
     resource: String,
     scope: Scope,
     poll: WorkerPoll,
+    /// Whether the worker has a suspect, or another share may hand it one in this round.
+    #[serde(default)]
+    bars_suspects: bool,
 }
 
 impl Call for ExchangeWithWorker {
@@ -47,7 +50,7 @@ impl Call for ExchangeWithWorker {
 impl ExchangeWithWorker {
     pub(crate) async fn at(mut self, api: &Api) -> Result<Exchanged, Problem> {
         api.role.ownership().check_for_open_work().await?;
-        api.exchange((&self.resource, &self.scope), &mut self.poll).await
+        api.exchange((&self.resource, &self.scope), &mut self.poll, self.bars_suspects).await
     }
 }
 
@@ -57,6 +60,11 @@ pub(crate) struct WaitForWorker {
     resource: String,
     worker: String,
     takes: bool,
+    /// The steps of which the worker wants no further do.
+    #[serde(default)]
+    full_steps: Vec<String>,
+    #[serde(default)]
+    bars_suspects: bool,
 }
 
 impl Call for WaitForWorker {
@@ -70,7 +78,9 @@ impl WaitForWorker {
     pub(crate) async fn at(self, api: &Api) -> Result<Option<bool>, Problem> {
         api.role.ownership().check_for_open_work().await?;
         let workers = api.workers(&self.resource)?;
-        let woken = timeout(workers.lease() / 4, workers.wait(&self.worker, self.takes));
+        let by_step = self.full_steps.into_iter().map(|step| (step, 0)).collect();
+        let limits = TakeLimits::new(by_step, self.bars_suspects);
+        let woken = timeout(workers.lease() / 4, workers.wait(&self.worker, self.takes, limits));
         Ok(api.role.ownership().unless_stopping(woken).await.and_then(Result::ok))
     }
 }
@@ -105,17 +115,20 @@ pub(super) async fn exchange(
     // The first ones get what an even split leaves, so each must be first at times.
     let first = uuid::Uuid::now_v7().as_u64_pair().1 as usize % asked.len().max(1);
     asked.rotate_left(first);
+    let has_suspect = has_suspect(poll);
     let (mut results, running) =
         (std::mem::take(&mut poll.results), std::mem::take(&mut poll.running));
     let mut calls = Vec::new();
     for (at, share) in asked.iter().enumerate() {
         let is_there = |lease: &str| share.blocks.holds(CallLease::gid_in(lease));
-        let own = WorkerPoll {
-            take: poll.take / asked.len() + usize::from(at < poll.take % asked.len()),
+        let part_of = |all: usize| all / asked.len() + usize::from(at < all % asked.len());
+        let mut own = WorkerPoll {
+            take: part_of(poll.take),
             running: running.iter().filter(|lease| is_there(lease)).cloned().collect(),
             results: results.extract_if(.., |result| is_there(&result.lease)).collect(),
             ..poll.clone()
         };
+        own.take_by_step.values_mut().for_each(|count| *count = part_of(*count));
         if own.wait_ms == 0
             && own.take + own.running.len() + own.results.len() == 0
             && !own.stopping
@@ -123,33 +136,51 @@ pub(super) async fn exchange(
             continue;
         }
         let send_again = Vec::from_iter(own.results.iter().map(|result| result.lease.clone()));
-        let call =
-            ExchangeWithWorker { resource: resource.into(), scope: scope.clone(), poll: own };
+        let call = ExchangeWithWorker {
+            resource: resource.into(),
+            scope: scope.clone(),
+            poll: own,
+            bars_suspects: has_suspect || at > 0,
+        };
         let response = timeout(patience, members.call(To::Share(share.epoch), call));
         calls.push(async { response.await.ok().and_then(Result::ok).ok_or(send_again) });
     }
     poll.running = running;
     let mut all = Exchanged::default();
     all.orders.send_again.extend(results.into_iter().map(|result| result.lease));
-    for response in join_all(calls).await {
-        match response {
-            Ok(Exchanged { orders, has_news }) => {
-                all.orders.calls.extend(orders.calls);
-                all.orders.stop.extend(orders.stop);
-                all.orders.send_again.extend(orders.send_again);
-                all.has_news |= has_news;
-            }
-            Err(send_again) => all.orders.send_again.extend(send_again),
-        }
-    }
+    join_all(calls).await.into_iter().for_each(|response| add_response(&mut all, response));
     all
+}
+
+/// Without a share's response there are only the leases of the results that were sent to it.
+fn add_response(all: &mut Exchanged, response: Result<Exchanged, Vec<String>>) {
+    match response {
+        Ok(Exchanged { orders, has_news }) => {
+            all.orders.calls.extend(orders.calls);
+            all.orders.stop.extend(orders.stop);
+            all.orders.send_again.extend(orders.send_again);
+            all.has_news |= has_news;
+        }
+        Err(send_again) => all.orders.send_again.extend(send_again),
+    }
+}
+
+fn has_suspect(poll: &WorkerPoll) -> bool {
+    poll.running.iter().any(|lease| CallLease::names_suspect(lease))
 }
 
 /// The epoch of the first share that may have a call or an order; `None` if the request should end.
 pub(super) async fn wait(members: &Members, resource: &str, poll: &WorkerPoll) -> Option<u32> {
+    let full_steps: Vec<String> =
+        poll.take_by_step.iter().filter(|it| *it.1 == 0).map(|it| it.0.clone()).collect();
     let wait_at = async |epoch: u32| {
-        let (resource, worker) = (resource.into(), poll.worker.clone());
-        let call = WaitForWorker { resource, worker, takes: poll.take > 0 };
+        let call = WaitForWorker {
+            resource: resource.into(),
+            worker: poll.worker.clone(),
+            takes: poll.take > 0,
+            full_steps: full_steps.clone(),
+            bars_suspects: has_suspect(poll),
+        };
         (epoch, members.call(To::Share(epoch), call).await)
     };
     let mut waits = FuturesUnordered::new();

@@ -7,11 +7,11 @@ use std::{
 
 use handfast_core::{
     plan::Verb,
-    transaction::{Input, Response},
-    vote::{Cause, Proof, Refusal, Reply},
+    transaction::{Input, Response, Timer},
+    vote::{Cause, Proof, Refusal, Reply, RetryAfter},
 };
 use handfast_runtime::stop_point;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::ReplyOnce;
 use crate::coordinator::{
@@ -50,10 +50,12 @@ impl ReplyOnce<'_> {
         if self.request.verb == Verb::Undo {
             self.request.filling.drop_partial_output(self.request.branch);
         }
-        let Some(ended) = self.attempt((resource, workers), self.request.verb, pin).await else {
-            return;
-        };
+        let permit = self.request.permit.take();
+        let ended = self.attempt((resource, workers), self.request.verb, pin, permit).await;
+        let Some(ended) = ended else { return };
         let EndedCall { ending, took, mut receipt } = ended;
+        let is_blocked = matches!(ending, CallEnding::Blocked { .. });
+        let is_free_loss = matches!(ending, CallEnding::Lost { was_suspect: false, .. });
         let reply = match ending {
             CallEnding::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
                 self.refused_with_effect((resource, workers), refusal, &mut receipt).await
@@ -70,10 +72,16 @@ impl ReplyOnce<'_> {
             ending => Some(reply_of(ending)),
         };
         // The time in the queue does not count against the retries. Nor does that of a refusal,
-        // which the machine would replace with a timeout.
-        let took = if matches!(reply, Some(Reply::InProgress(_))) { Duration::ZERO } else { took };
+        // which the machine would replace with a timeout, or of an attempt whose worker has failed.
+        let is_free = is_blocked || is_free_loss || matches!(reply, Some(Reply::InProgress(_)));
+        let took = if is_free { Duration::ZERO } else { took };
         self.since = Instant::now().checked_sub(took).unwrap_or(self.since);
         reply.into_iter().for_each(|reply| self.answer(reply));
+        if is_blocked {
+            // The undo is stuck now. Its next call waits in the table for the function's end.
+            let timer = Timer::Retry(self.request.run, self.request.branch);
+            self.execution.runs.send(&self.request.gid, Input::Fired(timer));
+        }
     }
 
     /// Whether this is the do of a step whose undo may have begun. Its function must not run again:
@@ -102,7 +110,13 @@ impl ReplyOnce<'_> {
         if has_fallback && self.record_undo_before_fallback().await {
             // The worker's report must not wait for the undo.
             *receipt = None;
-            let undone = self.attempt(at, Verb::Undo, None).await?;
+            let undone = loop {
+                let ended = self.attempt(at, Verb::Undo, None, None).await?;
+                // An undo that only waits has not failed, so the fallback is still possible.
+                if !matches!(ended.ending, CallEnding::Blocked { .. }) {
+                    break ended;
+                }
+            };
             *receipt = undone.receipt;
             if matches!(reply_of(undone.ending), Reply::Done(_)) {
                 return Some(refused);
@@ -130,18 +144,20 @@ impl ReplyOnce<'_> {
         (resource, workers): (&Arc<Resource>, &Workers),
         verb: Verb,
         pin: Option<BlockPin>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Option<EndedCall> {
         let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
         let (table, kind) = (self.execution.runs.table(), CallKind::from(verb));
         let mut span =
             self.execution.telemetry.spans().attempt((run, branch), kind, resource.for_span());
-        let (call, end) = match self.prepare(verb, &mut span) {
+        let (mut call, end) = match self.prepare(verb, &mut span) {
             Ok(prepared) => prepared,
             Err(reply) => {
                 let ending = CallEnding::Returned(Returned { reply, needs_undo: false });
                 return Some(EndedCall { ending, took: Duration::ZERO, receipt: None });
             }
         };
+        call.permit = permit;
         if verb == Verb::Do && (self.may_be_undone() || workers.has_kept(gid, &call.branch)) {
             // No function runs for it, so it is no attempt to show or to count.
             workers.add(gid, || call.never_handed_out());
@@ -219,7 +235,7 @@ impl ReplyOnce<'_> {
         let lacks_output = self.request.verb == Verb::Undo && !filling.is_known_done();
         let without_output = lacks_output.then(|| Box::new(filling.clone()));
         let caller = WaitingTask { index, call, without_output, since: Instant::now(), sender };
-        let mut call = FunctionCall::new(of, (name.into(), purpose), timeout_ms, caller);
+        let mut call = FunctionCall::new(of, (name.into(), step, purpose), timeout_ms, caller);
         // A step whose turn has come on this node cannot have been handed out by another.
         let is_new = self.request.verb == Verb::Do && !filling.is_repeated();
         call.may_be_running =
@@ -245,8 +261,25 @@ fn reply_of(ending: CallEnding<Returned>) -> Reply {
 
 fn without_result(ending: &CallEnding<Returned>) -> Reply {
     match ending {
-        CallEnding::Lost(worker) => Reply::Unknown(format!(
-            "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
+        CallEnding::Lost { worker, was_suspect } => {
+            let detail = format!(
+                "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
+            );
+            match was_suspect {
+                true => Reply::Unknown(detail),
+                // This reply costs a step no try.
+                false => Reply::RetryAfter(RetryAfter {
+                    detail,
+                    after_ms: 0,
+                    may_be_done: true,
+                    is_worked_on: true,
+                }),
+            }
+        }
+        CallEnding::Blocked { step, worker, timeout_ms } => Reply::Broken(format!(
+            "the undo waits for {step}, which is overdue: it has outrun its timeout of \
+             {timeout_ms} ms, and still runs in the worker {worker}; restart that worker if the \
+             function does not end"
         )),
         CallEnding::Overdue(worker) => Reply::Unknown(format!(
             "the function has outrun its timeout, and still runs in the worker {worker}"

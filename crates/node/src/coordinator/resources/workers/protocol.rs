@@ -21,6 +21,10 @@ pub struct WorkerPoll {
     /// How many calls it wants now.
     #[serde(default)]
     pub take: usize,
+    /// For each step with a limit, such as `order@1/mail`, how many more of its `do` calls it wants
+    /// now. Undos have no limit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub take_by_step: BTreeMap<String, usize>,
     /// How long to wait if there is nothing to tell. The node waits a quarter of a lease at most.
     #[serde(default)]
     pub wait_ms: u64,
@@ -51,7 +55,8 @@ pub struct WorkerResult {
     /// The output or the refusal, as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
-    /// Whether a function that refuses may have had an effect.
+    /// Whether a function that refuses may have had an effect. With `done` and `failed`: whether
+    /// an external step has ended when its lease may have been over.
     #[serde(default)]
     pub needs_undo: bool,
     /// Why it has failed.
@@ -155,7 +160,7 @@ pub enum WorkerStopReason {
     Aborted,
     /// It has run for too long. Its result may still count.
     Timeout,
-    /// Its lease has ended, and its result would change nothing.
+    /// Its lease has ended. Its result no longer counts, but may cause another undo.
     Lost,
 }
 
@@ -188,6 +193,9 @@ pub struct WorkerLine {
     pub capacity: usize,
     /// How many calls it has now.
     pub running: usize,
+    /// How many of these still run after their timeout.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub overdue: usize,
     /// It takes no more calls.
     pub stopping: bool,
 }
@@ -205,8 +213,15 @@ pub struct WorkerQueue {
     pub workers: usize,
     /// How many calls workers have now.
     pub running: usize,
+    /// How many of these still run after their timeout.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub overdue: usize,
     /// How many calls wait.
     pub waiting: usize,
     /// For how long the oldest of these has waited, on this node; 0 if there is none.
     pub oldest_waiting_ms: u64,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }

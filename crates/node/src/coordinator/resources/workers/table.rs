@@ -3,17 +3,27 @@
 //! It has no clock and does no I/O: time passes by [`CallTable::pass`], and what others must do is
 //! left in [`CallTable::changes`]. `docs/internals/workers.md` states its rules.
 
+mod losses;
+mod queues;
 mod run;
 #[cfg(test)]
 mod simulation;
+#[cfg(test)]
+mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
-pub(crate) use self::run::{CallEnding, FunctionCall, Purpose, Serial, StopReason};
-use self::run::{CallsOfRun, FunctionAttempt, KEPT, Standing, Time};
+use self::{
+    queues::Queues,
+    run::{CallsOfRun, FunctionAttempt, KEPT, OVERDUE_MAX, Standing, Time},
+};
+pub(crate) use self::{
+    queues::{ReadyCall, TakeLimits},
+    run::{CallEnding, FunctionCall, Purpose, Serial, StopReason},
+};
 
 /// Most attempts of one branch that attach after a start.
 const ATTACHED_MAX: usize = 16;
@@ -26,6 +36,17 @@ pub(crate) struct CallLease {
     pub(crate) branch: Arc<str>,
     pub(crate) is_undo: bool,
     pub(crate) serial: Serial,
+    /// It tells the other shares that the worker runs a suspect.
+    pub(crate) is_suspect: bool,
+}
+
+/// A function that still runs after its timeout.
+pub(crate) struct OverdueAttempt<'a> {
+    pub(crate) gid: &'a str,
+    pub(crate) saga: &'a str,
+    pub(crate) worker: &'a str,
+    /// Whether its call has ended without it.
+    pub(crate) is_given_up: bool,
 }
 
 /// A worker that names a lease.
@@ -49,8 +70,7 @@ pub(crate) enum Renewal {
 /// What the owner of the table has to pass on.
 pub(crate) struct Changes<C, R> {
     pub(crate) ended: Vec<(C, CallEnding<R>)>,
-    /// The saga and the gid of each call that can be taken now.
-    pub(crate) ready: Vec<(Arc<str>, Arc<str>)>,
+    pub(crate) ready: Vec<ReadyCall>,
     /// The workers that have a function to stop.
     pub(crate) stopping: Vec<Arc<str>>,
 }
@@ -60,11 +80,6 @@ impl<C, R> Default for Changes<C, R> {
         Self { ended: Vec::new(), ready: Vec::new(), stopping: Vec::new() }
     }
 }
-
-/// A call's place in its queue: older runs come first, so that a backlog does not delay their ends.
-type Place = ((u32, u64), u64);
-/// The gids of the calls that can be taken, by their sagas.
-type Queues = BTreeMap<Arc<str>, BTreeMap<Place, Arc<str>>>;
 
 /// The time for which one node has held a block without a break.
 #[derive(Clone, Copy)]
@@ -84,6 +99,10 @@ pub(crate) struct CallTable<C, R> {
     runs: HashMap<Arc<str>, CallsOfRun<C, R>>,
     /// The runs that time can change. Calls that only wait for a worker cost nothing.
     timed: BTreeSet<Arc<str>>,
+    /// The runs with an overdue or suspect attempt. Every request for calls reads them.
+    sick: BTreeSet<Arc<str>>,
+    /// The attempts that have attached while their calls were not in the table.
+    unclaimed: Vec<CallLease>,
     queues: Queues,
     changes: Changes<C, R>,
 }
@@ -99,7 +118,9 @@ impl<C, R> CallTable<C, R> {
             terms: vec![Term { id: term, unsure_until: lease_ms }; 256],
             runs: HashMap::new(),
             timed: BTreeSet::new(),
-            queues: Queues::new(),
+            sick: BTreeSet::new(),
+            unclaimed: Vec::new(),
+            queues: Queues::default(),
             changes: Changes::default(),
         }
     }
@@ -112,6 +133,10 @@ impl<C, R> CallTable<C, R> {
         std::mem::take(&mut self.changes)
     }
 
+    pub(crate) fn take_unclaimed(&mut self) -> Vec<CallLease> {
+        std::mem::take(&mut self.unclaimed)
+    }
+
     /// Begins a term for blocks that have come from another node.
     pub(crate) fn begin_term(&mut self, blocks: impl Iterator<Item = u8>, id: u64) {
         let term = Term { id, unsure_until: self.now + self.lease_ms };
@@ -122,17 +147,17 @@ impl<C, R> CallTable<C, R> {
     pub(crate) fn forget(&mut self, has_left: impl Fn(&str) -> bool) {
         self.runs.retain(|gid, _| !has_left(gid));
         self.timed.retain(|gid| !has_left(gid));
-        self.queues.retain(|_, queue| {
-            queue.retain(|_, gid| !has_left(gid));
-            !queue.is_empty()
-        });
+        self.sick.retain(|gid| !has_left(gid));
+        self.queues.forget(has_left);
     }
 
     /// Adds a call. Its branch must have no other.
     pub(crate) fn add(&mut self, gid: &Arc<str>, mut call: FunctionCall<C>) {
         self.count += 1;
         call.number = self.count;
-        self.runs.entry(Arc::clone(gid)).or_default().calls.push(call);
+        let run = self.runs.entry(Arc::clone(gid)).or_default();
+        call.is_suspect = run.losses.is_suspect(&call);
+        run.calls.push(call);
         self.settle(gid);
     }
 
@@ -147,35 +172,66 @@ impl<C, R> CallTable<C, R> {
         self.settle(gid);
     }
 
-    /// Hands out the oldest calls of these sagas, until `hand_out` returns false. `time_of_day_ms`
-    /// orders the attempts of different terms. An undo comes with its step's late output, if any.
+    /// Adds the limits that follow from a worker's suspect and overdue attempts.
+    pub(crate) fn restrict(&self, limits: &mut TakeLimits, worker: &str, capacity: usize) {
+        let mut overdue = BTreeMap::<_, usize>::new();
+        for (_, attempt) in self.sick_attempts().filter(|(_, it)| *it.worker == *worker) {
+            limits.bars_suspects |= attempt.is_suspect();
+            if let Some(call) = attempt.overdue_call(self.now) {
+                *overdue.entry(&call.function).or_default() += 1;
+            }
+        }
+        // The attempts of a single run must not close a step to the other runs.
+        let most = (capacity / 2).max(OVERDUE_MAX + 1);
+        limits.hanging.extend(overdue.into_iter().filter(|it| it.1 >= most).map(|it| it.0.clone()));
+    }
+
+    /// Hands out calls of these sagas, until `hand_out` returns false. `time_of_day_ms` orders the
+    /// attempts of different terms. An undo comes with its step's late output, if any.
     pub(crate) fn take(
         &mut self,
         (worker, sagas, most): (&Arc<str>, &[String], usize),
-        may_take: impl Fn(&str) -> bool,
+        mut limits: TakeLimits,
+        is_in_scope: impl Fn(&str) -> bool,
         time_of_day_ms: u64,
         mut hand_out: impl FnMut(CallLease, &mut C, Option<&R>) -> bool,
     ) {
-        let queues = sagas.iter().filter_map(|saga| self.queues.get(saga.as_str()));
-        let each = queues.flat_map(|queue| queue.iter().filter(|it| may_take(it.1)).take(most));
-        let oldest = BTreeMap::from_iter(each.map(|(place, gid)| (*place, Arc::clone(gid))));
-        for ((_, number), gid) in oldest.into_iter().take(most) {
-            let (serial, time) = (self.next_serial(&gid, time_of_day_ms), self.time(&gid));
-            let Some(run) = self.runs.get_mut(&gid) else { continue };
-            let Some((call, late)) = run.begin(number, serial, worker, time) else { continue };
-            let (branch, is_undo) = (Arc::clone(&call.branch), call.purpose == Purpose::Undo);
-            let lease = CallLease { gid: Arc::clone(&gid), branch, is_undo, serial };
+        let chosen = self.queues.choose((sagas, most), &mut limits, &is_in_scope);
+        for ready in &chosen {
+            let gid = &ready.gid;
+            let serial = self.next_serial(gid, time_of_day_ms);
+            let time = self.time(gid);
+            let Some(run) = self.runs.get_mut(gid) else { continue };
+            let Some((call, late)) = run.begin(ready.number(), serial, worker, time) else {
+                continue;
+            };
+            let lease = CallLease {
+                gid: Arc::clone(gid),
+                branch: Arc::clone(&call.branch),
+                is_undo: call.purpose == Purpose::Undo,
+                serial,
+                is_suspect: call.is_suspect,
+            };
             let goes_on = hand_out(lease, &mut call.caller, late);
-            self.settle(&gid);
+            self.settle(gid);
+            self.queues.end_turn(&ready.saga);
             if !goes_on {
                 return;
             }
         }
+        if chosen.len() < most {
+            self.queues.pass_over_all(sagas, &limits, is_in_scope);
+        }
+    }
+
+    /// Notes that only its scope keeps an idle worker from this call.
+    pub(crate) fn pass_over(&mut self, call: &ReadyCall) {
+        self.queues.pass_over(call);
     }
 
     /// How many calls lack only a worker.
     pub(crate) fn queued(&self) -> usize {
-        self.queues.values().map(BTreeMap::len).sum()
+        self.queues.count()
     }
 
     /// Whether a branch has a result that was [kept](Self::keep).
@@ -192,9 +248,22 @@ impl<C, R> CallTable<C, R> {
         self.time(gid).is_unsure
     }
 
-    pub(crate) fn has_calls(&self, sagas: &[String], may_take: impl Fn(&str) -> bool) -> bool {
-        let queues = sagas.iter().filter_map(|saga| self.queues.get(saga.as_str()));
-        queues.flat_map(BTreeMap::values).any(|gid| may_take(gid))
+    pub(crate) fn has_attempts(&self, gid: &str) -> bool {
+        self.runs.get(gid).is_some_and(|run| !run.attempts.is_empty())
+    }
+
+    pub(crate) fn has_calls(
+        &self,
+        sagas: &[String],
+        limits: &TakeLimits,
+        is_in_scope: impl Fn(&str) -> bool,
+    ) -> bool {
+        self.queues.has_calls(sagas, limits, is_in_scope)
+    }
+
+    /// Whether this lease has held without a break, so that no undo can have overtaken its attempt.
+    pub(crate) fn has_held(&mut self, lease: &CallLease) -> bool {
+        self.running(lease).is_some_and(|attempt| !attempt.may_be_replaced)
     }
 
     pub(crate) fn renew(&mut self, lease: &CallLease, holder: LeaseHolder<'_>) -> Renewal {
@@ -263,13 +332,27 @@ impl<C, R> CallTable<C, R> {
         run.flat_map(|run| run.calls.iter().map(|call| (call, run.worker_of(call))))
     }
 
+    pub(crate) fn overdue(&self) -> impl Iterator<Item = OverdueAttempt<'_>> {
+        self.sick_attempts().filter_map(|(gid, attempt)| {
+            let saga = &attempt.overdue_call(self.now)?.saga;
+            let is_given_up = attempt.standing != Standing::Current;
+            Some(OverdueAttempt { gid, saga, worker: &attempt.worker, is_given_up })
+        })
+    }
+
+    fn sick_attempts(&self) -> impl Iterator<Item = (&str, &FunctionAttempt<R>)> {
+        let runs = self.sick.iter().filter_map(|gid| Some((&**gid, self.runs.get(gid)?)));
+        runs.flat_map(|(gid, run)| run.attempts.iter().map(move |attempt| (gid, attempt)))
+    }
+
     /// Adds an attempt that an earlier term has handed out. Returns whether it was new.
     fn attach(&mut self, lease: &CallLease, holder: LeaseHolder<'_>) -> bool {
         let time = self.time(&lease.gid);
         if !time.is_unsure || !holder.is_taken_over || lease.serial.term == time.term {
             return false;
         }
-        let attempts = &mut self.runs.entry(Arc::clone(&lease.gid)).or_default().attempts;
+        let CallsOfRun { calls, attempts, .. } =
+            self.runs.entry(Arc::clone(&lease.gid)).or_default();
         let of_branch = || attempts.iter().filter(|it| it.branch == lease.branch);
         if of_branch().any(|it| it.serial == lease.serial) || of_branch().count() >= ATTACHED_MAX {
             return false;
@@ -278,6 +361,9 @@ impl<C, R> CallTable<C, R> {
         let mut attempt = FunctionAttempt::new(branch, lease.is_undo, lease.serial, worker, time);
         attempt.may_be_replaced = holder.was_silent;
         attempts.push(attempt);
+        if !calls.iter().any(|call| call.branch == lease.branch) {
+            self.unclaimed.push(lease.clone());
+        }
         true
     }
 
@@ -303,27 +389,36 @@ impl<C, R> CallTable<C, R> {
     fn settle(&mut self, gid: &Arc<str>) {
         let time = self.time(gid);
         let Some(run) = self.runs.get_mut(gid) else { return };
+        run.losses.expire(&run.calls, time);
         for (call, ending) in run.end_calls(time, &mut self.changes.stopping) {
             if call.is_queued {
-                leave(&mut self.queues, &call);
+                self.queues.leave(&call);
             }
+            run.losses.note(&call, &ending, time.now);
             self.changes.ended.push((call.caller, ending));
         }
         run.attempts.retain(|it| it.standing != Standing::Ended || it.is_remembered(time));
         for at in 0..run.calls.len() {
-            let is_ready = run.is_ready(&run.calls[at], time);
+            let is_held = run.has_attempt_in_the_way(&run.calls[at]);
             let call = &mut run.calls[at];
+            // These can stay here while workers are idle, so they must not hold up the backlog.
+            if is_held || call.is_suspect {
+                call.permit = None;
+            }
+            let is_ready = !(is_held || call.may_be_running && time.is_unsure);
             match (std::mem::replace(&mut call.is_queued, is_ready), is_ready) {
-                (true, false) => leave(&mut self.queues, call),
-                (false, true) => {
-                    let queue = self.queues.entry(Arc::clone(&call.saga)).or_default();
-                    queue.insert((call.run, call.number), Arc::clone(gid));
-                    self.changes.ready.push((Arc::clone(&call.saga), Arc::clone(gid)));
-                }
+                (true, false) => self.queues.leave(call),
+                (false, true) => self.changes.ready.push(self.queues.enter(gid, call)),
                 _ => {}
             }
         }
-        if !run.attempts.is_empty() || run.calls.iter().any(|call| !call.is_queued) {
+        if run.attempts.iter().any(|it| it.is_suspect() || it.overdue_call(time.now).is_some()) {
+            self.sick.insert(Arc::clone(gid));
+        } else {
+            self.sick.remove(gid);
+        }
+        let has_only_calls = run.attempts.is_empty() && run.losses.is_empty();
+        if !has_only_calls || run.calls.iter().any(|call| !call.is_queued) {
             self.timed.insert(Arc::clone(gid));
             return;
         }
@@ -331,13 +426,5 @@ impl<C, R> CallTable<C, R> {
         if run.calls.is_empty() {
             self.runs.remove(gid);
         }
-    }
-}
-
-fn leave<C>(queues: &mut Queues, call: &FunctionCall<C>) {
-    let Some(queue) = queues.get_mut(&call.saga) else { return };
-    queue.remove(&(call.run, call.number));
-    if queue.is_empty() {
-        queues.remove(&call.saga);
     }
 }

@@ -15,13 +15,17 @@ use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX,
 
 /// So that a long message leaves room for the stack.
 const MESSAGE_BYTES_MAX: usize = 900;
+/// The end of a suspect's lease.
+const SUSPECT_MARK: &str = "/s";
 
 impl CallLease {
     /// No gid and no id of a branch has a `/`.
     pub(crate) fn text(&self) -> String {
-        let Self { gid, branch, is_undo, serial: Serial { time_of_day_ms, number, term } } = self;
+        let Self { gid, branch, is_undo, serial: Serial { time_of_day_ms, number, term }, .. } =
+            self;
         let verb = if *is_undo { "undo" } else { "do" };
-        format!("{gid}/{branch}/{verb}/{time_of_day_ms:x}/{number:x}/{term:x}")
+        let mark = if self.is_suspect { SUSPECT_MARK } else { "" };
+        format!("{gid}/{branch}/{verb}/{time_of_day_ms:x}/{number:x}/{term:x}{mark}")
     }
 
     /// The lease, and the run of its branch.
@@ -32,8 +36,25 @@ impl CallLease {
         let serial = Serial { time_of_day_ms: next()?, number: next()?, term: next()? };
         let (id, item) = branch.split_once('.').unwrap_or((branch, "0"));
         let is_valid = check_name(gid).is_ok() && item.len() <= 4 && item.parse::<u16>().is_ok();
-        let (gid, branch, is_undo) = (gid.into(), branch.into(), verb == "undo");
-        Some((Self { gid, branch, is_undo, serial }, BranchId::parse(id)?.run)).filter(|_| is_valid)
+        let lease = Self {
+            gid: gid.into(),
+            branch: branch.into(),
+            is_undo: verb == "undo",
+            serial,
+            is_suspect: Self::names_suspect(text),
+        };
+        Some((lease, BranchId::parse(id)?.run)).filter(|_| is_valid)
+    }
+
+    pub(crate) fn branch_and_item(&self) -> Option<(BranchId, Option<u16>)> {
+        match self.branch.split_once('.') {
+            Some((id, item)) => Some((BranchId::parse(id)?, Some(item.parse().ok()?))),
+            None => Some((BranchId::parse(&self.branch)?, None)),
+        }
+    }
+
+    pub(crate) fn names_suspect(text: &str) -> bool {
+        text.ends_with(SUSPECT_MARK)
     }
 
     /// The gid, even if the rest is wrong.
@@ -43,6 +64,16 @@ impl CallLease {
 }
 
 impl WorkerResult {
+    /// Whether the worker says that the function may have had an effect after its lease.
+    pub(super) fn may_be_late(&self, was_silent: bool) -> bool {
+        match self.outcome {
+            WorkerOutcome::Done | WorkerOutcome::Failed => self.needs_undo,
+            // Every refusal of an external step has the flag, even one that is only sent again.
+            WorkerOutcome::Refused => self.needs_undo && was_silent,
+            WorkerOutcome::NotStarted => false,
+        }
+    }
+
     /// What the machine is to learn; `None` if the function has not begun.
     pub(super) fn returned(self) -> Option<Returned> {
         let body = self.body.unwrap_or_else(|| "null".into());

@@ -2,10 +2,16 @@
 
 use std::sync::Arc;
 
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::{losses::Losses, queues::FunctionId};
+
 /// For so many leases after the last call of a step, its late output is kept for its undo.
 pub(super) const LATE_OUTPUT_LEASES: u64 = 60;
 /// The time in the serial of a kept result, which is so the newest of its call.
 pub(super) const KEPT: u64 = u64::MAX;
+/// No further attempt of a call begins while so many are overdue.
+pub(super) const OVERDUE_MAX: usize = 2;
 
 /// What a call is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,9 +33,18 @@ pub(crate) enum StopReason {
 pub(crate) enum CallEnding<R> {
     Returned(R),
     /// The lease of this worker has ended.
-    Lost(Arc<str>),
+    Lost {
+        worker: Arc<str>,
+        was_suspect: bool,
+    },
     /// The function of this worker has not returned one lease after its timeout.
     Overdue(Arc<str>),
+    /// An undo cannot begin, because this step has not returned one lease after its timeout.
+    Blocked {
+        step: Arc<str>,
+        worker: Arc<str>,
+        timeout_ms: u64,
+    },
     /// No worker has begun it.
     Withdrawn,
 }
@@ -59,36 +74,44 @@ pub(crate) struct FunctionCall<C> {
     pub(crate) purpose: Purpose,
     /// `NAME@VERSION`.
     pub(crate) saga: Arc<str>,
+    /// `NAME@VERSION/STEP`.
+    pub(super) step: Arc<str>,
     pub(crate) timeout_ms: u64,
+    /// Dropping it lets the next call of the step's backlog wake.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     /// Whether an earlier node may have handed out this call, or the do of this undo.
     pub(crate) may_be_running: bool,
     pub(crate) caller: C,
-    pub(super) run: (u32, u64),
+    pub(crate) run: (u32, u64),
     pub(super) number: u64,
     pub(super) is_queued: bool,
     pub(super) is_recalled: bool,
+    /// Whether it has lost so many workers that it may be the cause.
+    pub(super) is_suspect: bool,
 }
 
 impl<C> FunctionCall<C> {
     /// A call of the run with this epoch and number.
     pub(crate) fn new(
         (run, branch): ((u32, u64), Arc<str>),
-        (saga, purpose): (Arc<str>, Purpose),
+        (saga, step, purpose): (Arc<str>, &str, Purpose),
         timeout_ms: u64,
         caller: C,
     ) -> Self {
-        let (may_be_running, is_queued, is_recalled, number) = (false, false, false, 0);
         Self {
             branch,
             purpose,
+            step: [&*saga, "/", step].concat().into(),
             saga,
             timeout_ms,
-            may_be_running,
+            permit: None,
+            may_be_running: false,
             caller,
             run,
-            number,
-            is_queued,
-            is_recalled,
+            number: 0,
+            is_queued: false,
+            is_recalled: false,
+            is_suspect: false,
         }
     }
 
@@ -116,6 +139,14 @@ pub(super) enum Standing {
     Ended,
 }
 
+/// The parts of a call that its attempt still needs after the call has ended.
+pub(super) struct ClaimedCall {
+    pub(super) saga: Arc<str>,
+    pub(super) function: FunctionId,
+    timeout_ms: u64,
+    is_suspect: bool,
+}
+
 pub(super) struct FunctionAttempt<R> {
     pub(super) branch: Arc<str>,
     pub(super) serial: Serial,
@@ -134,6 +165,9 @@ pub(super) struct FunctionAttempt<R> {
     is_output_needed: bool,
     is_undo: bool,
     timeout_at: u64,
+    call: Option<ClaimedCall>,
+    /// The branches whose undos have ended as blocked by it.
+    blocked_undos: Vec<Arc<str>>,
 }
 
 impl<R> FunctionAttempt<R> {
@@ -158,11 +192,29 @@ impl<R> FunctionAttempt<R> {
             is_output_needed: !is_undo,
             is_undo,
             timeout_at: u64::MAX,
+            call: None,
+            blocked_undos: Vec::new(),
         }
     }
 
     pub(super) fn is_running(&self) -> bool {
         self.standing != Standing::Ended && self.result.is_none()
+    }
+
+    /// Its call, if it still runs after its timeout.
+    pub(super) fn overdue_call(&self, now: u64) -> Option<&ClaimedCall> {
+        self.call.as_ref().filter(|_| now > self.timeout_at && self.is_running())
+    }
+
+    /// An attempt that was given up is none, or one that hangs would keep out all other suspects.
+    pub(super) fn is_suspect(&self) -> bool {
+        self.standing == Standing::Current && self.call.as_ref().is_some_and(|it| it.is_suspect)
+    }
+
+    /// Whether it still runs one lease after its timeout.
+    fn hangs(&self, time: Time) -> bool {
+        let is_leased = self.is_running() && time.now <= self.ends_at;
+        is_leased && time.now > self.timeout_at.saturating_add(time.lease_ms)
     }
 
     /// An ended attempt of an earlier term must not attach again, nor one that it has replaced.
@@ -204,6 +256,12 @@ impl<R> FunctionAttempt<R> {
     fn claim<C>(&mut self, call: &FunctionCall<C>, time: Time) {
         self.standing = Standing::Current;
         self.timeout_at = time.now.saturating_add(call.timeout_ms);
+        self.call = Some(ClaimedCall {
+            saga: Arc::clone(&call.saga),
+            function: FunctionId::of(call),
+            timeout_ms: call.timeout_ms,
+            is_suspect: call.is_suspect,
+        });
     }
 
     fn ask_to_stop(&mut self, reason: StopReason, workers: &mut Vec<Arc<str>>) {
@@ -224,10 +282,13 @@ impl<R> FunctionAttempt<R> {
         if self.result.is_some() && self.may_be_replaced && time.is_unsure {
             return None;
         }
+        let was_suspect = self.is_suspect();
         let worker = || Arc::clone(&self.worker);
         let (ending, standing) = match self.result.take() {
             Some(result) => (CallEnding::Returned(result), Standing::Ended),
-            None if time.now > self.ends_at => (CallEnding::Lost(worker()), Standing::Ended),
+            None if time.now > self.ends_at => {
+                (CallEnding::Lost { worker: worker(), was_suspect }, Standing::Ended)
+            }
             None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
                 (CallEnding::Overdue(worker()), Standing::Overdue)
             }
@@ -241,11 +302,12 @@ impl<R> FunctionAttempt<R> {
 pub(super) struct CallsOfRun<C, R> {
     pub(super) calls: Vec<FunctionCall<C>>,
     pub(super) attempts: Vec<FunctionAttempt<R>>,
+    pub(super) losses: Losses,
 }
 
 impl<C, R> Default for CallsOfRun<C, R> {
     fn default() -> Self {
-        Self { calls: Vec::new(), attempts: Vec::new() }
+        Self { calls: Vec::new(), attempts: Vec::new(), losses: Losses::default() }
     }
 }
 
@@ -273,15 +335,15 @@ impl<C, R> CallsOfRun<C, R> {
         all.find(|it| it.standing == Standing::Current && it.is_of(call)).map(|it| &*it.worker)
     }
 
-    /// Whether a worker may take a call now.
-    pub(super) fn is_ready(&self, call: &FunctionCall<C>, time: Time) -> bool {
+    /// Whether an attempt, its own or another, keeps workers from taking a call.
+    pub(super) fn has_attempt_in_the_way(&self, call: &FunctionCall<C>) -> bool {
         let is_in_the_way = |it: &FunctionAttempt<R>| match it.standing {
             Standing::Current => it.branch == call.branch,
             // The machine orders the undos of other steps only after attempts that it knows.
             _ if call.purpose == Purpose::Undo => it.is_running() && !it.is_undo,
             _ => it.is_running() && it.is_undo && it.branch == call.branch,
         };
-        !(call.may_be_running && time.is_unsure || self.attempts.iter().any(is_in_the_way))
+        self.attempts.iter().any(is_in_the_way)
     }
 
     /// Removes the calls that have ended. Adds the workers that have a function to stop.
@@ -355,7 +417,8 @@ fn ending_of<C, R>(
             let current = attempts.iter_mut().filter(|it| it.standing == Standing::Current);
             current.filter(|it| it.is_of(call)).find_map(|it| it.ending(time))?
         }
-        None => return call.is_recalled.then_some(CallEnding::Withdrawn),
+        None if call.is_recalled => return Some(CallEnding::Withdrawn),
+        None => return ending_behind_overdue(call, attempts, time),
     };
     let is_done = attempts.iter().any(|it| it.is_of(call) && it.is_done && it.result.is_none());
     for other in attempts.iter_mut().filter(|it| it.branch == call.branch) {
@@ -365,4 +428,34 @@ fn ending_of<C, R>(
         }
     }
     Some(ending)
+}
+
+/// How a call ends without an attempt, because earlier attempts hang.
+fn ending_behind_overdue<C, R>(
+    call: &FunctionCall<C>,
+    attempts: &mut [FunctionAttempt<R>],
+    time: Time,
+) -> Option<CallEnding<R>> {
+    let mut own = attempts.iter().filter(|it| it.is_of(call) && it.hangs(time));
+    if let Some(last) = own.nth(OVERDUE_MAX - 1) {
+        return Some(CallEnding::Overdue(Arc::clone(&last.worker)));
+    }
+    if call.purpose != Purpose::Undo {
+        return None;
+    }
+    // An undo ends so only once. Its next call waits, and begins as soon as the function has ended.
+    let mut ending = None;
+    for attempt in attempts.iter_mut().filter(|it| !it.is_undo && it.hangs(time)) {
+        if let Some(step) = &attempt.call
+            && !attempt.blocked_undos.contains(&call.branch)
+        {
+            attempt.blocked_undos.push(Arc::clone(&call.branch));
+            ending = Some(CallEnding::Blocked {
+                step: Arc::clone(&step.function.step),
+                worker: Arc::clone(&attempt.worker),
+                timeout_ms: step.timeout_ms,
+            });
+        }
+    }
+    ending
 }

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
-    CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal,
+    CallEnding, CallLease, CallTable, FunctionCall, LeaseHolder, Purpose, Renewal, TakeLimits,
     run::{LATE_OUTPUT_LEASES, Standing},
 };
 
@@ -89,7 +89,7 @@ impl World {
         }
         let purpose = if machine.is_aborted { Purpose::Undo } else { Purpose::Step };
         machine.call = Some(purpose);
-        let (of, saga) = (((1, run as u64), "step".into()), ("saga@1".into(), purpose));
+        let (of, saga) = (((1, run as u64), "step".into()), ("saga@1".into(), "step", purpose));
         let mut call = FunctionCall::new(of, saga, self.timeout_ms, run);
         call.may_be_running = machine.is_taken_over;
         self.table.add(&gid(run), call);
@@ -101,7 +101,9 @@ impl World {
             taken.push((lease, *run, late.copied()));
             true
         };
-        self.table.take((&"worker".into(), &sagas, 2), |_| true, self.now, hand_out);
+        let mut limits = TakeLimits::default();
+        self.table.restrict(&mut limits, "worker", 32);
+        self.table.take((&"worker".into(), &sagas, 2), limits, |_| true, self.now, hand_out);
         for (lease, run, late) in taken {
             if let Some((at, is_done)) = late {
                 let step = &self.functions[at];
@@ -174,7 +176,9 @@ impl World {
                     machine.is_finished = is_done && is_undo == machine.is_aborted;
                     if machine.is_taken_over { "returned after a restart" } else { "returned" }
                 }
-                CallEnding::Lost(_) => "lost",
+                CallEnding::Lost { was_suspect: false, .. } => "lost",
+                CallEnding::Lost { was_suspect: true, .. } => "lost as a suspect",
+                CallEnding::Blocked { .. } => "blocked",
                 CallEnding::Overdue(_) => "overdue",
                 CallEnding::Withdrawn => "withdrawn",
             });
@@ -229,11 +233,12 @@ fn no_attempt_runs_beside_one_that_keeps_its_lease_and_all_runs_end() {
         let has_only_outputs = left.all(|it| it.standing == Standing::Ended && it.result.is_some());
         assert!(has_only_outputs && world.table.calls().next().is_none(), "seed {seed}: a leak");
         world.table.pass(LATE_OUTPUT_LEASES * LEASE_MS);
-        let CallTable { runs, timed, queues, .. } = &world.table;
-        assert!(runs.is_empty() && timed.is_empty() && queues.is_empty(), "seed {seed}: a leak");
+        let CallTable { runs, timed, sick, queues, .. } = &world.table;
+        assert!(runs.is_empty() && timed.is_empty() && sick.is_empty(), "seed {seed}: a leak");
+        assert_eq!(queues.count(), 0, "seed {seed}: a leak");
         seen.append(&mut world.seen);
     }
-    assert_eq!(seen.len(), 7, "{seen:?}");
+    assert_eq!(seen.len(), 9, "{seen:?}");
 }
 
 #[test]
@@ -241,7 +246,12 @@ fn a_kept_refusal_outlasts_other_items_and_a_pause_but_not_its_run() {
     let (gid, long) = (gid(0), LATE_OUTPUT_LEASES * LEASE_MS);
     let mut table = CallTable::<&str, &str>::new(LEASE_MS, 0, |_| 0);
     let call = |item: &'static str| {
-        FunctionCall::new(((0, 0), item.into()), ("saga@1".into(), Purpose::Step), u64::MAX, item)
+        FunctionCall::new(
+            ((0, 0), item.into()),
+            ("saga@1".into(), "step", Purpose::Step),
+            u64::MAX,
+            item,
+        )
     };
     table.keep(&gid, "refusing".into(), "no");
     table.pass(2 * LEASE_MS);
