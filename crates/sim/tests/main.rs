@@ -15,6 +15,7 @@ mod locks;
 mod misfits;
 mod mistakes;
 mod mutants;
+mod outages;
 mod page;
 mod published;
 mod refinement;
