@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::{node::node, run};
+use crate::{
+    node::{node, node_says},
+    run,
+};
 
 const GOOD: &str = "\
 name: trip
@@ -177,4 +180,17 @@ fn an_input_is_read_as_it_is_meant_or_refused() {
     let [event] = &node.events(&[])[..] else { panic!("one run was begun") };
     let wanted = json!({ "phone": "+4930123456", "ver": "1.10", "sku": "12e3", "qty": 2 });
     assert_eq!(event.data.read::<Value>().unwrap(), wanted);
+}
+
+#[test]
+fn a_wait_ends_at_a_pause_with_the_error_and_the_way_to_resume() {
+    let paused = json!({ "gid": "g", "outcome": "unknown", "state": "running", "stuck": true,
+        "branches": [{ "name": "book", "resource": "r", "kind": "step", "id": "1",
+            "state": "stuck", "waits_for": "operator", "last_answer": "KeyError: 'zip'" }] });
+    let (url, _asked) =
+        node_says(vec![(202, paused.clone()), (200, paused.clone()), (200, paused)]);
+    let (code, out, err) = run(&["saga", "run", "trip", "--gid", "g", "--wait", "--server", &url]);
+    assert_eq!(code, 3, "{err}");
+    assert!(out.contains("PAUSED") && out.contains("handfast tx retry g book"), "{out}");
+    assert!(err.contains("paused at `book`") && err.contains("KeyError"), "{err}");
 }

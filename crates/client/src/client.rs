@@ -142,8 +142,8 @@ impl Handfast {
         Ok(Outcome::of(self.get(gid).await?, self.ask_at(gid)))
     }
 
-    /// Polls for the outcome until it is known or `timeout` is over. Continues if the node is busy
-    /// or does not answer.
+    /// Polls for the outcome until it is known, the run is [paused](Unknown::paused_step), or
+    /// `timeout` is over. Continues if the node is busy or does not answer.
     ///
     /// # Errors
     /// As [`get`](Self::get). If the node is busy or does not answer until the end, the result is
@@ -152,7 +152,7 @@ impl Handfast {
         let mut backoff = Backoff::polling().within(timeout);
         loop {
             let seen = match self.outcome(gid).await {
-                Ok(Outcome::Unknown(unknown)) => unknown,
+                Ok(Outcome::Unknown(unknown)) if unknown.paused_step().is_none() => unknown,
                 Err(e @ (Error::Unreachable { .. } | Error::NoAnswer { .. } | Error::Busy(_))) => {
                     self.unknown(gid, e.to_string())
                 }

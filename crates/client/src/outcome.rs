@@ -61,6 +61,12 @@ impl Unknown {
         self.transaction.is_some()
     }
 
+    /// The step that has used up its retries and waits for an operator, if the run is paused. Its
+    /// `last_answer` has the error.
+    pub fn paused_step(&self) -> Option<&BranchView> {
+        self.transaction.as_ref().and_then(paused_step)
+    }
+
     /// The signals, times and replies for which the transaction waited when the node answered.
     pub fn waiting(&self) -> &[wire::Waiting] {
         self.transaction.as_ref().map_or(&[], |transaction| &transaction.waiting)
@@ -109,11 +115,23 @@ impl Outcome {
             wire::Outcome::Unknown => Self::Unknown(Unknown {
                 gid: transaction.gid.clone(),
                 ask_at,
-                why: "it was not decided when the node answered".into(),
+                why: why_undecided(&transaction),
                 transaction: Some(transaction),
             }),
         }
     }
+}
+
+fn paused_step(transaction: &wire::Transaction) -> Option<&BranchView> {
+    transaction.branches.iter().find(|branch| branch.is_paused())
+}
+
+fn why_undecided(transaction: &wire::Transaction) -> String {
+    let Some(step) = paused_step(transaction) else {
+        return "it was not decided when the node answered".into();
+    };
+    let error = step.last_answer.as_deref().and_then(|it| it.lines().next()).unwrap_or_default();
+    format!("it is paused at `{}` until an operator retries it: {error}", step.name)
 }
 
 impl Abort {

@@ -23,6 +23,7 @@ const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN];
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.
 pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
+    let defaults = definition.defaults.as_ref();
     let definition = &match crate::expanded(definition) {
         Ok(definition) => definition,
         Err(fault) => return vec![fault.into()],
@@ -41,7 +42,10 @@ pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
         Some(error("bad_branch", Some(branch), why))
     }));
     match Order::of(&definition.branches) {
-        Ok(order) => errors.extend(names(definition, &order)),
+        Ok(order) => {
+            errors.extend(names(definition, &order));
+            errors.extend(crate::pauses::errors(&definition.branches, defaults, &order));
+        }
         Err(faults) => errors.extend(faults.iter().map(misplaced)),
     }
     errors

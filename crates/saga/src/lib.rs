@@ -26,6 +26,7 @@ mod messages;
 mod number_text;
 mod order;
 mod parse;
+mod pauses;
 #[doc(hidden)]
 pub mod responses;
 mod schema;
@@ -59,6 +60,8 @@ pub use parse::{
     Format, Unreadable, is_kept, json, parse, parse_as, parse_definition, request, text,
     texts_by_schema, why_not,
 };
+#[doc(hidden)]
+pub use pauses::pausing_steps;
 pub use schema::{Schema, parts};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};
 

@@ -2,6 +2,7 @@
 
 mod intent;
 mod lost;
+mod outages;
 mod services;
 mod sql;
 mod waits;
@@ -26,12 +27,14 @@ use crate::{
 /// The errors of [`validate`], or, if there are none, the warnings.
 pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
+    let pauses = !crate::pausing_steps(definition).is_empty();
+    let has_fixed_deadline = definition.deadline.as_ref().is_none_or(|it| !it.contains("{{"));
     let Ok(definition) = &crate::expanded(definition) else { return errors };
     let Ok(order) = Order::of(&definition.branches) else { return errors };
     if !errors.is_empty() {
         return errors;
     }
-    let mut warnings = times(definition, &order);
+    let mut warnings = times(definition, &order, pauses);
     warnings.extend(risks(&definition.branches, &order));
     warnings.extend(definition.branches.iter().filter_map(needs_output));
     warnings.extend(definition.branches.iter().filter_map(services::unknown_results));
@@ -45,6 +48,12 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(waits::warnings(definition, &order));
     warnings.extend(lost::warnings(definition, &order));
     warnings.extend(intent::warnings(definition));
+    if pauses {
+        let deadline_ms = definition.deadline_ms.filter(|_| has_fixed_deadline);
+        warnings.extend(outages::of_pauses(definition, deadline_ms));
+    }
+    warnings.extend(outages::unapplied_pauses(&definition.branches, defaults, &order));
+    warnings.extend(outages::locks_held_for_deliveries(definition, defaults));
     warnings
 }
 
@@ -58,10 +67,11 @@ fn warning(
     SagaFinding { better: better.into(), ..finding(FindingLevel::Warning, code, branch, message) }
 }
 
-fn times(definition: &SagaDefinition, order: &Order) -> Vec<SagaFinding> {
+fn times(definition: &SagaDefinition, order: &Order, pauses: bool) -> Vec<SagaFinding> {
     let has = |wanted| definition.branches.iter().any(|branch| kind(branch) == wanted);
     let mut warnings = Vec::new();
-    if has(BranchKind::Step) && definition.deadline_ms.is_none() {
+    // A saga that pauses is meant to stay open until an operator acts.
+    if has(BranchKind::Step) && definition.deadline_ms.is_none() && !pauses {
         let message = "no `deadline_ms`: a stuck step keeps a run open until an operator acts";
         let waited = waits::waited_ms(&definition.branches, order).into_iter().max();
         let deadline_ms = (waited.unwrap_or(0) + 60_000).min(crate::WAIT_MS_MAX);

@@ -16,6 +16,7 @@ mod lost;
 mod messages;
 mod order;
 mod parse;
+mod pauses;
 mod responses;
 mod schema;
 mod template;

@@ -1,6 +1,7 @@
 //! Sagas: kept durably, never changed, and run.
 
 mod marks;
+mod outages;
 mod runs;
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};

@@ -1,5 +1,9 @@
 //! Sagas: transactions that are defined once, and run with an input.
 
+mod read;
+
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "openapi")]
@@ -10,7 +14,7 @@ use super::{AckWhen, Branch, FindingLevel, Responses, Retry, Wait, not_null, wai
 /// The definition of a saga. A version never changes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, from = "read::ReadDefinition")]
 pub struct SagaDefinition {
     /// The name: 1 to 64 letters, digits and `. _ -`.
     pub name: String,
@@ -39,8 +43,8 @@ pub struct SagaDefinition {
     /// `deadline_ms` with a unit, such as `10m`, or a template over the input.
     #[serde(default, deserialize_with = "not_null", skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Locks that a run holds from before its first branch until it has ended everywhere. They can
-    /// contain `{{input.field}}`.
+    /// Locks that a run holds from before its first branch until it has ended everywhere, unless
+    /// `defaults.release_locks` says otherwise. They can contain `{{input.field}}`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
     /// How long a run waits for its locks before it is refused. Default 5000.
@@ -71,6 +75,51 @@ pub struct Defaults {
     /// For every `do`, `try` and `message` at a service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub responses: Option<Responses>,
+    /// What happens when a step has used up its retries; `abort` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_exhausted: Option<OnExhausted>,
+    /// When a committed run releases its `locks`; `at_end` if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release_locks: Option<ReleaseLocks>,
+    /// The exceptions for single steps, by their names. An `on_exhausted` that is written in a
+    /// step is stored here.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub steps: BTreeMap<String, StepOptions>,
+}
+
+/// The options in which one step differs from its saga's defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StepOptions {
+    /// What happens when this step has used up its retries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_exhausted: Option<OnExhausted>,
+}
+
+/// What happens when a step has used up its retries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum OnExhausted {
+    /// The run aborts, and its steps are undone.
+    Abort,
+    /// The step is stuck, and is not called until an operator retries it.
+    Pause,
+}
+
+/// When a committed run releases its locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ReleaseLocks {
+    /// When it has ended everywhere.
+    AtEnd,
+    /// As soon as only its deliveries are left.
+    BeforeDeliveries,
 }
 
 /// How hard it is to undo a step. Only `handfast saga lint` uses this.

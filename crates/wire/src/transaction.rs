@@ -220,13 +220,24 @@ pub struct BranchView {
     /// When the next attempt is made, in milliseconds since 1970; absent while a call is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_attempt_at_ms: Option<u64>,
-    /// What the branch waits for, if it is not one of the branches in `after`.
+    /// What the branch waits for, if it is not one of the branches in `after`. It is exactly
+    /// `operator` if, and only if, the step is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
     /// The calls of the branch to its service. Only if one transaction is shown, and only if it has
     /// steps, deliveries or reservations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<CallView>,
+}
+
+impl BranchView {
+    /// The value of `waits_for` while a step is paused.
+    pub const OPERATOR: &'static str = "operator";
+
+    /// Whether the step has used up its retries, and is not called until an operator acts.
+    pub fn is_paused(&self) -> bool {
+        self.waits_for.as_deref() == Some(Self::OPERATOR)
+    }
 }
 
 /// A call as it is stored: with its templates, and without the values of its headers, which may be

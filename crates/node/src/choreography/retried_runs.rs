@@ -23,7 +23,7 @@ use crate::{
 pub(crate) enum Fate {
     /// It may still abort for a passing reason, or is being undone after that.
     Open,
-    /// It has committed, waits, or cannot abort any more.
+    /// It has committed, waits, has paused, or cannot abort any more.
     Kept,
     /// It has aborted, and that is the saga's answer.
     Aborted,

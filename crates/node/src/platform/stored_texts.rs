@@ -121,6 +121,7 @@ impl FailureKind {
 pub(crate) mod timeline_kind {
     pub(crate) const WAITS: &str = "waits";
     pub(crate) const ACCEPTED_FOR_LATER: &str = "accepted for later";
+    pub(crate) const PAUSED: &str = "paused";
     pub(crate) const SIGNAL: &str = "signal";
     pub(crate) const DECIDED_TO_ABORT: &str = "decided to abort";
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use handfast_saga::with_all_default_rules;
+use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
 use super::{Caused, Definitions, StoredSaga, found};
@@ -129,9 +129,12 @@ impl RunRequest<'_> {
 
     /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.
     fn add_context(&self, saga: &StoredSaga, begin: &mut Begin) {
-        let wire::SagaDefinition { name, version, .. } = &saga.saga.definition;
+        let wire::SagaDefinition { name, version, defaults, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
+            terms.pausing_steps = pausing_steps(&saga.saga.definition);
+            let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
+            terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);
         }
         let prefix = saga.marked_route.as_ref().or(self.definitions.marked_route.as_ref());
         if let Some(prefix) = prefix {

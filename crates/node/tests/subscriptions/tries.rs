@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use handfast_node::{context::Unlimited, coordinator::checks::Trace};
+use handfast_node::{
+    context::Unlimited,
+    coordinator::{OperatorCommand, checks::Trace},
+};
 use handfast_wire::Outcome;
 use serde_json::{Value, json};
 
@@ -225,4 +228,25 @@ async fn a_message_is_not_done_while_its_point_of_no_return_can_be_refused() {
     world.group("orders", |it| it.lag == 0 || !it.leases.is_empty()).await;
     world.desk.is_busy.store(false, SeqCst);
     assert_eq!(world.parked().await, 1);
+}
+
+#[tokio::test]
+async fn a_paused_run_settles_its_message_and_announces_its_abort() {
+    let world = World::new(ORDERS).await;
+    let book = json!({ "name": "book", "resource": "desk", "kind": "step", "do": "POST /book",
+        "undo": "POST /undo", "retry": { "attempts": 1 }, "on_exhausted": "pause" });
+    // Without the pause, this step's failure would be followed by another try.
+    let ship = json!({ "name": "ship", "resource": "desk", "kind": "step",
+        "do": "POST /ship/{{book.id}}", "undo": "POST /undo" });
+    world.apply_only(&[book, ship, sorry("sorry")]).await;
+    world.desk.is_down.store(true, SeqCst);
+    world.append("a", "Placed", json!({ "o": 1 })).await;
+    assert_eq!(world.parked().await, 0);
+    let transactions = world.node.transactions();
+    assert!(transactions.show("o-1").await.unwrap().branches[0].is_paused());
+
+    world.desk.is_down.store(false, SeqCst);
+    let retry = OperatorCommand::Retry { wanted: from(json!({})), fresh_key: false };
+    transactions.command("o-1", retry, "test").await.unwrap();
+    assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
 }

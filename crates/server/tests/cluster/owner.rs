@@ -132,6 +132,32 @@ async fn locks_follow_their_transaction_and_a_waiter_follows_the_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_has_moved_releases_its_locks_before_its_deliveries() {
+    let Some(store) = Store::new() else { return };
+    let service = Service::start(|_| (503, Json::Null)).await;
+    let flags = [("resources.svc.url", &*service.url)];
+    let a = join(&store, 1, &flags).await;
+    let saga = json!({ "name": "order", "version": 1, "locks": ["l"],
+        "defaults": { "on_exhausted": "pause", "release_locks": "before_deliveries" },
+        "branches": [
+            { "name": "book", "resource": "svc", "kind": "step", "do": "POST /book",
+                "retry": { "attempts": 1 } },
+            { "name": "sms", "resource": "svc", "kind": "deliver", "do": "POST /sms" }] });
+    assert_eq!(a.send(Method::PUT, "/v1/sagas/order", &[], saga).await.status, 200);
+    let gid = at_second("order");
+    assert_eq!(a.post("/v1/sagas/order:run", json!({ "gid": gid })).await.body["stuck"], true);
+    let b = join(&store, 2, &flags).await;
+    let kept = a.post("/v1/locks/l:acquire", json!({ "wait_ms": 0 })).await;
+    assert_eq!(kept.said(), (409, "lock_held"));
+    service.answer(|heard| (if heard.call == "POST /sms" { 503 } else { 200 }, Json::Null));
+    b.shows(&format!("{PATH}/{gid}"), |it| it.body["stuck"] == true).await;
+    b.post(&format!("{PATH}/{gid}:retry"), json!({})).await;
+    assert_eq!(a.post("/v1/locks/l:acquire", json!({ "wait_ms": 25_000 })).await.status, 200);
+    assert_eq!(b.get(&format!("{PATH}/{gid}")).await.body["state"], "committing");
+    tokio::join!(a.stop(), b.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_locks_of_a_dead_share_are_freed_unless_their_run_is_recorded() {
     let Some(store) = Store::new() else { return };
     let (service, to_store) = (Service::start(|_| (503, Json::Null)).await, Relay::to(&store.url));

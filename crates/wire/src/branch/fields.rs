@@ -4,8 +4,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{
     BranchKind, Call, Compensation, EventCheck, Expect, Fence, Isolation, KeyOp, Message, NewEvent,
-    OnRefusal, OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp, Statement,
-    When, WithoutOutput, not_null,
+    OnExhausted, OnRefusal, OnTimeout, Poll, ReadEvents, Require, Responses, Retry, Scan, ShardOp,
+    Statement, When, WithoutOutput, not_null,
 };
 
 /// What a branch does before and after the decision, as requests and definitions write it.
@@ -106,6 +106,10 @@ macro_rules! branch {
             #[serde(default)]
             keys: Option<Vec<ShardOp>>,
             $($(#[doc = $doc])* $(#[serde($($how)*)])* $field: $type,)*
+            /// What happens when the step has used up its retries. Only in a saga's definition,
+            /// which stores it in `defaults.steps`.
+            #[serde(default)]
+            on_exhausted: Option<OnExhausted>,
         }
 
         #[derive(Serialize)]
@@ -124,15 +128,17 @@ macro_rules! branch {
             $($(#[serde($($how)*)])* $field: &'a $type,)*
         }
 
-        impl<'de> Deserialize<'de> for Branch {
+        impl<'de> Deserialize<'de> for BranchWithOptions {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                let Read { name, resource, kind, after, sql, keys, $($field,)* } =
+                let Read { name, resource, kind, after, sql, keys, on_exhausted, $($field,)* } =
                     Read::deserialize(from)?;
                 let wait = kind == Some(WrittenKind::Wait);
                 let resource = resource.or_else(|| wait.then(String::new));
                 let resource = resource.ok_or_else(|| D::Error::missing_field("resource"))?;
                 let (kind, (keys, scans)) = (kind.map(WrittenKind::kind), apart(keys));
-                Ok(Self { name, resource, kind, wait, after, sql, keys, scans, $($field,)* })
+                let branch =
+                    Branch { name, resource, kind, wait, after, sql, keys, scans, $($field,)* };
+                Ok(Self { branch, on_exhausted })
             }
         }
 
@@ -145,6 +151,24 @@ macro_rules! branch {
             }
         }
     };
+}
+
+/// A branch as a saga's definition may write it.
+pub(crate) struct BranchWithOptions {
+    pub(crate) branch: Branch,
+    pub(crate) on_exhausted: Option<OnExhausted>,
+}
+
+impl<'de> Deserialize<'de> for Branch {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let BranchWithOptions { branch, on_exhausted } = BranchWithOptions::deserialize(from)?;
+        match on_exhausted {
+            None => Ok(branch),
+            Some(_) => Err(D::Error::custom(
+                "only a saga's definition can have `on_exhausted`: remove it, or store a saga",
+            )),
+        }
+    }
 }
 
 /// The fields `keys` and `scans` of a branch.

@@ -30,7 +30,11 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
     // The node's clock may be ahead of ours, as a test clock is.
     let now_ms = t.timeline.last().map_or(now_ms, |entry| entry.at_ms.max(now_ms));
     let waits = if waits::only_waits(t) { ", waiting" } else { "" };
-    let stuck = if t.stuck { ", STUCK" } else { waits };
+    let stuck = match t.stuck {
+        true if t.branches.iter().any(BranchView::is_paused) => ", STUCK (paused)",
+        true => ", STUCK",
+        false => waits,
+    };
     let mut text = format!("{}  {}{stuck}\n\n", t.gid, state_word(t.state));
     let _ = writeln!(text, "  {}", meaning(t, now_ms));
     if t.past_no_return && t.state == State::Running {
@@ -131,6 +135,9 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
     match t.state {
         State::Preparing => "Not decided: it waits for votes.".into(),
         State::Running if waits::only_waits(t) => "Not decided: it waits, as planned.".into(),
+        State::Running if t.branches.iter().any(BranchView::is_paused) => {
+            "Not decided: it is paused until an operator acts.".into()
+        }
         State::Running => "Not decided: its steps are being done.".into(),
         State::Held => format!("Not decided: {}.", held(t)),
         State::Deciding if t.decide != Decide::Log => {
@@ -164,6 +171,9 @@ fn meaning(t: &Transaction, now_ms: u64) -> String {
                         b.resource,
                         b.name
                     );
+                }
+                Some(b) if functions::is_function(b) && was(t, b, "found committed") => {
+                    "a step's function ended after its undo, so its effect may remain"
                 }
                 Some(_) => "a branch was finished against the decision by someone else",
                 None if t.branches.iter().any(|b| is_rerun(t, b)) => {
@@ -335,6 +345,7 @@ fn branch_word(t: &Transaction, b: &BranchView) -> &'static str {
             BranchKind::Deliver => "to be delivered",
             BranchKind::Prepare => "in doubt",
         },
+        BranchState::Stuck if b.is_paused() => "PAUSED",
         BranchState::Stuck => "STUCK",
         BranchState::Finished => "finished",
         BranchState::Heuristic => "AGAINST DECISION",

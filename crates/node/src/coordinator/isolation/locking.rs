@@ -1,4 +1,5 @@
 //! Locks that a transaction holds from before its first branch until it has ended everywhere.
+//! A saga may release them earlier, when only its deliveries are left.
 
 mod running_steps;
 mod sweep;
@@ -97,8 +98,21 @@ impl Isolation {
         self.role.unless_handing_over(taken.map(Some))
     }
 
-    /// Releases the locks of a transaction that has ended, as soon as none of its steps can run. A
-    /// run may also be closed because it was a repeated request.
+    /// Releases the locks of open runs when they no longer need them.
+    pub(crate) fn watch_locks(self: &Arc<Self>, partition: &mut Partition<Transaction>) {
+        let isolation = Arc::clone(self);
+        partition.on_change(Arc::new(move |gid, saved, _, _| {
+            if saved.known.as_ref().is_some_and(goes_on_without_locks)
+                && !isolation.locks.held_by(gid).is_empty()
+            {
+                let release = Arc::clone(&isolation).ask_to_release_locks(Arc::clone(gid));
+                isolation.role.tasks().spawn(release);
+            }
+        }));
+    }
+
+    /// Releases the locks of a transaction that no longer needs them, as soon as none of its steps
+    /// can run. A run may also be closed because it was a repeated request.
     pub(crate) fn release_locks(
         self: &Arc<Self>,
         partition: &mut Partition<Transaction>,
@@ -112,8 +126,9 @@ impl Isolation {
             Err(error) => return report_kept(gid, &error),
         };
         let is_open = live.voting.is_some() || Transaction::is_open(&saved);
+        let are_needed = is_open && !saved.known.as_ref().is_some_and(goes_on_without_locks);
         let keeps = |known: Known| self.keeps_locks(gid, &known, self.origin(gid, &known));
-        if is_open || saved.known.is_some_and(keeps) {
+        if are_needed || saved.known.is_some_and(keeps) {
             return;
         }
         // Its end may not be on disk yet. After a crash it would go on without its locks.
@@ -176,18 +191,21 @@ impl Isolation {
     /// Whether a step of an ended transaction may still run. If so, its locks are released later.
     fn keeps_locks(self: &Arc<Self>, gid: &str, known: &Known, origin: Origin) -> bool {
         let isolation = Arc::clone(self);
-        self.steps.keep_locks(gid, (known, origin), |gid| async move {
-            let runs = Arc::clone(&isolation.runs);
-            // A stop cuts calls off, so it leaves the locks to the next start.
-            while !isolation.role.is_stopping() {
-                let (isolation, gid) = (Arc::clone(&isolation), Arc::clone(&gid));
-                if runs.ask(move |partition| isolation.release_locks(partition, &gid)).await.is_ok()
-                {
-                    return;
-                }
-                sleep(table::BRIEFLY).await;
+        self.steps.keep_locks(gid, (known, origin), move |gid| isolation.ask_to_release_locks(gid))
+    }
+
+    /// Runs [`Self::release_locks`] on the partition's thread.
+    async fn ask_to_release_locks(self: Arc<Self>, gid: Arc<str>) {
+        // A stop cuts calls off, so it leaves the locks to the next start.
+        while !self.role.is_stopping() {
+            let isolation = Arc::clone(&self);
+            let gid = Arc::clone(&gid);
+            let asked = self.runs.ask(move |partition| isolation.release_locks(partition, &gid));
+            if asked.await.is_ok() {
+                return;
             }
-        })
+            sleep(table::BRIEFLY).await;
+        }
     }
 }
 
@@ -293,6 +311,10 @@ impl LocksAtOwner {
         locks.role.tasks().spawn(sweep::keep_sweeping(Arc::clone(&locks)));
         locks
     }
+}
+
+fn goes_on_without_locks(known: &Known) -> bool {
+    !known.finished && !known.needs_locks()
 }
 
 fn has_ended(view: &wire::Transaction) -> bool {

@@ -21,8 +21,12 @@ use handfast_saga::WAIT_MS_MAX;
 
 pub(crate) use self::responses::{fill_own_call, first_body, other_values};
 use super::{
-    functions::has_undo_before_fallback, items, marked_calls::is_function_of, messages,
-    replies::missing_output, trace_id::traceparent,
+    functions::{has_step_in_workers, has_undo_before_fallback},
+    items,
+    marked_calls::is_function_of,
+    messages,
+    replies::missing_output,
+    trace_id::traceparent,
 };
 use crate::{
     events::BranchWork,
@@ -230,7 +234,8 @@ impl Filling {
         now_ms: impl FnOnce() -> u64,
     ) -> Option<(String, String)> {
         let terms = &self.plan.terms;
-        let may_wait = self.plan.has_rules() || terms.open || terms.hold;
+        let outlasts_outages = !terms.pausing_steps.is_empty() || has_step_in_workers(&self.plan);
+        let may_wait = self.plan.has_rules() || terms.open || terms.hold || outlasts_outages;
         if !may_wait || !matches!(verb, Verb::Do | Verb::Try) {
             return None;
         }
@@ -242,9 +247,15 @@ impl Filling {
             // Both its do and its undo may take so long.
             None => 2 * rules.reply_within_ms.unwrap_or(0),
         };
-        let for_caller = terms.deadline_ms.filter(|_| terms.open || terms.hold);
-        let for_caller_ms = for_caller.map_or(0, |at_ms| at_ms.saturating_sub(now_ms()));
-        let keep_ms = for_caller_ms + terms.rules.iter().map(longest_ms).sum::<u64>();
+        // Only the deadline limits the wait for a caller, an operator or a worker.
+        let for_others_ms = match terms.deadline_ms {
+            Some(at_ms) if terms.open || terms.hold || outlasts_outages => {
+                at_ms.saturating_sub(now_ms())
+            }
+            None if outlasts_outages => WAIT_MS_MAX,
+            _ => 0,
+        };
+        let keep_ms = for_others_ms + terms.rules.iter().map(longest_ms).sum::<u64>();
         (keep_ms >= KEEP_MS_MIN).then(|| ("handfast-keep-ms".into(), keep_ms.to_string()))
     }
 

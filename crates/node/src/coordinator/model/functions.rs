@@ -2,6 +2,7 @@
 
 use handfast_core::{
     id::check_name,
+    plan::{Kind, Plan},
     transaction::{Index, Known},
     work::Work,
 };
@@ -42,7 +43,16 @@ pub(crate) fn has_undo_before_fallback(known: &Known, at: Index) -> bool {
 /// Whether workers take the calls of a branch.
 pub(crate) fn is_in_workers(known: &Known, at: Index) -> bool {
     let planned = known.plan.as_ref().and_then(|plan| plan.branches.get(usize::from(at)));
-    planned.is_some_and(|it| matches!(&it.work, Work::Calls(calls) if calls.act.method == RUN))
+    planned.is_some_and(|it| is_for_workers(&it.work))
+}
+
+/// Whether a run may have to wait for a worker before it is decided.
+pub(super) fn has_step_in_workers(plan: &Plan) -> bool {
+    plan.branches.iter().any(|it| it.kind == Kind::Step && is_for_workers(&it.work))
+}
+
+fn is_for_workers(work: &Work) -> bool {
+    matches!(work, Work::Calls(calls) if calls.act.method == RUN)
 }
 
 /// The function that a branch of workers calls.

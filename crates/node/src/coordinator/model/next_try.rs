@@ -14,7 +14,7 @@ use crate::{
         retry_gids::{TRIES_MAX, split},
         stored_texts::{
             quotes_unmatched_2xx,
-            timeline_kind::{ACCEPTED_FOR_LATER, DECIDED_TO_ABORT, SIGNAL, WAITS},
+            timeline_kind::{ACCEPTED_FOR_LATER, DECIDED_TO_ABORT, PAUSED, SIGNAL, WAITS},
         },
     },
     problem::codes,
@@ -109,6 +109,7 @@ pub(crate) fn failure(run: &wire::Transaction) -> Option<&AbortReason> {
     is_failure.then_some(reason)
 }
 
+/// Whether the run has waited or paused.
 /// Its message is acknowledged then. A duplicate must not get further than the original.
 /// A wait after the abort, as for the reply to an undo, acknowledges nothing.
 pub(crate) fn has_waited(run: &wire::Transaction) -> bool {
@@ -116,7 +117,7 @@ pub(crate) fn has_waited(run: &wire::Transaction) -> bool {
     let lines = run.timeline.iter().map(|entry| entry.what.as_str());
     lines
         .take_while(|what| counts_all || *what != DECIDED_TO_ABORT)
-        .any(|what| what == WAITS || what == ACCEPTED_FOR_LATER)
+        .any(|what| [WAITS, ACCEPTED_FOR_LATER, PAUSED].contains(&what))
 }
 
 /// Whether it has a delivery with `when: aborted` that is not left to the last try, as in a run of

@@ -196,7 +196,9 @@ fn as_sent(view: &CallView) -> Option<String> {
 /// That a branch is stuck, with its last answer and its calls.
 fn why_stuck(b: &BranchView, now_ms: u64) -> String {
     let mut text = format!("  Branch {} is STUCK and waits for a person", b.name);
-    if let Some(at) = b.next_attempt_at_ms {
+    if b.is_paused() {
+        text.push_str("; it has used up its retries, and is paused");
+    } else if let Some(at) = b.next_attempt_at_ms {
         let _ = write!(text, "; the next attempt comes {}", soon(at, now_ms));
     } else if let Some(worker) = b.waits_for.as_ref().filter(|_| is_function(b)) {
         let _ = write!(text, "; its next attempt waits for {}", clean(worker));

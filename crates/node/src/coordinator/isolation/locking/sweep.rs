@@ -5,7 +5,7 @@
 //!
 //! A lease belongs to the one try that asked for it. If this share holds the block and does not
 //! have that try, no run can begin with the lease any more. It is then needed only if the log shows
-//! an open transaction, or one with a step that may still run.
+//! an open transaction that needs its locks, or one with a step that may still run.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -113,7 +113,7 @@ impl LocksAtOwner {
         if is_first_sweep { Origin::Elsewhere } else { Origin::Forgotten }
     }
 
-    /// The locks of those transactions that are not open. On the partition's thread, so that no run
+    /// The locks of the transactions that need none now. On the partition's thread, so that no run
     /// ends between the look at it and the adoption of its locks.
     fn of_ended(
         &self,
@@ -127,7 +127,7 @@ impl LocksAtOwner {
             let (saved, live) = seen.unwrap_or_default();
             let open = match live.voting {
                 Some(voting) => Some(voting.run),
-                None => saved.known.as_ref().filter(|known| !known.finished).map(|known| known.run),
+                None => saved.known.as_ref().filter(|it| it.needs_locks()).map(|known| known.run),
             };
             if let Some(run) = open {
                 self.table.adopt(&gid, run, held);
@@ -142,8 +142,10 @@ impl LocksAtOwner {
             if let Some(known) = saved.known.filter(|_| !held.is_empty())
                 && self.steps.keep_locks(&gid, (&known, self.origin(&gid)), |_| async {})
             {
-                // A later sweep releases them.
-                self.table.adopt(&gid, known.run, held);
+                // A later sweep releases them. It would pass over the adopted locks of an open run.
+                if known.finished {
+                    self.table.adopt(&gid, known.run, held);
+                }
                 continue;
             }
             for held in &held {

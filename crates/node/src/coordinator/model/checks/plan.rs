@@ -347,6 +347,8 @@ impl Rules {
             serializable: request.isolation == Some(wire::TransactionIsolation::Serializable),
             ticket_hash: String::new(),
             strict_values: true,
+            pausing_steps: Vec::new(),
+            releases_locks_early: false,
         })
     }
 

@@ -26,6 +26,7 @@ pub(super) fn known(known: &Known, live: &Live, at: Index, id: String) -> Branch
     let attempts = |it: &Progress| if is_in_workers(known, at) { it.tries } else { it.calls() };
     view.attempts = live.progress.get(usize::from(at)).map_or(0, attempts);
     view.session = known.is_session(at);
+    view.waits_for = known.is_paused(at).then(|| BranchView::OPERATOR.into());
     let answer = known.last_answer(live, at);
     view.last_answer = answer.map(String::from);
     view.not_called = answer.and_then(|it| FailureKind::NotCalled.read(it)).map(String::from);

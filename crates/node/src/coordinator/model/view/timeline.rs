@@ -19,7 +19,10 @@ use crate::{
         decider::with_decider,
         functions::quote_without_stack,
     },
-    platform::stored_texts::{IN_PROGRESS, timeline_kind::DECIDED_TO_ABORT},
+    platform::stored_texts::{
+        IN_PROGRESS,
+        timeline_kind::{DECIDED_TO_ABORT, PAUSED},
+    },
 };
 
 /// Most characters of an output that a timeline shows.
@@ -154,6 +157,8 @@ const STILL_TOLD: &str = "; its outcome was unknown, and it is instructed to end
 
 const AGAINST: &str = "found finished against the decision";
 
+const LATE_RESULT: &str = "an attempt has ended after its undo began";
+
 fn found(committed: bool) -> &'static str {
     if committed { "found committed" } else { "found missing" }
 }
@@ -168,6 +173,9 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Decided { decision, case } => decided(view, &decision, case.as_ref()),
         Record::Heuristic { branch, detail } => Line::of(AGAINST, name(branch), detail),
         Record::Stuck { branch, detail } => Line::of("stuck", name(branch), detail),
+        Record::Paused { branch, detail } => Line::of(PAUSED, name(branch), detail),
+        Record::Resumed { branch } => Line::of("resumed", name(branch), ""),
+        Record::LateResult { branch, .. } => Line::of("late_result", name(branch), LATE_RESULT),
         Record::Resolved { branch, committed, open, reason } => {
             let (what, detail) = resolved(view, branch, committed, reason);
             Line::of(what, name(branch), detail + if open { STILL_TOLD } else { "" })

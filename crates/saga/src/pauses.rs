@@ -1,0 +1,72 @@
+//! The steps that wait for an operator when they have used up their retries.
+
+use handfast_wire::{
+    Branch, BranchKind, Defaults, FindingLevel, OnExhausted, SagaDefinition, SagaFinding,
+};
+
+use crate::{
+    finding,
+    order::{Order, kind},
+    quoted,
+};
+
+/// The indexes of the steps that pause.
+pub fn pausing_steps(definition: &SagaDefinition) -> Vec<u8> {
+    let branches = &definition.branches;
+    let asks = |branch: &Branch| asks_to_pause(branch, definition.defaults.as_ref());
+    if !branches.iter().any(asks) {
+        return Vec::new();
+    }
+    let Ok(order) = Order::of(branches) else { return Vec::new() };
+    (0..branches.len())
+        .filter(|at| asks(&branches[*at]) && prepared_before(branches, &order, *at).is_none())
+        .filter_map(|at| u8::try_from(at).ok())
+        .collect()
+}
+
+/// Whether a branch is a step whose own or default `on_exhausted` is `pause`.
+pub(crate) fn asks_to_pause(branch: &Branch, defaults: Option<&Defaults>) -> bool {
+    let Some(defaults) = defaults.filter(|_| is_called_step(branch)) else { return false };
+    let own = defaults.steps.get(&branch.name).and_then(|options| options.on_exhausted);
+    own.or(defaults.on_exhausted) == Some(OnExhausted::Pause)
+}
+
+/// A branch that is prepared when this step begins, and would stay so during a pause.
+fn prepared_before<'b>(branches: &'b [Branch], order: &Order, step: usize) -> Option<&'b Branch> {
+    order.before(step).map(|at| &branches[at]).find(|it| kind(it) == BranchKind::Prepare)
+}
+
+fn is_called_step(branch: &Branch) -> bool {
+    kind(branch) == BranchKind::Step && !branch.wait
+}
+
+/// The errors in the options of single steps.
+pub(crate) fn errors(
+    branches: &[Branch],
+    defaults: Option<&Defaults>,
+    order: &Order,
+) -> Vec<SagaFinding> {
+    let error_in = |name: &String| {
+        let Some(at) = branches.iter().position(|branch| branch.name == *name) else {
+            let why = format!(
+                "`defaults.steps` has {:?}, but no branch has that name: correct or remove it",
+                quoted(name)
+            );
+            return Some(finding(FindingLevel::Error, "unknown_name", None, why));
+        };
+        let why = match prepared_before(branches, order, at) {
+            _ if !is_called_step(&branches[at]) => {
+                "only a step with `do` can have `on_exhausted`: remove it".to_owned()
+            }
+            Some(Branch { name: prepared, .. }) if asks_to_pause(&branches[at], defaults) => {
+                format!(
+                    "`on_exhausted` is `pause`, but {prepared} would stay prepared meanwhile: \
+                     let {prepared} come after it, or say `abort`"
+                )
+            }
+            _ => return None,
+        };
+        Some(finding(FindingLevel::Error, "bad_branch", Some(name.as_str()), why))
+    };
+    defaults.into_iter().flat_map(|it| it.steps.keys()).filter_map(error_in).collect()
+}

@@ -1,0 +1,65 @@
+//! Reads a definition whose steps may have options of their own.
+//!
+//! Programs write [`crate::Branch`] with all of its fields, so it cannot get more. The options of a
+//! step are therefore moved to [`Defaults::steps`].
+
+use serde::Deserialize;
+
+use super::{Defaults, SagaDefinition};
+use crate::{TransactionIsolation, branch::fields::BranchWithOptions, not_null};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "struct SagaDefinition")]
+pub(super) struct ReadDefinition {
+    name: String,
+    version: u32,
+    #[serde(default)]
+    description: String,
+    #[serde(default, deserialize_with = "not_null")]
+    input: Option<serde_json::Value>,
+    isolation: Option<TransactionIsolation>,
+    timeout_ms: Option<u64>,
+    #[serde(default, deserialize_with = "not_null")]
+    timeout: Option<String>,
+    deadline_ms: Option<u64>,
+    #[serde(default, deserialize_with = "not_null")]
+    deadline: Option<String>,
+    #[serde(default)]
+    locks: Vec<String>,
+    lock_wait_ms: Option<u64>,
+    #[serde(default, deserialize_with = "not_null")]
+    lock_wait: Option<String>,
+    #[serde(default, deserialize_with = "not_null")]
+    defaults: Option<Defaults>,
+    branches: Vec<BranchWithOptions>,
+}
+
+impl From<ReadDefinition> for SagaDefinition {
+    fn from(read: ReadDefinition) -> Self {
+        let mut defaults = read.defaults;
+        let mut branches = Vec::with_capacity(read.branches.len());
+        for BranchWithOptions { branch, on_exhausted } in read.branches {
+            if on_exhausted.is_some() {
+                let steps = &mut defaults.get_or_insert_default().steps;
+                steps.entry(branch.name.clone()).or_default().on_exhausted = on_exhausted;
+            }
+            branches.push(branch);
+        }
+        Self {
+            name: read.name,
+            version: read.version,
+            description: read.description,
+            input: read.input,
+            isolation: read.isolation,
+            timeout_ms: read.timeout_ms,
+            timeout: read.timeout,
+            deadline_ms: read.deadline_ms,
+            deadline: read.deadline,
+            locks: read.locks,
+            lock_wait_ms: read.lock_wait_ms,
+            lock_wait: read.lock_wait,
+            defaults,
+            branches,
+        }
+    }
+}
