@@ -20,9 +20,18 @@ type object = map[string]any
 
 var errNoTemplate = errors.New("the node reads no template here: give a plain value")
 
+const onlyInWorkers = "the functions of a saga without a Resource, which run in a Worker: remove it"
+
+// onlyFor says, by the option of its tag, where a field can be used. A saga takes such a field out
+// of its branch before the encoder sees it.
+var onlyFor = map[string]string{
+	"worker":      onlyInWorkers + ", or limit the node's call with Retry.Call",
+	"concurrency": onlyInWorkers,
+	"saga":        "the steps of a Saga: remove it, or declare a saga",
+}
+
 // encoder writes the types that have `api` tags. The option `templates` of a tag marks a field in
 // which the node reads templates, and `definition` one in which it does so only for a saga.
-// A field with the option `worker` must have been moved to its place in the API before.
 type encoder struct {
 	isDefinition bool
 	// Whether statements are those of a call, and not of a branch that prepares.
@@ -45,10 +54,8 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 			continue
 		}
 		name, option, _ := strings.Cut(value.Type().Field(at).Tag.Get("api"), ",")
-		if option == "worker" {
-			const format = "%s is only for the functions of a saga without a Resource, which run " +
-				"in a Worker: remove it, or limit the node's call with Retry.Call"
-			return nil, fmt.Errorf(format, value.Type().Field(at).Name)
+		if place, ok := onlyFor[option]; ok {
+			return nil, fmt.Errorf("%s is only for %s", value.Type().Field(at).Name, place)
 		} else if name == "-" {
 			continue
 		}

@@ -89,6 +89,22 @@ func (e *UnknownError) Error() string {
 	return fmt.Sprintf("handfast: the outcome of %s is not known: %s", subject, e.Why)
 }
 
+// PausedError says that a step has used up its retries, and its run waits for an operator. The run
+// may still commit, so this wraps an [*UnknownError].
+type PausedError struct {
+	GID, Step string
+	// Exception describes the step's last failure, for people.
+	Exception string
+}
+
+func (e *PausedError) Error() string { return e.Unwrap().Error() }
+
+func (e *PausedError) Unwrap() error {
+	cause := "it is paused at `" + e.Step + "`: " + e.Exception
+	cure := "Correct the cause, and resume it with `handfast tx retry " + e.GID + "`."
+	return &UnknownError{GID: e.GID, Why: withCure(cause, cure)}
+}
+
 // ProblemError says that the node has refused a request.
 type ProblemError struct {
 	// Status is that of HTTP.

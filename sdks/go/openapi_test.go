@@ -20,8 +20,8 @@ var leftOut = map[reflect.Type][]string{
 	reflect.TypeFor[Request]():    {"open", "owner", "joinable", "sessions", "wait", "hold"},
 	reflect.TypeFor[SagaRun]():    {"wait"},
 	reflect.TypeFor[SagaConfig](): {"branches", "defaults"},
-	// The event store.
-	reflect.TypeFor[Branch](): {"events", "expect", "checks", "read"},
+	// The first four are for the event store, and the last is sent in the saga's defaults.
+	reflect.TypeFor[Branch](): {"events", "expect", "checks", "read", "on_exhausted"},
 }
 
 type apiSchemas map[string]object
@@ -120,7 +120,7 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 		wire.AbortTransaction{}, wire.SendSignal{}, wire.SendReply{}, wire.AcquireLock{},
 		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{}, wire.Resource{},
 		wire.ClockTime{}, wire.WorkerPoll{}, wire.WorkerOrders{}, wire.TakeSessionLease{},
-		wire.SessionLease{}, wire.OpenLeased{}, wire.ReportDecided{},
+		wire.SessionLease{}, wire.OpenLeased{}, wire.ReportDecided{}, wire.Defaults{},
 	} {
 		types[reflect.TypeOf(value).Name()] = value
 	}

@@ -63,6 +63,21 @@ func (o outcome) isRunning() bool { return o.view != nil && !o.isKnown() }
 // isCommitting reports whether it is decided, and only a database is slow to apply it.
 func (o outcome) isCommitting() bool { return o.isRunning() && o.view.State == "committing" }
 
+// pause returns nil unless a step waits for an operator.
+func (o outcome) pause() *PausedError {
+	if !o.isRunning() {
+		return nil
+	}
+	for _, branch := range o.view.Branches {
+		if branch.WaitsFor == "operator" {
+			return &PausedError{GID: o.gid, Step: branch.Name, Exception: branch.LastAnswer}
+		}
+	}
+	return nil
+}
+
+func (o outcome) isKnownOrPaused() bool { return o.isKnown() || o.pause() != nil }
+
 func (o outcome) result() (Result, error) {
 	why := o.why
 	switch {
@@ -70,6 +85,8 @@ func (o outcome) result() (Result, error) {
 		return Result{GID: o.gid, view: o.view}, nil
 	case o.isAborted():
 		return Result{GID: o.gid}, abortOf(o.view)
+	case o.pause() != nil:
+		return Result{GID: o.gid}, o.pause()
 	case o.view != nil && len(o.view.Waiting) > 0:
 		why = "it waits at `" + o.view.Waiting[0].Branch + "`"
 	case o.view != nil:
@@ -132,6 +149,7 @@ func (c *Client) poll(
 
 // await polls a transaction that has begun, so a refusal to tell says nothing about it.
 func (c *Client) await(ctx context.Context, gid string, nodeTime time.Duration) outcome {
-	seen, _ := c.poll(ctx, gid, time.Now().Add(nodeTime+c.transport.Timeout), outcome.isKnown)
+	end := time.Now().Add(nodeTime + c.transport.Timeout)
+	seen, _ := c.poll(ctx, gid, end, outcome.isKnownOrPaused)
 	return seen
 }

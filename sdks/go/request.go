@@ -95,6 +95,11 @@ type Branch struct {
 	// most. UndoTimeout does that for its undo, and is Timeout by default.
 	Timeout     time.Duration `api:"-,worker"`
 	UndoTimeout time.Duration `api:"-,worker"`
+	// Concurrency is how many calls of this function may run at once in each [Worker], up to 4,096.
+	// It does not limit undos, and changing it needs no new version of the saga.
+	Concurrency int `api:"-,concurrency"`
+	// OnExhausted replaces that of the [SagaConfig] for this step.
+	OnExhausted string `api:"-,saga"`
 
 	Message Message `api:"message"`
 	// When is "aborted" for a delivery that is sent after an abort instead.

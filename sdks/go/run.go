@@ -89,7 +89,7 @@ func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) 
 	}
 	if seen.isRunning() {
 		// The run has begun, so a refusal to tell says nothing about it.
-		seen, _ = c.poll(ctx, gid, time.Time{}, outcome.isKnown)
+		seen, _ = c.poll(ctx, gid, time.Time{}, outcome.isKnownOrPaused)
 	}
 	return seen.result()
 }
@@ -109,8 +109,9 @@ func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header)
 
 // Wait waits for a transaction's outcome, also while the node is away. When the context is done,
 // the outcome is unknown. If the node does not know the gid, the error matches [ErrNotFound].
+// A run that waits for an operator gives a [*PausedError].
 func (c *Client) Wait(ctx context.Context, gid string) (Result, error) {
-	seen, err := c.poll(ctx, gid, time.Time{}, outcome.isKnown)
+	seen, err := c.poll(ctx, gid, time.Time{}, outcome.isKnownOrPaused)
 	if err != nil {
 		return Result{GID: gid}, err
 	}
@@ -152,7 +153,8 @@ func (c *Client) Cancel(ctx context.Context, gid, reason string) error {
 		return err
 	}
 	if seen.isRunning() {
-		seen = c.await(ctx, gid, 0)
+		// The abort ends a pause too, so this waits beyond one.
+		seen, _ = c.poll(ctx, gid, time.Now().Add(c.transport.Timeout), outcome.isKnown)
 	}
 	if seen.isAborted() {
 		return nil

@@ -57,6 +57,11 @@ type SagaConfig struct {
 	Locks       []Template    `api:"locks"`
 	LockWait    time.Duration `api:"lock_wait_ms"`
 	Isolation   string        `api:"isolation"`
+	// OnExhausted is what follows when a step has used up its retries: "abort", which is the
+	// default, or "pause" to wait for an operator. See [PausedError].
+	OnExhausted string `api:"-"`
+	// ReleaseLocks is "at_end", which is the default, or "before_deliveries".
+	ReleaseLocks string `api:"-"`
 }
 
 // Saga is one version of a saga whose steps are functions, and whose input has the type In.
@@ -90,6 +95,8 @@ type function struct {
 	do, undo            any
 	hasUndo, isExternal bool
 	output              *reference
+	// The limit of its dos in a worker, or 0.
+	concurrency int
 	// The database in which a worker keeps the barrier, or nil.
 	database interface{ installIfMissing(context.Context) error }
 }
@@ -102,6 +109,8 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 	d := &declaration{config: config, functions: map[string]function{}}
 	d.checkName(config.Name)
 	d.checkType(reflect.TypeFor[In](), "input")
+	d.checkChoice("OnExhausted", config.OnExhausted, "abort", "pause")
+	d.checkChoice("ReleaseLocks", config.ReleaseLocks, "at_end", "before_deliveries")
 	if config.Version < 1 {
 		d.mistake("it needs a Version from 1")
 	}
@@ -147,6 +156,12 @@ func (d *declaration) mistake(format string, args ...any) {
 func (d *declaration) checkName(name string) {
 	if !sagaName.MatchString(name) || name == "." || name == ".." {
 		d.mistake("the name `%s` must be 1 to 64 letters, digits and . _ -", name)
+	}
+}
+
+func (d *declaration) checkChoice(field, value string, choices ...string) {
+	if value != "" && !slices.Contains(choices, value) {
+		d.mistake("%s is `%s`: use %s", field, value, strings.Join(choices, " or "))
 	}
 }
 
@@ -196,6 +211,10 @@ func (d *declaration) add(branch Branch) {
 	if d.checkName(branch.Name); d.has(branch.Name) {
 		d.mistake("two branches are named `%s`", branch.Name)
 	}
+	d.checkChoice("OnExhausted of `"+branch.Name+"`", branch.OnExhausted, "abort", "pause")
+	if branch.OnExhausted != "" && branch.Kind != Step {
+		d.mistake("`%s` is no step: remove its OnExhausted", branch.Name)
+	}
 	d.branches = append(d.branches, branch)
 }
 
@@ -223,6 +242,7 @@ func (d *declaration) addFunction(branch Branch, kind Kind, needs []Need, served
 		branch.Undo = branch.Do
 	}
 	if d.isInWorkers() {
+		served.concurrency = branch.Concurrency
 		d.adaptToWorkers(&branch, served)
 	} else if kind == Step {
 		// Long enough for a restart or a rolling deployment, which the node's 30 s are not.
@@ -246,6 +266,10 @@ func (d *declaration) adaptToWorkers(branch *Branch, served function) {
 		d.mistake("`%s` has no undo: remove its UndoTimeout", branch.Name)
 	}
 	branch.Timeout, branch.UndoTimeout = 0, 0
+	if branch.Concurrency < 0 || branch.Concurrency > leasesMax {
+		d.mistake("the Concurrency of `%s` must be from 1 to %d", branch.Name, leasesMax)
+	}
+	branch.Concurrency = 0
 	if served.hasUndo && served.isExternal {
 		// No barrier keeps the output, so the node sends it.
 		body := maps.Clone(branch.Do.Body.(object))
@@ -297,12 +321,23 @@ func (d *declaration) definition() (json.RawMessage, error) {
 		return nil, err
 	}
 	branches := make([]object, len(d.branches))
+	defaults := wire.Defaults{
+		OnExhausted: d.config.OnExhausted, ReleaseLocks: d.config.ReleaseLocks,
+		Steps: map[string]wire.StepOptions{},
+	}
 	for at, branch := range d.branches {
+		if branch.OnExhausted != "" {
+			defaults.Steps[branch.Name] = wire.StepOptions{OnExhausted: branch.OnExhausted}
+			branch.OnExhausted = ""
+		}
 		if branches[at], err = (encoder{isDefinition: true}).encode(branch); err != nil {
 			return nil, fmt.Errorf("%w, in `%s` of saga %s", err, branch.Name, d.label())
 		}
 	}
 	fields["branches"] = branches
+	if defaults.OnExhausted != "" || defaults.ReleaseLocks != "" || len(defaults.Steps) > 0 {
+		fields["defaults"] = defaults
+	}
 	return json.Marshal(fields)
 }
 

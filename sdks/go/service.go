@@ -104,6 +104,8 @@ type ServiceCall struct {
 	attempt int
 	// It is set for the call of a saga's function.
 	logger *slog.Logger
+	// A worker sets it when it calls the do of a step whose effect no barrier guards.
+	hasBegunExternalStep bool
 }
 
 // Decode reads the body as JSON. If a handler returns this error, the response is 400.

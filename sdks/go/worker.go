@@ -26,6 +26,8 @@ const (
 	cancelledWithin = 10 * time.Second
 	// How long it tries to report results once all functions have returned.
 	lastReportsWithin = 30 * time.Second
+	// A process that outlives its signal and its worker by this time gets a warning.
+	processEndsWithin = 5 * time.Second
 )
 
 // The causes with which a [Worker] cancels the context of a function. See [context.Cause].
@@ -51,6 +53,8 @@ type WorkerConfig struct {
 	Grace time.Duration
 	// Logger gets the errors and panics of functions. The default is [slog.Default].
 	Logger *slog.Logger
+	// HealthAddress is the HOST:PORT at which the worker serves /livez and /readyz, if it is set.
+	HealthAddress string
 }
 
 // Worker asks the node for the calls of sagas without a Resource, runs their functions, and reports
@@ -78,7 +82,10 @@ type Worker struct {
 	isNodeAway atomic.Bool
 	// When the last renewal that got a response was sent.
 	renewedAt atomic.Pointer[time.Time]
-	done      chan struct{}
+	leaseMs   atomic.Int64
+	// It is nil without a HealthAddress.
+	stopProbes func()
+	done       chan struct{}
 	// It is set before done is closed.
 	err error
 }
@@ -98,8 +105,15 @@ func (c *Client) Worker(config WorkerConfig, sagas ...AnySaga) *Worker {
 	w.taking, w.stopTaking = context.WithCancel(w.functions)
 	w.sagas.logger = w.logger
 	w.mistake = cmp.Or(w.sagas.seal(sagas), w.checkSettings())
+	w.calls.freeByStep = map[string]int{}
 	for _, d := range w.sagas.all {
 		w.labels = append(w.labels, d.label())
+		for step, served := range d.functions {
+			if served.concurrency > 0 {
+				key := stepKey(d.config.Name, d.config.Version, step)
+				w.calls.freeByStep[key] = served.concurrency
+			}
+		}
 	}
 	return w
 }
@@ -136,25 +150,41 @@ func (w *Worker) Start(ctx context.Context) error {
 // Run is [Worker.Start], but waits for a node that is down, and returns when the worker has ended.
 // After the end of the context, SIGTERM or SIGINT, it takes no more calls and lets its functions
 // finish. A second signal cancels them.
+//
+// The application's own [signal.Notify] gets these signals too, but they no longer end the process:
+// stop a web server when Run returns, or use [Worker.Start], which handles no signal.
 func (w *Worker) Run(ctx context.Context) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
 	defer signal.Stop(signals)
 	defer context.AfterFunc(ctx, w.stopTaking)()
-	go func() {
-		for _, react := range []func(){w.stopTaking, w.cancelFunctions} {
-			select {
-			case <-signals:
-				react()
-			case <-w.done:
-			}
-		}
-	}()
+	go w.obeySignals(signals)
 	if err := w.start(w.prepareWhenReachable); err != nil {
 		return err
 	}
 	<-w.done
 	return w.err
+}
+
+func (w *Worker) obeySignals(signals <-chan os.Signal) {
+	select {
+	case <-signals:
+		w.stopTaking()
+	case <-w.done:
+		return
+	}
+	select {
+	case <-signals:
+		w.cancelFunctions()
+		<-w.done
+	case <-w.done:
+	}
+	// Go does not tell whether the application handles the signal too. Raising it again could cut
+	// short an orderly shutdown, so this only warns.
+	time.AfterFunc(processEndsWithin, func() {
+		w.logger().Warn("handfast: a signal has stopped the worker, but the process goes on: " +
+			"end it when Worker.Run returns, or use Worker.Start")
+	})
 }
 
 // Stop takes no more calls, and returns when the running functions have finished and their results
@@ -185,11 +215,14 @@ func (w *Worker) start(prepare func() error) error {
 		return mistake("a worker can be started only once: make another with Client.Worker")
 	}
 	if w.err = w.mistake; w.err == nil {
+		w.err = w.serveProbes()
+	}
+	if w.err == nil {
 		w.err = prepare()
 	}
 	if err := w.err; err != nil || w.taking.Err() != nil {
 		w.endRequests(nil)
-		close(w.done)
+		w.markEnded()
 		return err
 	}
 	w.logger().Info("handfast: the worker has started", "worker", w.name, "sagas", w.labels)
@@ -215,7 +248,14 @@ func (w *Worker) prepareWhenReachable() error {
 
 func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 	// It takes nothing, and shows whether this token may work at this resource.
-	response := w.poll(ctx, wire.WorkerPoll{}, reachWithin)
+	poll := wire.WorkerPoll{TakeByStep: w.calls.nextPoll(0).TakeByStep}
+	sent := time.Now()
+	response := w.poll(ctx, poll, reachWithin)
+	if response.Status == 422 && len(poll.TakeByStep) > 0 &&
+		w.poll(ctx, wire.WorkerPoll{}, reachWithin).IsSuccess() {
+		return mistake("the node refuses the limits of steps: upgrade the node, or remove "+
+			"`Concurrency` from the branches: %w", failureOf(response))
+	}
 	if !response.IsSuccess() {
 		return fmt.Errorf("a worker cannot start at the resource `%s`: %w",
 			w.sagas.all[0].resource(), failureOf(response))
@@ -229,7 +269,14 @@ func (w *Worker) prepare(ctx context.Context, reachWithin time.Duration) error {
 	if err := w.installBarriers(ctx); err != nil {
 		return err
 	}
-	return w.sagas.store(ctx, w.client, fresh)
+	if err := w.sagas.store(ctx, w.client, fresh); err != nil {
+		return err
+	}
+	// The worker is ready now, though its next request may wait for seconds.
+	if orders := w.ordersIn(response); orders != nil {
+		w.noteRenewal(sent, orders)
+	}
+	return nil
 }
 
 // warnOfOpenRuns does not refuse the start, because other workers may have that version.
@@ -278,6 +325,13 @@ func (w *Worker) work() {
 	}
 	if w.err != nil {
 		w.logger().Error("handfast: the worker has ended", "error", w.err)
+	}
+	w.markEnded()
+}
+
+func (w *Worker) markEnded() {
+	if w.stopProbes != nil {
+		w.stopProbes()
 	}
 	close(w.done)
 }

@@ -28,9 +28,20 @@ type workerAnswer struct {
 func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 	label := call.Saga + "@" + strconv.Itoa(call.Version)
 	served, isServed := w.sagas.function(label, call.Step, call.Verb)
+	received := &ServiceCall{
+		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
+		attempt: call.Attempt, logger: w.logger(),
+	}
 	var answer workerAnswer
 	failure := errGoexit
 	defer func() {
+		// The silence is read first, because a renewal marks its losses before it ends the silence.
+		mayBeLost := received.hasBegunExternalStep && w.isSilent()
+		isLost := received.hasBegunExternalStep && w.calls.isLost(call.Lease)
+		if isLost && failure == nil && answer.verdict == refused {
+			// In a refusal, NeedsUndo would not tell the node that the result is late.
+			failure = fmt.Errorf("the function has refused too late: %s", answer.answer)
+		}
 		result := wire.WorkerResult{Outcome: "failed"}
 		if failure == nil {
 			result = answer.result()
@@ -38,13 +49,10 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 			result.Exception = w.describeFailure(ctx, call, served, failure)
 		}
 		result.Lease = call.Lease
+		result.NeedsUndo = result.NeedsUndo || mayBeLost || isLost
 		w.calls.end(result)
 	}()
 	defer recoverInto(&failure)
-	received := &ServiceCall{
-		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
-		attempt: call.Attempt, logger: w.logger(),
-	}
 	var err error
 	if received.Keep, err = parseKeep(call.Headers["handfast-keep-ms"]); err != nil {
 		failure = err
@@ -58,6 +66,13 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 
 var errGoexit = errors.New("the function has ended its goroutine, as runtime.Goexit and t.Fatal do")
 
+func attributesOf(call *wire.WorkerCall) []any {
+	return []any{
+		"gid", call.GID, "saga", call.Saga, "step", call.Step, "call", call.Verb,
+		"attempt", call.Attempt,
+	}
+}
+
 // describeFailure also logs it.
 func (w *Worker) describeFailure(
 	ctx context.Context, call *wire.WorkerCall, served function, failure error,
@@ -67,11 +82,7 @@ func (w *Worker) describeFailure(
 	if cause != nil && !strings.Contains(fmt.Sprint(failure), cause.Error()) {
 		failure = fmt.Errorf("%v: %w", cause, failure)
 	}
-	attributes := []any{
-		"gid", call.GID, "saga", call.Saga, "step", call.Step, "call", call.Verb,
-		"attempt", call.Attempt,
-	}
-	w.logger().Error("handfast: a function has failed", withFailure(attributes, failure)...)
+	w.logger().Error("handfast: a function has failed", withFailure(attributesOf(call), failure)...)
 	if call.Verb == "undo" {
 		return exceptionOf(failure, served.undo)
 	}
@@ -122,6 +133,7 @@ func (f functions[In, Out, T]) answerWithoutBarrier(
 	do, hasRun := f.do, false
 	f.do = func(ctx context.Context, db T, call *SagaCall[In]) (Out, error) {
 		hasRun = true
+		received.hasBegunExternalStep = f.isStep
 		return do(ctx, db, call)
 	}
 	result, err := invoke("do", nil)

@@ -2,7 +2,9 @@ package handfast
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -24,11 +26,20 @@ type heldCalls struct {
 	byLease map[string]*heldCall
 	// The number of functions that have not returned.
 	running int
+	// For each step with a Concurrency, by its stepKey: the limit minus its running dos.
+	freeByStep map[string]int
 	// The results that wait for a request.
 	results []wire.WorkerResult
 }
 
+func stepKey(saga string, version int, step string) string {
+	return saga + "@" + strconv.Itoa(version) + "/" + step
+}
+
 type heldCall struct {
+	*wire.WorkerCall
+	// The key in freeByStep of which it holds a place, if any.
+	limitedStep string
 	// It is nil unless the function runs.
 	cancel   context.CancelCauseFunc
 	deadline time.Time
@@ -54,10 +65,30 @@ func (h *heldCalls) begin(lease string, call *heldCall) bool {
 	return true
 }
 
+// takeStepPlace returns false if the call is beyond the Concurrency of its step.
+func (h *heldCalls) takeStepPlace(call *heldCall) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.freeByStep) == 0 || call.Verb != "do" {
+		return true
+	}
+	key := stepKey(call.Saga, call.Version, call.Step)
+	free, isLimited := h.freeByStep[key]
+	if free > 0 {
+		h.freeByStep[key]--
+		call.limitedStep = key
+	}
+	return free > 0 || !isLimited
+}
+
 // end frees the call's place. Its lease is renewed until the result is settled.
 func (h *heldCalls) end(result wire.WorkerResult) {
 	h.mu.Lock()
-	h.byLease[result.Lease].cancel = nil
+	call := h.byLease[result.Lease]
+	call.cancel = nil
+	if call.limitedStep != "" {
+		h.freeByStep[call.limitedStep]++
+	}
 	h.running--
 	h.mu.Unlock()
 	h.queue(result)
@@ -82,16 +113,51 @@ func (h *heldCalls) counts() (running, held int) {
 	return h.running, len(h.byLease)
 }
 
-// renewals returns the leases that are not lost, and the number of calls that may be taken.
-func (h *heldCalls) renewals(concurrency int) (leases []string, free int) {
+// overdue counts the functions that still run after their timeout.
+func (h *heldCalls) overdue() (count int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, call := range h.byLease {
+		if call.cancel != nil && time.Now().After(call.deadline) {
+			count++
+		}
+	}
+	return count
+}
+
+// nextPoll has the leases that are not lost, and the numbers of calls that may be taken.
+func (h *heldCalls) nextPoll(concurrency int) (poll wire.WorkerPoll) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for lease, call := range h.byLease {
 		if !call.isLost {
-			leases = append(leases, lease)
+			poll.Running = append(poll.Running, lease)
 		}
 	}
-	return leases, max(0, min(concurrency-h.running, leasesMax-len(h.byLease)))
+	poll.Take = max(0, min(concurrency-h.running, leasesMax-len(h.byLease)))
+	poll.TakeByStep = maps.Clone(h.freeByStep)
+	return poll
+}
+
+// markLost returns the call if its function runs, and its loss was not known before.
+func (h *heldCalls) markLost(lease string) *wire.WorkerCall {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	call := h.byLease[lease]
+	if call == nil || call.isLost {
+		return nil
+	}
+	call.isLost = true
+	if call.cancel == nil {
+		return nil
+	}
+	return call.WorkerCall
+}
+
+func (h *heldCalls) isLost(lease string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byLease[lease].isLost
 }
 
 // stop cancels a function at the node's request.
@@ -102,7 +168,6 @@ func (h *heldCalls) stop(order wire.WorkerStop) {
 	if call == nil {
 		return
 	}
-	call.isLost = call.isLost || order.Reason == "lost"
 	switch {
 	case call.cancel == nil:
 	case order.Reason == "lost":

@@ -40,6 +40,8 @@ func (w *Worker) poll(
 func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 	var orders wire.WorkerOrders
 	if response.IsSuccess() && wire.Decode(response.Body, &orders) == nil && orders.Lease > 0 {
+		// A function that ends now must not see the renewal without the loss of its lease.
+		w.noteLosses(&orders)
 		return &orders
 	}
 	if problem := response.Problem; problem != nil && isLasting(problemOf(problem)) {
@@ -48,6 +50,32 @@ func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 		w.noteAway(response.Why)
 	}
 	return nil
+}
+
+func (w *Worker) noteLosses(orders *wire.WorkerOrders) {
+	for _, order := range orders.Stop {
+		if order.Reason != "lost" {
+			continue
+		}
+		if call := w.calls.markLost(order.Lease); call != nil {
+			w.warnOfCall("handfast: a running function has lost its lease, and may run again", call)
+		}
+	}
+}
+
+func (w *Worker) warnOfCall(message string, call *wire.WorkerCall) {
+	w.logger().Warn(message, append(attributesOf(call), "lease_ms", w.leaseMs.Load())...)
+}
+
+func (w *Worker) noteRenewal(sent time.Time, orders *wire.WorkerOrders) {
+	w.leaseMs.Store(orders.Lease)
+	w.renewedAt.Store(&sent)
+}
+
+// isSilent reports whether the leases may have ended since their last renewal.
+func (w *Worker) isSilent() bool {
+	renewed := w.renewedAt.Load()
+	return renewed == nil || time.Since(*renewed).Milliseconds() >= w.leaseMs.Load()
 }
 
 // isLasting reports whether a refusal of the node cannot pass. A 401 can, with a new token.
@@ -81,8 +109,10 @@ func (w *Worker) takeCalls(tookLast chan<- struct{}) {
 }
 
 func (w *Worker) waitForOrders(isStopping bool) {
-	poll := wire.WorkerPoll{Wait: pollWait.Milliseconds(), Stopping: isStopping}
-	if poll.Running, poll.Take = w.calls.renewals(w.config.Concurrency); isStopping {
+	poll := w.calls.nextPoll(w.config.Concurrency)
+	poll.Wait = pollWait.Milliseconds()
+	if isStopping {
+		poll.Stopping = true
 		poll.Take = 0
 	}
 	sent := time.Now()
@@ -91,10 +121,10 @@ func (w *Worker) waitForOrders(isStopping bool) {
 		pausePolls(w.requests)
 		return
 	}
-	w.renewedAt.Store(&sent)
+	w.noteRenewal(sent, orders)
 	w.noteBack()
 	// After a pause of this process, the leases may have ended, and their steps may be undone.
-	isLate := time.Since(sent).Milliseconds() >= orders.Lease
+	isLate := w.isSilent()
 	for at := range orders.Calls {
 		w.beginCall(&orders.Calls[at], isLate)
 	}
@@ -106,10 +136,11 @@ func (w *Worker) waitForOrders(isStopping bool) {
 func (w *Worker) beginCall(call *wire.WorkerCall, isLate bool) {
 	deadline := time.Now().Add(time.Duration(call.Timeout) * time.Millisecond)
 	ctx, cancel := context.WithCancelCause(w.functions)
+	held := &heldCall{WorkerCall: call, cancel: cancel, deadline: deadline}
 	switch {
-	case !w.calls.begin(call.Lease, &heldCall{cancel: cancel, deadline: deadline}):
+	case !w.calls.begin(call.Lease, held):
 		cancel(nil)
-	case isLate || w.taking.Err() != nil:
+	case isLate || w.taking.Err() != nil || !w.calls.takeStepPlace(held):
 		cancel(nil)
 		w.calls.end(wire.WorkerResult{Lease: call.Lease, Outcome: "not_started"})
 	default:
@@ -117,6 +148,10 @@ func (w *Worker) beginCall(call *wire.WorkerCall, isLate bool) {
 			defer cancel(nil)
 			ctx, stop := context.WithDeadlineCause(ctx, deadline, ErrTimedOut)
 			defer stop()
+			overdueAfter := time.Duration(call.Timeout+w.leaseMs.Load()) * time.Millisecond
+			defer time.AfterFunc(overdueAfter, func() {
+				w.warnOfCall("handfast: a function is overdue: make it end with its context", call)
+			}).Stop()
 			w.runCall(ctx, call)
 		}()
 	}
@@ -192,5 +227,8 @@ func (w *Worker) reportRefused(results []wire.WorkerResult, why string) {
 	}
 	message := cut("the request with the function's result was refused: "+why, messageBytesMax)
 	exception := &wire.WorkerException{Type: refusedType, Message: message}
-	w.calls.queue(wire.WorkerResult{Lease: result.Lease, Outcome: "failed", Exception: exception})
+	w.calls.queue(wire.WorkerResult{
+		Lease: result.Lease, Outcome: "failed", Exception: exception,
+		NeedsUndo: result.NeedsUndo && result.Outcome != "refused",
+	})
 }

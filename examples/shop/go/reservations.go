@@ -17,6 +17,7 @@ type sagaCall = handfast.SagaCall[NewOrder]
 func (s *shop) declareReservation(version int) *handfast.Saga[NewOrder] {
 	saga := handfast.NewSaga[NewOrder](handfast.SagaConfig{
 		Name: "reservation", Version: version, Resource: "shop", Deadline: 48 * time.Hour,
+		OnExhausted: "pause",
 	})
 	held := handfast.TransactionStep(saga, s.stock, handfast.Branch{Name: "hold"}, hold, release)
 

@@ -226,7 +226,9 @@ func Example_worker() {
 		Cents int64  `json:"cents"`
 	}
 	type Call = handfast.SagaCall[Order]
-	order := handfast.NewSaga[Order](handfast.SagaConfig{Name: "checkout", Version: 1})
+	order := handfast.NewSaga[Order](handfast.SagaConfig{
+		Name: "checkout", Version: 1, OnExhausted: "pause",
+	})
 
 	charge := handfast.WorkerStep(order, handfast.Branch{Name: "charge", Timeout: 10 * time.Minute},
 		func(ctx context.Context, call *Call) (string, error) {

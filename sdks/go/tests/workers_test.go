@@ -382,6 +382,9 @@ func TestMistakesAreFoundAtTheStart(t *testing.T) {
 		"Prefix is for a route": declare(config{Prefix: "/a"}, branch{}),
 		"remove one of the two": declare(config{Resource: "shop", Workers: "team"}, branch{}),
 		"has no undo":           declare(config{}, branch{UndoTimeout: time.Hour}),
+		"use abort or pause":    declare(config{OnExhausted: "wait"}, branch{}),
+		"must be from 1":        declare(config{}, branch{Concurrency: -1}),
+		"Concurrency is only":   declare(config{Resource: "shop"}, branch{Concurrency: 1}),
 		"the resource `absent`": declare(config{Workers: "absent"}, branch{}),
 		"the resource `shop`":   declare(config{Workers: "shop"}, branch{}),
 	} {

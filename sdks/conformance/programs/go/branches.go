@@ -66,6 +66,9 @@ func fillStruct(target reflect.Value, value any, isLiteral bool) {
 		name, _, _ := strings.Cut(field.Tag.Get("api"), ",")
 		places[strings.TrimSuffix(name, "_ms")] = place
 	}
+	// The SDK sends these outside of the branch, so their tags have no names.
+	places["on_exhausted"] = target.FieldByName("OnExhausted")
+	places["concurrency"] = target.FieldByName("Concurrency")
 	for name, inner := range fields {
 		fill(places[strings.TrimSuffix(name, "_ms")], inner, isLiteral)
 	}

@@ -33,6 +33,7 @@ type command struct {
 	Input, Data any
 	Ask         struct{ Resource, Call string }
 	Attempts    int
+	Concurrency int
 
 	Literal, Declare, Swallow, Fail, Cancel bool
 	UntilLost                               bool `json:"until_lost"`

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -13,12 +14,13 @@ import (
 )
 
 type codeSaga struct {
-	Name      string
-	Version   int
-	Deadline  int64 `json:"deadline_ms"`
-	Branches  []object
-	Input     any
-	InWorkers bool `json:"in_workers"`
+	Name        string
+	Version     int
+	Deadline    int64 `json:"deadline_ms"`
+	Branches    []object
+	Input       any
+	InWorkers   bool   `json:"in_workers"`
+	OnExhausted string `json:"on_exhausted"`
 }
 
 var worker *handfast.Worker
@@ -43,6 +45,7 @@ type sagaDeclaration struct {
 	inWorkers bool
 	outputs   map[string]output
 	lists     map[string]bool
+	client    *handfast.Client
 }
 
 // hookedFunction asks the scenario what to do.
@@ -56,7 +59,7 @@ type hookedFunction struct {
 func (c *command) config(saga codeSaga) handfast.SagaConfig {
 	config := handfast.SagaConfig{
 		Name: saga.Name, Version: saga.Version, Deadline: ms(saga.Deadline),
-		InputSchema: saga.Input,
+		InputSchema: saga.Input, OnExhausted: saga.OnExhausted,
 	}
 	if !saga.InWorkers {
 		config.Resource, config.Prefix = "service", c.Prefix
@@ -67,7 +70,7 @@ func (c *command) config(saga codeSaga) handfast.SagaConfig {
 func (c *command) declare(saga codeSaga) *handfast.Saga[order] {
 	declared := &sagaDeclaration{
 		handfast.NewSaga[order](c.config(saga)), c.Hook, saga.Version, saga.InWorkers,
-		map[string]output{}, map[string]bool{},
+		map[string]output{}, map[string]bool{}, c.client(connections),
 	}
 	// A pool connects only when it is used.
 	db := databaseAt(cmp.Or(c.Database, "postgres://127.0.0.1/unused"))
@@ -162,6 +165,28 @@ func (f hookedFunction) describe(call *sagaCall, given object) []byte {
 	return body
 }
 
+// faults are the fields of a hook's response that make a worker sick.
+type faults struct {
+	Block    int64 `json:"block_ms"`
+	Hang     string
+	Exit     bool
+	AwaitRun string `json:"await_run"`
+}
+
+func (f faults) inject(ctx context.Context, hf *handfast.Client) (err error) {
+	time.Sleep(ms(f.Block))
+	if f.Hang != "" {
+		err = get(f.Hang)
+	}
+	if f.Exit {
+		os.Exit(1)
+	}
+	if err == nil && f.AwaitRun != "" {
+		_, err = hf.Wait(ctx, f.AwaitRun)
+	}
+	return err
+}
+
 func (f hookedFunction) run(
 	ctx context.Context, db session, call *sagaCall, given object,
 ) (any, error) {
@@ -172,6 +197,7 @@ func (f hookedFunction) run(
 	}
 	defer response.Body.Close()
 	var told struct {
+		faults
 		SQL            []string
 		Pause, End     string
 		Refuse, Output json.RawMessage
@@ -188,6 +214,9 @@ func (f hookedFunction) run(
 		_ = db.commit(ctx)
 	case "rollback":
 		_ = db.rollback(ctx)
+	}
+	if err == nil {
+		err = told.inject(ctx, f.saga.client)
 	}
 	if err == nil && told.Pause != "" {
 		err = get(told.Pause)
@@ -258,7 +287,7 @@ func (c *command) codeRun(ctx context.Context, hf *handfast.Client) (any, error)
 }
 
 func (c *command) codeWork(ctx context.Context, hf *handfast.Client) (any, error) {
-	worker = hf.Worker(handfast.WorkerConfig{}, c.declareAll()...)
+	worker = hf.Worker(handfast.WorkerConfig{Concurrency: c.Concurrency}, c.declareAll()...)
 	return object{"working": true}, worker.Start(ctx)
 }
 

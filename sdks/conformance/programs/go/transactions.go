@@ -15,6 +15,9 @@ import (
 
 // shown returns an outcome as the suite reads it.
 func shown(result handfast.Result, err error, steps ...string) (object, error) {
+	if paused, ok := errors.AsType[*handfast.PausedError](err); ok {
+		return object{"outcome": "paused", "gid": paused.GID, "step": paused.Step}, nil
+	}
 	if unknown, ok := errors.AsType[*handfast.UnknownError](err); ok {
 		return object{"outcome": "unknown", "gid": unknown.GID}, nil
 	}

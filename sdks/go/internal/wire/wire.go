@@ -67,6 +67,7 @@ type BranchView struct {
 	Output        json.RawMessage `json:"output"`
 	OutputJSON    string          `json:"output_json"`
 	LastAnswer    string          `json:"last_answer"`
+	WaitsFor      string          `json:"waits_for"`
 	NextAttemptAt int64           `json:"next_attempt_at_ms"`
 }
 
@@ -174,6 +175,16 @@ type ClockTime struct {
 type Saga struct {
 	Definition map[string]any `json:"definition"`
 	Findings   []SagaFinding  `json:"findings"`
+}
+
+type Defaults struct {
+	OnExhausted  string                 `json:"on_exhausted,omitzero"`
+	ReleaseLocks string                 `json:"release_locks,omitzero"`
+	Steps        map[string]StepOptions `json:"steps,omitempty"`
+}
+
+type StepOptions struct {
+	OnExhausted string `json:"on_exhausted"`
 }
 
 type SagaFinding struct {

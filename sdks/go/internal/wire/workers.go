@@ -1,15 +1,16 @@
 package wire
 
 type WorkerPoll struct {
-	Worker   string         `json:"worker"`
-	Sagas    []string       `json:"sagas"`
-	Capacity int            `json:"capacity"`
-	Take     int            `json:"take"`
-	Wait     int64          `json:"wait_ms"`
-	Running  []string       `json:"running,omitempty"`
-	Results  []WorkerResult `json:"results,omitempty"`
-	Silent   int64          `json:"silent_ms"`
-	Stopping bool           `json:"stopping,omitzero"`
+	Worker     string         `json:"worker"`
+	Sagas      []string       `json:"sagas"`
+	Capacity   int            `json:"capacity"`
+	Take       int            `json:"take"`
+	TakeByStep map[string]int `json:"take_by_step,omitempty"`
+	Wait       int64          `json:"wait_ms"`
+	Running    []string       `json:"running,omitempty"`
+	Results    []WorkerResult `json:"results,omitempty"`
+	Silent     int64          `json:"silent_ms"`
+	Stopping   bool           `json:"stopping,omitzero"`
 }
 
 type WorkerResult struct {

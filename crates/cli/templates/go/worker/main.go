@@ -23,7 +23,7 @@ type Call = handfast.SagaCall[Order]
 
 func main() {
 	purchase := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "purchase", Version: 1, Deadline: 24 * time.Hour,
+		Name: "purchase", Version: 1, Deadline: 24 * time.Hour, OnExhausted: "pause",
 	})
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "charge"}, charge, refund)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "reserve"}, reserve, release)
