@@ -172,6 +172,19 @@ async fn a_data_directory_of_format_11_opens() {
     }
 }
 
+/// Its step has paused, was resumed, and has paused again.
+#[tokio::test]
+async fn a_data_directory_of_format_12_opens() {
+    let service = Service::start(|_| (200, json!({}))).await;
+    let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
+    let world = World::over(data_directory(&[("format-12", "data")]), &flags);
+    let known = world.get("/v1/transactions/paused").await.body;
+    assert_eq!(known["branches"][0]["waits_for"], "operator", "{known}");
+    world.post("/v1/transactions/paused:retry", "").await;
+    ends(&world, "paused", "committed").await;
+    assert_eq!(service.calls(), ["do POST /charges"]);
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
