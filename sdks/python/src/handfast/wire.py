@@ -193,6 +193,7 @@ class Branch(_Branch, _BranchKeywords, total=False):
     lock_timeout_ms: int
     message: Message
     no_return: bool
+    on_exhausted: OnExhausted
     on_refusal: OnRefusal
     on_timeout: OnTimeout
     order_key: str
