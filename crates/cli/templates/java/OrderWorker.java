@@ -1,4 +1,5 @@
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaCall;
 import dev.handfast.saga.Worker;
@@ -14,6 +15,7 @@ public class OrderWorker {
 
   public static void main(String[] args) {
     Saga<Order> purchase = Saga.of("purchase", 1, Order.class).deadline(Duration.ofDays(1));
+    purchase.onExhausted(OnExhausted.PAUSE);
     purchase.external("charge", OrderWorker::charge).undo(call -> revert(call, "refunded"));
     purchase.external("reserve", OrderWorker::reserve).undo(call -> revert(call, "released"));
     purchase.external("book", OrderWorker::book).undo(call -> revert(call, "cancelled"));

@@ -2,6 +2,7 @@ package shop.app;
 
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
+import dev.handfast.OnExhausted;
 import dev.handfast.ProblemException;
 import dev.handfast.Template;
 import dev.handfast.saga.Saga;
@@ -47,6 +48,7 @@ class Reservations {
   /** Version 1 charges the card after the confirmation, and version 2 before it. */
   private static Saga<NewOrder> declare(int version, Orders shop, Database stock, Database orders) {
     var saga = Saga.of("reservation", version, "shop", NewOrder.class).deadline(Duration.ofDays(2));
+    saga.onExhausted(OnExhausted.PAUSE);
     var hold =
         saga.transaction("hold", Integer.class, stock, (db, call) -> shop.take(call.input()))
             .undo((db, call, total) -> shop.putBack(call.input()));

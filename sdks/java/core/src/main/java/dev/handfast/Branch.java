@@ -172,6 +172,14 @@ public final class Branch extends Fields {
     return onRefusal(choice.name().toLowerCase(Locale.ROOT));
   }
 
+  /** What follows when this step has used up its retries. It is only for a step of a saga. */
+  public Branch onExhausted(OnExhausted choice) {
+    if (!isStep()) {
+      throw new IllegalArgumentException("`" + name() + "` is no step: remove its onExhausted");
+    }
+    return new Branch(plus("on_exhausted", choice.name().toLowerCase(Locale.ROOT)));
+  }
+
   /** What an undo does that lacks its step's output: {@code wait} or {@code continue}. */
   public Branch withoutOutput(String choice) {
     return new Branch(plus("without_output", choice));

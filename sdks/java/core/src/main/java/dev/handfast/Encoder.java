@@ -21,6 +21,10 @@ import java.util.UUID;
  */
 record Encoder(JsonCodec codec, boolean isDefinition) {
   Map<String, Object> encode(Fields part) {
+    if (!isDefinition && part.fields.containsKey("on_exhausted")) {
+      throw new IllegalArgumentException(
+          "onExhausted is only for the steps of a Saga: remove it, or declare a saga");
+    }
     Map<String, Object> tree = new LinkedHashMap<>();
     part.fields.forEach(
         (name, value) -> {

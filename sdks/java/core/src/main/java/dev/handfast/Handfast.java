@@ -240,11 +240,12 @@ public final class Handfast {
    * Waits for the outcome of a transaction, also while the node is away, and also in another
    * process.
    *
+   * @throws PausedException if the run waits for an operator
    * @throws UnknownOutcomeException if the time is over first
    * @throws ProblemException with the status 404 if the node does not know the gid
    */
   public Result await(String gid, Duration within) {
-    return calls.poll(gid, within, Outcome::isKnown).unlessRefused().result(false, codec);
+    return calls.poll(gid, within, Outcome::isKnownOrPaused).unlessRefused().result(false, codec);
   }
 
   /**
@@ -316,7 +317,9 @@ public final class Handfast {
       // A snapshot read is not recorded: without its response it has failed, as a GET has.
       throw Outcome.failureOf(response);
     } else if (seen.isRunning()) {
-      seen = calls.await(seen.gid(), nodeTime.minusNanos(System.nanoTime() - began));
+      Duration left =
+          nodeTime.plus(calls.transport.timeout()).minusNanos(System.nanoTime() - began);
+      seen = calls.poll(seen.gid(), left, Outcome::isKnownOrPaused);
     }
     return seen.result(false, codec);
   }

@@ -4,6 +4,7 @@ import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.Response;
 import java.util.Map;
+import java.util.Optional;
 
 /**
  * How a transaction has ended, as far as that is known.
@@ -80,6 +81,19 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     return isRunning() && view.text("state").equals("committing");
   }
 
+  boolean isKnownOrPaused() {
+    return isKnown() || pausedStep().isPresent();
+  }
+
+  private Optional<JsonObject> pausedStep() {
+    if (!isRunning()) {
+      return Optional.empty();
+    }
+    return view.objects("branches").stream()
+        .filter(branch -> branch.text("waits_for").equals("operator"))
+        .findFirst();
+  }
+
   boolean isWaiting() {
     return view != null && !view.list("waiting").isEmpty();
   }
@@ -100,7 +114,10 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
   }
 
   UnknownOutcomeException unknown() {
-    if (isWaiting()) {
+    JsonObject paused = pausedStep().orElse(null);
+    if (paused != null) {
+      return new PausedException(gid, paused.text("name"), paused.text("last_answer"));
+    } else if (isWaiting()) {
       return new UnknownOutcomeException(
           gid, "it waits at `" + view.objects("waiting").get(0).text("branch") + "`");
     }

@@ -6,7 +6,7 @@ package dev.handfast;
  *
  * <p>It has no cause, so that no framework finds a failure in it.
  */
-public final class UnknownOutcomeException extends RuntimeException {
+public class UnknownOutcomeException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
   private final String gid;

@@ -81,6 +81,8 @@ class OpenApiTest {
                 });
       }
       missing.removeAll(LEFT_OUT);
+      // A saga sends it in its defaults.
+      missing.remove("on_exhausted");
       assertEquals(Set.of(), missing, type.getKey());
     }
   }
@@ -129,7 +131,7 @@ class OpenApiTest {
     List<Fields> all = new ArrayList<>(parts);
     Fields first = parts.get(0);
     for (Method method : first.getClass().getMethods()) {
-      if (method.getReturnType() == first.getClass()) {
+      if (method.getReturnType() == first.getClass() && !method.getName().equals("onExhausted")) {
         all.add(
             (Fields)
                 method.invoke(

@@ -17,6 +17,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** The checked definition of a saga in code, with the branches that all SDKs build. */
@@ -33,6 +34,7 @@ final class Definition {
   private final JsonCodec codec;
   private final Map<Output<?>, Map<String, Object>> branches = new LinkedHashMap<>();
   private final Map<String, SagaFunction<?, ?>> functions = new HashMap<>();
+  private final Map<Object, Object> stepOptions = new LinkedHashMap<>();
   private final Set<Output<?>> readOutputs = new HashSet<>();
   private final Set<Output<?>> firstFunctions = new HashSet<>();
   private final Map<Output<?>, String> outputsForNothing = new ConcurrentHashMap<>();
@@ -58,6 +60,9 @@ final class Definition {
           readOutputs.add(function);
         }
         functions.put(function.name, function);
+      }
+      if (fields.remove("on_exhausted") instanceof String choice) {
+        stepOptions.put(fields.get("name"), Map.of("on_exhausted", choice));
       }
       branches.put(branch, fields);
     }
@@ -258,6 +263,13 @@ final class Definition {
     return codec;
   }
 
+  /** The concurrency of each function that has one, by keys such as {@code order@1/mail}. */
+  Map<String, Integer> stepLimits() {
+    return functions.values().stream()
+        .filter(function -> function.concurrency > 0)
+        .collect(Collectors.toMap(SagaFunction::limitKey, function -> function.concurrency));
+  }
+
   boolean hasFunctions() {
     return !functions.isEmpty();
   }
@@ -281,6 +293,13 @@ final class Definition {
     tree.put("name", saga.name());
     tree.put("version", (long) saga.version());
     tree.putAll(saga.settings);
+    Map<String, Object> defaults = new LinkedHashMap<>(saga.defaults);
+    if (!stepOptions.isEmpty()) {
+      defaults.put("steps", stepOptions);
+    }
+    if (!defaults.isEmpty()) {
+      tree.put("defaults", defaults);
+    }
     tree.put("branches", new ArrayList<>(branches.values()));
     return tree;
   }

@@ -46,6 +46,12 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
     return this;
   }
 
+  /** Sets how many of its calls run at once in each worker: 1 to 4,096. */
+  public Delivery<I> concurrency(int calls) {
+    setConcurrency(calls);
+    return this;
+  }
+
   /** Names the earlier branches whose outputs it reads. */
   public Delivery<I> needs(Output<?>... outputs) {
     addNeeds(outputs);

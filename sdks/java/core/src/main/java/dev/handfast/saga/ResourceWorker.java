@@ -35,6 +35,8 @@ final class ResourceWorker {
       new ScheduledThreadPoolExecutor(1, WorkerThreads.named("timeout"));
 
   private final Map<String, WorkerCall> running = new HashMap<>();
+  // For each step with a concurrency: the limit minus its running dos.
+  private final Map<String, Integer> freeByStep;
   private boolean isStopping;
   private boolean mayGetCalls;
 
@@ -42,10 +44,15 @@ final class ResourceWorker {
     void run() throws InterruptedException;
   }
 
-  ResourceWorker(WorkerRequests requests, Map<String, Definition> definitions, int concurrency) {
+  ResourceWorker(
+      WorkerRequests requests,
+      Map<String, Definition> definitions,
+      int concurrency,
+      Map<String, Integer> stepLimits) {
     this.requests = requests;
     this.definitions = definitions;
     this.concurrency = concurrency;
+    this.freeByStep = new HashMap<>(stepLimits);
     this.results = new ResultQueue(requests);
     timeouts.setRemoveOnCancelPolicy(true);
   }
@@ -70,17 +77,19 @@ final class ResourceWorker {
     while (!idle.isDone() || results.size() > 0) {
       List<String> leases = new ArrayList<>();
       int take;
+      Map<String, Integer> takeByStep;
       synchronized (this) {
         running.values().stream()
             .filter(call -> !call.isLost())
             .forEach(c -> leases.add(c.lease()));
         take = isStopping ? 0 : Math.max(0, concurrency - running.size());
+        takeByStep = Map.copyOf(freeByStep);
         mayGetCalls = take > 0;
         int room = Math.max(0, WorkerRequests.LEASES_MAX - leases.size());
         results.leasesToRenew().stream().limit(room).forEach(leases::add);
       }
       try {
-        JsonObject news = requests.poll(leases, take);
+        JsonObject news = requests.poll(leases, take, takeByStep, lease -> stopCall(lease, "lost"));
         if (news != null) {
           news.objects("calls").forEach(call -> begin(new WorkerCall(call, definitions)));
           news.objects("stop").forEach(stop -> stopCall(stop.text("lease"), stop.text("reason")));
@@ -97,14 +106,32 @@ final class ResourceWorker {
   }
 
   private synchronized void begin(WorkerCall call) {
-    // The step of an overdue call may be undone by now.
-    if (isStopping || requests.isOverdue()) {
+    if (running.containsKey(call.lease())) {
+      return;
+    }
+    boolean isStepFull = call.limitKey() != null && freeByStep.get(call.limitKey()) == 0;
+    // After a silence, the call's step may be undone by now.
+    if (isStopping || requests.isSilent() || isStepFull) {
       results.add(WorkerResult.notStarted(call.lease()));
-    } else if (running.putIfAbsent(call.lease(), call) == null) {
-      // The node also tells of the timeout, but it may be out of reach.
-      Runnable expire = () -> call.cancellation.stop(StopReason.TIMEOUT);
-      Future<?> timeout = timeouts.schedule(expire, call.timeoutMs(), TimeUnit.MILLISECONDS);
-      functions.execute(() -> run(call, timeout));
+      return;
+    }
+    running.put(call.lease(), call);
+    freeByStep.computeIfPresent(call.limitKey(), (key, free) -> free - 1);
+    // The node also tells of the timeout, but it may be out of reach.
+    Future<?> timeout =
+        timeouts.schedule(() -> expire(call), call.timeoutMs(), TimeUnit.MILLISECONDS);
+    functions.execute(() -> run(call, timeout));
+  }
+
+  private void expire(WorkerCall call) {
+    call.cancellation.stop(StopReason.TIMEOUT);
+    Runnable warning = () -> warnIfRunning(call, "is overdue: make it end when it is interrupted");
+    timeouts.schedule(warning, requests.leaseMs(), TimeUnit.MILLISECONDS);
+  }
+
+  private synchronized void warnIfRunning(WorkerCall call, String problem) {
+    if (running.containsKey(call.lease())) {
+      LOG.log(Level.WARNING, call + " " + problem + " (lease_ms is " + requests.leaseMs() + ")");
     }
   }
 
@@ -119,14 +146,20 @@ final class ResourceWorker {
     timeout.cancel(false);
     synchronized (this) {
       running.remove(call.lease());
-      results.add(result);
+      freeByStep.computeIfPresent(call.limitKey(), (key, free) -> free + 1);
+      boolean isLate = call.hasBegunExternalStep() && (call.isLost() || requests.isSilent());
+      results.add(isLate ? result.asLate(call.isLost()) : result);
       noteIfIdle();
     }
   }
 
   private synchronized void stopCall(String lease, String reason) {
-    if (running.containsKey(lease)) {
-      running.get(lease).stop(reason);
+    WorkerCall call = running.get(lease);
+    if (call != null) {
+      if (reason.equals("lost") && !call.isLost()) {
+        warnIfRunning(call, "has lost its lease, and may run again");
+      }
+      call.stop(reason);
     } else if (reason.equals("lost")) {
       results.markLost(lease);
     }
@@ -136,6 +169,15 @@ final class ResourceWorker {
     if (isStopping && !mayGetCalls && running.isEmpty()) {
       idle.complete(null);
     }
+  }
+
+  /** Whether it has a place that no function holds beyond its timeout. */
+  synchronized boolean isHealthy() {
+    return running.values().stream().filter(WorkerCall::isOverdue).count() < concurrency;
+  }
+
+  boolean reachesNode() {
+    return !requests.isSilent();
   }
 
   /** Takes no more calls. */

@@ -38,6 +38,7 @@ public final class Run {
    * Waits for the commit, also while the node is away.
    *
    * @throws dev.handfast.AbortedException with a function's refusal or last exception
+   * @throws dev.handfast.PausedException if the run waits for an operator
    * @throws dev.handfast.UnknownOutcomeException if the time is over first, or after an interrupt
    */
   public Result await(Duration within) {

@@ -3,7 +3,9 @@ package dev.handfast.saga;
 import dev.handfast.Branch;
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
+import dev.handfast.OnExhausted;
 import dev.handfast.ProblemException;
+import dev.handfast.ReleaseLocks;
 import dev.handfast.Result;
 import dev.handfast.SagaRun;
 import dev.handfast.Template;
@@ -19,6 +21,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.Function;
@@ -46,6 +49,7 @@ public final class Saga<I> {
   final Class<I> inputType;
   final List<Output<?>> branches = new ArrayList<>();
   final Map<String, Object> settings = new LinkedHashMap<>();
+  final Map<String, Object> defaults = new LinkedHashMap<>();
   String prefix = DEFAULT_PREFIX;
   String resource;
 
@@ -196,6 +200,22 @@ public final class Saga<I> {
   /** {@code serializable} isolates the branches that prepare, but no function. */
   public Saga<I> isolation(String level) {
     return set("isolation", level);
+  }
+
+  /** What follows when a step has used up its retries, unless the step says otherwise. */
+  public Saga<I> onExhausted(OnExhausted choice) {
+    return setDefault("on_exhausted", choice);
+  }
+
+  /** Whether a committed run keeps its {@link #locks} while its deliveries are retried. */
+  public Saga<I> releaseLocks(ReleaseLocks choice) {
+    return setDefault("release_locks", choice);
+  }
+
+  private Saga<I> setDefault(String field, Enum<?> choice) {
+    checkNotServed();
+    defaults.put(field, choice.name().toLowerCase(Locale.ROOT));
+    return this;
   }
 
   private Saga<I> set(String field, Object value) {

@@ -42,6 +42,9 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   Duration timeout;
   Duration undoTimeout;
 
+  /** The limit of its dos in a worker, or 0. */
+  int concurrency;
+
   private Branch branch;
 
   SagaFunction(Saga<I> saga, String name, Branch plain, Class<O> type, Database database) {
@@ -96,6 +99,21 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
       throw new IllegalArgumentException("the timeout of `" + name + "` must be 1 ms to 1 day");
     }
     return time;
+  }
+
+  final void setConcurrency(int calls) {
+    saga.checkNotServed();
+    saga.requireWorkers("`concurrency`", "remove it from `" + name + "`");
+    if (calls < 1 || calls > WorkerRequests.LEASES_MAX) {
+      throw new IllegalArgumentException(
+          "the concurrency of `" + name + "` must be 1 to " + WorkerRequests.LEASES_MAX);
+    }
+    concurrency = calls;
+  }
+
+  /** Its key in a poll's {@code take_by_step}. */
+  final String limitKey() {
+    return saga + "/" + name;
   }
 
   /** A second undo would replace the first, which would never run. */

@@ -1,6 +1,7 @@
 package dev.handfast.saga;
 
 import dev.handfast.Branch;
+import dev.handfast.OnExhausted;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.Settled;
 import dev.handfast.internal.frozen.DroppedResult;
@@ -55,6 +56,17 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
   public TransactionStep<I, O> undoTimeout(Duration time) {
     undoTimeout = checkTimeout(time);
     return this;
+  }
+
+  /** Sets how many of its calls run at once in each worker: 1 to 4,096. Undos are not limited. */
+  public TransactionStep<I, O> concurrency(int calls) {
+    setConcurrency(calls);
+    return this;
+  }
+
+  /** Replaces {@link Saga#onExhausted} for this step. */
+  public TransactionStep<I, O> onExhausted(OnExhausted choice) {
+    return with(branch -> branch.onExhausted(choice));
   }
 
   /** Names the earlier branches whose outputs it reads. */

@@ -9,10 +9,12 @@ import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.service.Database;
 import java.lang.System.Logger.Level;
+import java.net.InetSocketAddress;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -44,6 +46,7 @@ public final class Worker implements AutoCloseable {
   private final Map<String, Definition> definitions;
   private int concurrency = DEFAULT_CONCURRENCY;
   private Duration grace;
+  private InetSocketAddress healthAddress;
   // Null before a start, and after `close`.
   private WorkerLifetime lifetime;
 
@@ -92,6 +95,22 @@ public final class Worker implements AutoCloseable {
     return this;
   }
 
+  /** Serves {@code /livez} and {@code /readyz} at this HOST:PORT while the worker runs. */
+  public synchronized Worker healthAddress(String address) {
+    checkNotStarted();
+    healthAddress = HealthServer.parseAddress(address);
+    return this;
+  }
+
+  /**
+   * Whether the worker has started, has not ended, and has for each resource a place that no
+   * function holds beyond its timeout. It does not depend on the node, which a restart would not
+   * bring back.
+   */
+  public synchronized boolean isHealthy() {
+    return lifetime != null && lifetime.isHealthy();
+  }
+
   private void checkNotStarted() {
     if (lifetime != null) {
       throw new IllegalStateException("the worker has started: close it first");
@@ -118,10 +137,13 @@ public final class Worker implements AutoCloseable {
 
   private void begin(WorkerLifetime fresh, Supplier<List<ResourceWorker>> connection) {
     try {
+      if (healthAddress != null) {
+        fresh.serveProbes(healthAddress);
+      }
       installBarriers();
       fresh.start(connection.get());
     } catch (RuntimeException | Error e) {
-      fresh.ended.completeExceptionally(e);
+      fresh.end(e);
       forget(fresh);
       throw e;
     }
@@ -135,8 +157,10 @@ public final class Worker implements AutoCloseable {
         .forEach(
             (resource, labels) -> {
               var requests = new WorkerRequests(client, resource, labels, concurrency);
-              requests.introduce(timeout);
-              workers.add(new ResourceWorker(requests, definitions, concurrency));
+              Map<String, Integer> stepLimits = new HashMap<>();
+              labels.forEach(label -> stepLimits.putAll(definitions.get(label).stepLimits()));
+              requests.introduce(timeout, stepLimits);
+              workers.add(new ResourceWorker(requests, definitions, concurrency, stepLimits));
             });
     new Registration(client, definitions).run();
     return workers;
@@ -184,6 +208,10 @@ public final class Worker implements AutoCloseable {
   /**
    * Starts as soon as the node is there, works until SIGTERM or SIGINT, and then lets its functions
    * finish. A second signal, or an interrupt of this thread, interrupts the functions.
+   *
+   * <p>An earlier handler of the application gets the signal too. Without one, the signal ends a
+   * JVM that still runs 5 s after this thread and the main thread have ended, as a web server's
+   * does.
    */
   public void run() {
     WorkerLifetime started = newLifetime();

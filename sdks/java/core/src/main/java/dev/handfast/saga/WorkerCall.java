@@ -11,6 +11,7 @@ import java.io.ByteArrayInputStream;
 import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.TimeUnit;
 
 /** A call that a worker has taken. It becomes the request that the route would get. */
 final class WorkerCall {
@@ -23,6 +24,7 @@ final class WorkerCall {
   private final JsonObject fields;
   private final Definition definition;
   private final SagaFunction<?, ?> function;
+  private final long takenAtNanos = System.nanoTime();
   private volatile boolean isLost;
   private Throwable failure;
 
@@ -43,6 +45,20 @@ final class WorkerCall {
 
   boolean isLost() {
     return isLost;
+  }
+
+  boolean isOverdue() {
+    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - takenAtNanos) >= timeoutMs();
+  }
+
+  /** The key of the step's limit against which this call counts, or null. */
+  String limitKey() {
+    return function == null || function.concurrency == 0 || isUndo() ? null : function.limitKey();
+  }
+
+  /** Whether it may have had an effect that no barrier guards, and that an undo must follow. */
+  boolean hasBegunExternalStep() {
+    return function instanceof ExternalStep && !isUndo() && cancellation.hasBegun();
   }
 
   /** Stops the function for a reason of the node. */

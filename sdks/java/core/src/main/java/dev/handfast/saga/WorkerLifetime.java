@@ -3,9 +3,11 @@ package dev.handfast.saga;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.lang.System.Logger.Level;
+import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
@@ -24,10 +26,27 @@ final class WorkerLifetime {
   private final CompletableFuture<Void> stopRequested = new CompletableFuture<>();
   private final CompletableFuture<Void> cancelRequested = new CompletableFuture<>();
   private final AtomicReference<Throwable> failure = new AtomicReference<>();
+  // Null without a health address.
+  private HealthServer probes;
 
   /** A null grace has no limit. */
   WorkerLifetime(Duration grace) {
     this.grace = grace;
+  }
+
+  void serveProbes(InetSocketAddress address) {
+    probes = new HealthServer(address, Map.of("/livez", this::isHealthy, "/readyz", this::isReady));
+  }
+
+  synchronized boolean isHealthy() {
+    return !ended.isDone() && workers.stream().allMatch(ResourceWorker::isHealthy);
+  }
+
+  private synchronized boolean isReady() {
+    return isHealthy()
+        && !isStopping()
+        && !workers.isEmpty()
+        && workers.stream().allMatch(ResourceWorker::reachesNode);
   }
 
   synchronized void start(List<ResourceWorker> ofResources) {
@@ -83,10 +102,18 @@ final class WorkerLifetime {
         });
     CompletableFuture.anyOf(all(ResourceWorker::reported), givenUp).join();
     workers.forEach(ResourceWorker::close);
-    if (failure.get() == null) {
+    end(failure.get());
+  }
+
+  /** The cause is null after an orderly stop. */
+  void end(Throwable cause) {
+    if (probes != null) {
+      probes.close();
+    }
+    if (cause == null) {
       ended.complete(null);
     } else {
-      ended.completeExceptionally(failure.get());
+      ended.completeExceptionally(cause);
     }
   }
 

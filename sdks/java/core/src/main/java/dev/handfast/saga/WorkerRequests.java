@@ -18,6 +18,7 @@ import java.util.UUID;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 
 /** The requests of a worker to one resource. */
 final class WorkerRequests {
@@ -51,10 +52,21 @@ final class WorkerRequests {
   /**
    * Takes nothing, and throws unless the node accepts the worker. A null timeout is the client's.
    */
-  void introduce(Duration timeout) {
+  void introduce(Duration timeout, Map<String, Integer> stepLimits) {
     renewedAtNanos = System.nanoTime();
-    NodeRequest request = request(Map.of()).timeout(timeout);
-    leaseMs = bodyOf(transport.send(request)).number("lease_ms");
+    Response response = transport.send(request(limitFields(stepLimits)).timeout(timeout));
+    if (response.status() == 422 && !stepLimits.isEmpty()) {
+      // This throws if the refusal has another cause.
+      introduce(timeout, Map.of());
+      throw new IllegalStateException(
+          "the node refuses the limits of steps: upgrade the node, or remove `concurrency`");
+    }
+    leaseMs = bodyOf(response).number("lease_ms");
+  }
+
+  /** A node of an earlier release refuses the field, even if it is empty. */
+  private static Map<String, Object> limitFields(Map<String, Integer> takeByStep) {
+    return takeByStep.isEmpty() ? Map.of() : Map.of("take_by_step", takeByStep);
   }
 
   private static String newName() {
@@ -73,11 +85,22 @@ final class WorkerRequests {
     isStopping = true;
   }
 
-  /** Renews the leases, and waits for calls or news. Returns as {@link #read} does. */
-  JsonObject poll(List<String> running, int take) throws InterruptedException {
+  /**
+   * Renews the leases, and waits for calls or news. Returns as {@link #read} does. It gives the
+   * lost leases to the listener first, so that a function that ends never sees the renewal without
+   * its loss.
+   */
+  JsonObject poll(
+      List<String> running, int take, Map<String, Integer> takeByStep, Consumer<String> onLost)
+      throws InterruptedException {
+    Map<String, Object> fields = new HashMap<>(limitFields(takeByStep));
+    fields.putAll(Map.of("running", running, "take", take, "wait_ms", leaseMs / 4));
     long sentAtNanos = System.nanoTime();
-    JsonObject news = read(send(Map.of("running", running, "take", take, "wait_ms", leaseMs / 4)));
+    JsonObject news = read(send(fields));
     if (news != null) {
+      news.objects("stop").stream()
+          .filter(stop -> stop.text("reason").equals("lost"))
+          .forEach(stop -> onLost.accept(stop.text("lease")));
       renewedAtNanos = sentAtNanos;
       leaseMs = news.number("lease_ms");
     }
@@ -85,7 +108,7 @@ final class WorkerRequests {
   }
 
   /** Whether the leases of the last poll may have ended, as in a pause of this process. */
-  boolean isOverdue() {
+  boolean isSilent() {
     return TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - renewedAtNanos) >= leaseMs;
   }
 

@@ -52,6 +52,26 @@ record WorkerResult(Map<String, Object> fields) {
     return Outputs.OMITTED.equals(fields.get("body"));
   }
 
+  private boolean isRefusal() {
+    return fields.get("outcome").equals("refused");
+  }
+
+  /** Tells the node that the step may have had its effect after its undo. */
+  WorkerResult asLate(boolean isKnownLost) {
+    if (isKnownLost && isRefusal()) {
+      // In a refusal, `needs_undo` would not tell the node that the result is late.
+      var refusal = new IllegalStateException("it has refused too late: " + fields.get("body"));
+      return failed(lease(), refusal, StopReason.LOST).with("needs_undo", true);
+    }
+    return with("needs_undo", true);
+  }
+
+  private WorkerResult with(String field, Object value) {
+    Map<String, Object> changed = new HashMap<>(fields);
+    changed.put(field, value);
+    return new WorkerResult(changed);
+  }
+
   int bytes() {
     return Json.write(fields).getBytes(UTF_8).length;
   }
@@ -62,11 +82,10 @@ record WorkerResult(Map<String, Object> fields) {
     if (!fields.containsKey("body")) {
       return null;
     } else if (status == 413 && !isOmitted()) {
-      Map<String, Object> shorter = new HashMap<>(fields);
-      shorter.put("body", Outputs.OMITTED);
-      return new WorkerResult(shorter);
+      return with("body", Outputs.OMITTED);
     }
     var rejection = new IllegalStateException("the node has rejected the result: " + why);
-    return failed(lease(), rejection, null);
+    WorkerResult failure = failed(lease(), rejection, null);
+    return !isRefusal() && fields.containsKey("needs_undo") ? failure.asLate(false) : failure;
   }
 }

@@ -222,6 +222,10 @@ public final class HandfastAutoConfiguration {
     }
     Worker worker =
         Worker.of(client.getObject(), inWorkers).concurrency(properties.worker().concurrency());
+    String healthAddress = properties.worker().healthAddress();
+    if (healthAddress != null && !healthAddress.isEmpty()) {
+      worker.healthAddress(healthAddress);
+    }
     return properties.worker().grace() == null ? worker : worker.grace(properties.worker().grace());
   }
 

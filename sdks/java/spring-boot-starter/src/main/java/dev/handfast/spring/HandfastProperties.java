@@ -185,11 +185,22 @@ public record HandfastProperties(
    * @param enabled whether this process runs their functions; without that it can only start runs
    * @param concurrency how many functions run at once
    * @param grace how long a shutdown waits before it interrupts the functions; no limit by default
+   * @param healthAddress the HOST:PORT at which it serves /livez and /readyz; none by default
    */
   public record Worker(
       @DefaultValue("true") boolean enabled,
       @DefaultValue("64") int concurrency,
-      @Nullable Duration grace) {}
+      @Nullable Duration grace,
+      @Nullable String healthAddress) {
+    /** Takes all properties. */
+    @ConstructorBinding
+    public Worker {}
+
+    /** Leaves {@code healthAddress} unset. */
+    public Worker(boolean enabled, int concurrency, @Nullable Duration grace) {
+      this(enabled, concurrency, grace, null);
+    }
+  }
 
   /** Spring's binder keeps the text of a placeholder that it cannot resolve. */
   private static void requireResolved(String property, @Nullable String value) {

@@ -62,7 +62,11 @@ final class CodeSagas {
   }
 
   static Object work(Command command) {
-    worker = Worker.of(command.client(), declareAll(command)).start();
+    worker = Worker.of(command.client(), declareAll(command));
+    if (command.fields().get("concurrency") instanceof Long limit) {
+      worker.concurrency(limit.intValue());
+    }
+    worker.start();
     return Map.of("working", true);
   }
 

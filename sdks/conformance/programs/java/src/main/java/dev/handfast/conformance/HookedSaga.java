@@ -1,9 +1,11 @@
 package dev.handfast.conformance;
 
 import dev.handfast.Branch;
+import dev.handfast.OnExhausted;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.saga.Output;
+import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaCall;
 import dev.handfast.service.Database;
@@ -17,7 +19,9 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
@@ -27,11 +31,12 @@ final class HookedSaga {
   record Order(String note, int count, BigDecimal price, List<String> lines) {}
 
   private static final Set<String> NO_OPTIONS =
-      Set.of("name", "function", "needs", "undo", "timeout");
+      Set.of("name", "function", "needs", "undo", "timeout", "on_exhausted", "concurrency");
 
   private final Saga<Order> saga;
   private final Database database;
   private final String hook;
+  private final Command command;
   private final Map<String, Output<?>> outputs = new HashMap<>();
   private final Set<String> lists = new HashSet<>();
 
@@ -42,6 +47,8 @@ final class HookedSaga {
     if (fields.get("input") != null) {
       saga.inputSchema(Json.write(fields.get("input")));
     }
+    onExhaustedIn(fields).ifPresent(saga::onExhausted);
+    this.command = command;
     // A pool connects only when it is used.
     boolean hasDatabase = command.fields().get("database") != null;
     database = Database.of(hasDatabase ? command.pool() : Pools.at("postgres://a@127.0.0.1:1/b"));
@@ -68,15 +75,23 @@ final class HookedSaga {
     return declared.saga;
   }
 
+  private static Optional<OnExhausted> onExhaustedIn(JsonObject fields) {
+    return Optional.ofNullable((String) fields.get("on_exhausted"))
+        .map(choice -> OnExhausted.valueOf(choice.toUpperCase(Locale.ROOT)));
+  }
+
   private Output<?> add(JsonObject fields) {
     Branches reader = new Branches(false);
     String name = fields.text("name");
     Output<?>[] needs = fields.texts("needs").stream().map(outputs::get).toArray(Output<?>[]::new);
     UnaryOperator<Branch> options = branch -> reader.fill(branch, fields, NO_OPTIONS);
     Function function = new Function(fields);
+    var concurrency = Optional.ofNullable((Long) fields.get("concurrency")).map(Long::intValue);
     switch (fields.text("function")) {
       case "transaction" -> {
         var step = saga.transaction(name, Object.class, database, function::act);
+        concurrency.ifPresent(step::concurrency);
+        onExhaustedIn(fields).ifPresent(step::onExhausted);
         return (fields.flag("undo") ? step.undo(function::undo) : step).needs(needs).with(options);
       }
       case "external" -> {
@@ -84,6 +99,8 @@ final class HookedSaga {
             saga.runsInWorkers()
                 ? saga.external(name, Object.class, call -> function.act(null, call))
                 : saga.external(name, Object.class, database, call -> function.act(null, call));
+        concurrency.ifPresent(step::concurrency);
+        onExhaustedIn(fields).ifPresent(step::onExhausted);
         if (fields.get("timeout") instanceof String time) {
           step.timeout(Duration.parse("PT" + time));
         }
@@ -93,10 +110,14 @@ final class HookedSaga {
         return step.needs(needs).with(options);
       }
       case "after_commit" -> {
-        return saga.afterCommit(name, database, function::act).needs(needs).with(options);
+        var delivery = saga.afterCommit(name, database, function::act);
+        concurrency.ifPresent(delivery::concurrency);
+        return delivery.needs(needs).with(options);
       }
       case "after_abort" -> {
-        return saga.afterAbort(name, database, function::act).needs(needs).with(options);
+        var delivery = saga.afterAbort(name, database, function::act);
+        concurrency.ifPresent(delivery::concurrency);
+        return delivery.needs(needs).with(options);
       }
       default -> {
         return saga.add(reader.branch(fields), Object.class);
@@ -111,11 +132,11 @@ final class HookedSaga {
       this.fields = fields;
     }
 
-    Object act(Connection connection, SagaCall<Order> call) throws SQLException {
+    Object act(Connection connection, SagaCall<Order> call) throws Exception {
       return obey(connection, describe("do", call));
     }
 
-    void undo(Connection connection, SagaCall<Order> call, Object output) throws SQLException {
+    void undo(Connection connection, SagaCall<Order> call, Object output) throws Exception {
       Map<String, Object> given = describe("undo", call);
       given.put("output", output);
       obey(connection, given);
@@ -149,7 +170,7 @@ final class HookedSaga {
       return given;
     }
 
-    private Object obey(Connection connection, Map<String, Object> given) throws SQLException {
+    private Object obey(Connection connection, Map<String, Object> given) throws Exception {
       var body = HttpRequest.BodyPublishers.ofString(Json.write(given));
       HttpRequest request = HttpRequest.newBuilder(URI.create(hook)).POST(body).build();
       JsonObject told = JsonObject.parse(Server.send(request).body());
@@ -157,6 +178,7 @@ final class HookedSaga {
         Pools.execute(connection, told.texts("sql"), told.flag("swallow"));
         end(connection, told.text("end"));
       }
+      injectFaults(told);
       if (told.get("pause") instanceof String url) {
         Server.get(url);
       }
@@ -168,6 +190,22 @@ final class HookedSaga {
         return new CompletableFuture<>();
       }
       return told.get("output");
+    }
+  }
+
+  private void injectFaults(JsonObject told) throws InterruptedException {
+    if (told.get("block_ms") instanceof Long time) {
+      Thread.sleep(time);
+    }
+    if (told.get("hang") instanceof String url) {
+      // `join` ignores interrupts.
+      CompletableFuture.runAsync(() -> Server.get(url), task -> new Thread(task).start()).join();
+    }
+    if (told.flag("exit")) {
+      Runtime.getRuntime().halt(1);
+    }
+    if (told.get("await_run") instanceof String gid) {
+      Run.of(command.client(), gid).await();
     }
   }
 

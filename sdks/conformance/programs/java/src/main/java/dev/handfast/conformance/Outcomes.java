@@ -1,6 +1,7 @@
 package dev.handfast.conformance;
 
 import dev.handfast.AbortedException;
+import dev.handfast.PausedException;
 import dev.handfast.Result;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.internal.JsonObject;
@@ -24,6 +25,8 @@ final class Outcomes {
         }
       }
       return new HashMap<>(Map.of("outcome", "committed", "gid", result.gid(), "outputs", outputs));
+    } catch (PausedException e) {
+      return new HashMap<>(Map.of("outcome", "paused", "gid", e.gid(), "step", e.step()));
     } catch (UnknownOutcomeException e) {
       return new HashMap<>(Map.of("outcome", "unknown", "gid", e.gid()));
     } catch (AbortedException e) {

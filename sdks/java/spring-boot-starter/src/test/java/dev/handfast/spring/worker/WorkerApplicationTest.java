@@ -8,6 +8,10 @@ import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
 import dev.handfast.service.Refused;
 import dev.handfast.test.HandfastNode;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.URI;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -103,9 +107,16 @@ class WorkerApplicationTest {
   }
 
   @Test
-  void aSagaBeanIsServedUntilTheContextCloses() throws InterruptedException {
+  void aSagaBeanIsServedUntilTheContextCloses() throws InterruptedException, IOException {
+    String address;
+    try (var free = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"))) {
+      address = "127.0.0.1:" + free.getLocalPort();
+    }
     Run run;
-    try (var context = application.run("--handfast.worker.grace=1ms")) {
+    try (var context =
+        application.run(
+            "--handfast.worker.grace=1ms", "--handfast.worker.health-address=" + address)) {
+      URI.create("http://" + address + "/livez").toURL().openStream().close();
       assertEquals(0, context.getBeanNamesForType(DataSource.class).length);
       Saga<Letter> welcome = new Application().welcome(null);
       run = welcome.submit(node.client(), "welcome-1", new Letter("erin"));

@@ -20,6 +20,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 
 /** Workers and nodes that stop, crash and are replaced. */
@@ -113,7 +114,7 @@ class WorkerLifetimeTest extends WorkerTestBase {
   private Process startProcessWithRun(String workers) throws IOException {
     Saga.apply(hf, WorkerProcess.saga(name, workers, () -> "").definition());
     WorkerProcess.saga(name, workers, () -> "").start(hf, name, new WorkerProcess.Job());
-    Process process = WorkerProcess.start(node.url(), name, workers);
+    Process process = WorkerProcess.start(node.url(), name, workers, false);
     assertTrue(process.inputReader().lines().anyMatch("running"::equals));
     return process;
   }
@@ -137,6 +138,22 @@ class WorkerLifetimeTest extends WorkerTestBase {
       process.toHandle().destroy();
       assertEquals(0, process.waitFor());
       assertEquals("interrupted", Run.of(hf, name).await().output("work", String.class));
+    } finally {
+      process.destroyForcibly();
+    }
+  }
+
+  @Test
+  void aSignalStopsAWebServerAfterItsWorker() throws Exception {
+    Process process = WorkerProcess.start(node.url(), name, "workers", true);
+    try {
+      awaitTrue(
+          () ->
+              Internals.get().send(hf, "GET", "/v1/workers", null).objects("workers").stream()
+                  .anyMatch(it -> it.texts("sagas").contains(name + "@1")));
+      process.toHandle().destroy();
+      assertTrue(process.waitFor(2, TimeUnit.MINUTES));
+      assertEquals(143, process.exitValue());
     } finally {
       process.destroyForcibly();
     }

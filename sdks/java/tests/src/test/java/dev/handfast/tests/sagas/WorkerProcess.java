@@ -1,10 +1,12 @@
 package dev.handfast.tests.sagas;
 
+import com.sun.net.httpserver.HttpServer;
 import dev.handfast.Handfast;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.Worker;
 import java.io.File;
 import java.io.IOException;
+import java.net.InetSocketAddress;
 import java.nio.file.Path;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
@@ -22,7 +24,8 @@ final class WorkerProcess {
   }
 
   /** The class path has only the SDK, which is quick to start. */
-  static Process start(String url, String name, String workers) throws IOException {
+  static Process start(String url, String name, String workers, boolean hasWebServer)
+      throws IOException {
     return new ProcessBuilder(
             Path.of(System.getProperty("java.home"), "bin", "java").toString(),
             "-XX:TieredStopAtLevel=1",
@@ -32,7 +35,8 @@ final class WorkerProcess {
             WorkerProcess.class.getName(),
             url,
             name,
-            workers)
+            workers,
+            Boolean.toString(hasWebServer))
         .redirectErrorStream(true)
         .start();
   }
@@ -41,7 +45,10 @@ final class WorkerProcess {
     return type.getProtectionDomain().getCodeSource().getLocation().getPath();
   }
 
-  public static void main(String[] args) {
+  public static void main(String[] args) throws IOException {
+    if (Boolean.parseBoolean(args[3])) {
+      HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0).start();
+    }
     Callable<String> function =
         () -> {
           System.out.println("running");
