@@ -179,21 +179,28 @@ async fn a_broker_that_is_down_leaves_room_for_other_transactions() {
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("nats://{}", closed.local_addr().unwrap());
-    let node = open(&Memory::new(), &[("resources.bus.url", &url), ("open_max", "8")]).await;
+    let settings = [("resources.bus.url", &*url), ("open_max", "16"), ("waiting_max", "20")];
+    let node = open(&Memory::new(), &settings).await;
     let publish = async |number: u32| {
         let branches = [delivery("told", "bus", "orders", json!(number))];
         begin(&node, json!({"gid": format!("g{number}"), "branches": branches})).await
     };
-    for number in 0..4 {
-        assert_eq!(publish(number).await.unwrap().outcome, Outcome::Committed);
-    }
     let down = async {
         while node.transactions().resources().await[0].health != wire::Health::Down {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), down).await.unwrap();
-    let refused = publish(4).await.unwrap_err();
+    let mut accepted = 0;
+    let refused = loop {
+        match publish(accepted).await {
+            Ok(view) => assert_eq!(view.outcome, Outcome::Committed),
+            Err(refused) => break refused,
+        }
+        accepted += 1;
+        assert!(accepted <= 20 + 16, "both limits are exceeded");
+    };
+    assert!(accepted >= 20 && refused.line().contains("`waiting_max`"), "{accepted}: {refused:?}");
     assert!(refused.wire().retryable && refused.line().contains("`bus` is down"), "{refused:?}");
     assert_eq!(publish(3).await.unwrap().outcome, Outcome::Committed, "a repeated request");
     let other = json!({"ack": "applied", "branches": [delivery("b", "events", "s", json!(1))]});

@@ -191,9 +191,9 @@ const OF_NODE: &[Setting] = &[
         "waiting_max",
         (1, 100_000_000, "transactions"),
         "2000000",
-        "The maximum number of open transactions that have waited for a signal, a time or a reply. \
-         They do not count against `open_max`. Beyond it, new transactions that can wait get 503 \
-         immediately.",
+        "The maximum number of open transactions that have waited for a signal, a time, a reply \
+         or an operator, or in a backlog. They do not count against `open_max`. Beyond it, new \
+         transactions that can wait get 503 immediately.",
     ),
     switch("test_clock", "Lets callers move the clock of transactions forward. For tests only."),
     number(

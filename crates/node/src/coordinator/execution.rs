@@ -1,6 +1,6 @@
 //! Carries out the effects of the machines: calls, timers and responses.
 
-mod backlog;
+pub(super) mod backlog;
 mod branches;
 mod call_queue;
 pub(super) mod calls;
@@ -21,7 +21,7 @@ mod waits;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
 };
 
 use handfast_core::{
@@ -29,13 +29,17 @@ use handfast_core::{
     transaction::{Effect, Input, Timer, Transaction},
 };
 use handfast_runtime::{Effects, Refused};
+use tokio::sync::Semaphore;
 
+use self::{
+    backlog::TargetQueues, call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks,
+    ordered::OrderedQueues,
+};
 pub(crate) use self::{
     branches::within,
     lanes::WakeLanes,
     protocols::{PeerMessages, Protocols, Shard},
 };
-use self::{call_queue::CallQueue, lanes::Lanes, moving::MovingBlocks, ordered::OrderedQueues};
 use super::{
     isolation::Isolation,
     model::{Growing, Rejected},
@@ -55,6 +59,10 @@ pub(crate) struct Execution {
     isolation: Arc<Isolation>,
     protocols: Protocols,
     by_resource: Growing<BTreeMap<String, Arc<ResourceQueues>>>,
+    /// How many calls of one queue may wait in memory.
+    window: usize,
+    /// How many targets have sleeping calls.
+    backlog_count: AtomicUsize,
     /// The ordered deliveries, if the store keeps their order.
     lanes: Option<Arc<Lanes>>,
     /// `None` if no transaction can move to another node.
@@ -65,7 +73,12 @@ pub(crate) struct Execution {
 
 struct ResourceQueues {
     calls: CallQueue,
+    targets: TargetQueues,
     ordered: OrderedQueues,
+    /// A delivery needs one of these to wait in memory for its turn.
+    order_permits: Arc<Semaphore>,
+    /// Further permits, for deliveries that are woken just before their turn.
+    read_ahead_permits: Arc<Semaphore>,
 }
 
 impl Execution {
@@ -85,6 +98,8 @@ impl Execution {
             isolation: Arc::clone(isolation),
             protocols,
             by_resource: Growing::new(BTreeMap::new()),
+            window: runs.table().backlog_min().clamp(1, backlog::WINDOW_MAX),
+            backlog_count: AtomicUsize::new(0),
             lanes: members.map(|_| Arc::default()),
             moving: members.map(|members| MovingBlocks::new(Arc::clone(&members.holding))),
             effects_allowed: OnceLock::new(),
@@ -95,11 +110,14 @@ impl Execution {
     pub(crate) fn add_resources(&self, all: &ResourceTable) {
         self.by_resource.grow(|by_resource| {
             for resource in all.values() {
-                let (calls, ordered) =
-                    (CallQueue::new(resource.calls_max), OrderedQueues::default());
-                by_resource
-                    .entry(resource.name.clone())
-                    .or_insert(Arc::new(ResourceQueues { calls, ordered }));
+                let queues = ResourceQueues {
+                    calls: CallQueue::new(resource.calls_max),
+                    targets: TargetQueues::default(),
+                    ordered: OrderedQueues::default(),
+                    order_permits: Arc::new(Semaphore::new(self.window)),
+                    read_ahead_permits: Arc::new(Semaphore::new(self.window)),
+                };
+                by_resource.entry(resource.name.clone()).or_insert(Arc::new(queues));
             }
         });
     }
@@ -187,6 +205,8 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             | Input::Accepted { .. }
             | Input::Returned { .. }
             | Input::Responded { .. }
+            | Input::Queued { .. }
+            | Input::LateResult { .. }
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

@@ -54,14 +54,20 @@ async fn a_service_that_fails_does_not_fill_the_node_for_others() {
         ("resources.well.url", &well.url),
         ("open_max", "16"),
     ]);
-    let waits = [mail(json!({ "retry": { "first": "1h" } }))];
+    // Unlike deliveries, so few steps do not sleep.
+    let waits = [step("mail", json!({ "retry": { "first": "1h", "within": "2h" } }))];
+    let start = async |gid: &str| {
+        let request = json!({ "gid": gid, "wait": "none", "branches": waits });
+        world.post("/v1/transactions", request).await
+    };
     for at in 0..8 {
-        assert_eq!(run(&world, &format!("m{at}"), &waits).await.status, 200);
-        until(&world, &format!("m{at}"), |it| it["branches"][0]["attempts"] == 1).await;
+        let answer = start(&format!("m{at}")).await;
+        assert_eq!(answer.status, 202, "{}", answer.body);
+        until(&world, &format!("m{at}"), |it| it["branches"][0]["last_answer"].is_string()).await;
     }
-    let refused = run(&world, "more", &waits).await;
+    let refused = start("more").await;
     assert_eq!((refused.status.as_u16(), refused.code()), (503, "busy"));
-    assert_eq!(run(&world, "m0", &waits).await.status, 200, "a repeat gets its answer");
+    assert_eq!(start("m0").await.status, 202, "a repeat gets its answer");
     assert_eq!(run(&world, "other", &[step("a", json!({ "resource": "well" }))]).await.status, 200);
 }
 

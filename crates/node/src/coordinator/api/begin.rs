@@ -223,7 +223,8 @@ impl Api {
         if begin.branches.iter().any(|branch| publishes(&branch.planned.work)) {
             Box::pin(self.execution.check_messages(&begin)).await?;
         }
-        if begin.terms.is_some() && self.runs.table().is_half_full() {
+        let table = self.runs.table();
+        if begin.terms.is_some() && (table.is_half_full() || !table.has_room_to_wait()) {
             Box::pin(self.execution.check_backlogs(&begin)).await?;
         }
         let has_locks = !begin.locks.names.is_empty();

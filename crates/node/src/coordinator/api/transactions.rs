@@ -178,7 +178,8 @@ impl Scoped<'_> {
         if present.branches.iter().all(|there| there.name != branch.name) {
             rules.iter().try_for_each(|rules| api.check_room(rules))?;
             api.resources.check_functions(std::slice::from_ref(&branch))?;
-            execution.check_backlog(&branch, rules.as_ref(), &present.plan.terms.input)?;
+            let index = present.plan.branches.len().try_into().unwrap_or(u8::MAX);
+            execution.check_backlog(&branch, index, rules.as_ref(), &present.plan.terms)?;
             if publishes(&branch.planned.work) {
                 let values = (&*present.plan.terms.input, &*present.put_out());
                 Box::pin(execution.check_messages_of(&branch, rules.as_ref(), values)).await?;

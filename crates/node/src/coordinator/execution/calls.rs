@@ -21,8 +21,9 @@ use handfast_participants::{
     service::{CallOptions, Service, ServiceResponse},
 };
 use handfast_runtime::stop_point;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Execution, call_queue::CallQueue, ordered};
+use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
 use crate::coordinator::{
     model::{
         CallKind, Filling, Received, fault, functions::first_line, needs_mark, reply_input,
@@ -50,6 +51,10 @@ pub(crate) struct CallRequest {
     pub(crate) verb: Verb,
     pub(crate) within: Duration,
     pub(crate) filling: Filling,
+    /// `None` if the call cannot sleep.
+    pub(crate) queue: Option<Arc<TargetQueue>>,
+    /// Its right to wait in memory: first for its turn, then for its target.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
@@ -64,8 +69,15 @@ pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request
     }
 }
 
-/// Makes a call that waits for no other delivery of its ordered queue.
-pub(crate) fn leave(execution: &Arc<Execution>, resource: &Arc<Resource>, request: CallRequest) {
+/// Makes a call that waits for no other delivery of its ordered queue, unless it must sleep.
+pub(crate) fn leave(
+    execution: &Arc<Execution>,
+    resource: &Arc<Resource>,
+    mut request: CallRequest,
+) {
+    if !execution.admit_call(resource, &mut request) {
+        return;
+    }
     match resource.down() {
         None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
         Some(fault) => {
@@ -183,6 +195,7 @@ impl QueuedCall {
         if let Some(workers) = &resource.workers {
             return Box::pin(asked.run_function((resource, workers), under_way)).await;
         }
+        asked.request.permit = None;
         // A call that began with its last milliseconds would have an unknown result.
         let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
         match asked.call(resource, waited).await {
@@ -205,7 +218,7 @@ impl ReplyOnce<'_> {
     /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
     /// its time.
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
-        let CallRequest { gid, run, branch, verb, within, filling } = &self.request;
+        let CallRequest { gid, run, branch, verb, within, filling, .. } = &self.request;
         if resource.can.takes_snapshots
             && let Some(held) = self.execution.isolation.holds_calls(resource)
         {
@@ -380,8 +393,17 @@ impl ReplyOnce<'_> {
         Ok(response)
     }
 
+    /// The queue that learns whether its target works. Workers ask for calls, and need no probes.
+    fn probed_queue(&self) -> Option<&TargetQueue> {
+        let is_probed = self.resource.is_some_and(|it| it.workers.is_none());
+        self.request.queue.as_deref().filter(|_| is_probed)
+    }
+
     fn accepted(&mut self) {
         self.answered = true;
+        if let Some(queue) = self.probed_queue() {
+            queue.note_success();
+        }
         let CallRequest { ref gid, run, branch, verb, .. } = self.request;
         let (undo, now_ms) = (verb == Verb::Undo, self.execution.runs.now_ms());
         self.execution.runs.send(gid, Input::Accepted { run, branch, undo, now_ms });
@@ -390,6 +412,9 @@ impl ReplyOnce<'_> {
     fn answer(&mut self, reply: Reply) {
         self.answered = true;
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
+        if let Some(queue) = self.probed_queue() {
+            queue.note_reply(*run, &reply);
+        }
         if let Some(fault) = fault(&reply) {
             let (gid, name) = (&**gid, verb.name());
             let has_workers = self.resource.is_some_and(|it| it.workers.is_some());

@@ -372,12 +372,16 @@ impl Turn<'_> {
             filling.spread_retries(self.partition, &gid, branch);
         }
         let within = Duration::from_millis(within_ms);
-        let request = CallRequest { gid, run, branch, verb, within, filling };
+        let mut request =
+            CallRequest { gid, run, branch, verb, within, filling, queue: None, permit: None };
         match self.execution.resources.get(resource) {
             _ if self.execution.runs.loss().holds(&request.gid, run) => {
                 calls::broken(self.execution, loss::HELD.into(), request);
             }
-            Some(resource) => calls::call(self.execution, resource, request),
+            Some(resource) => {
+                request.queue = self.execution.queue_of(resource, self.partition, &request);
+                calls::call(self.execution, resource, request);
+            }
             None => {
                 let why = format!("resource `{resource}` is not configured any more");
                 calls::broken(self.execution, why, request);

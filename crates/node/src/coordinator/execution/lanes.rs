@@ -4,7 +4,7 @@
 //! the share's own calls back until the store has given them their turn. Whoever ends a delivery
 //! wakes the holder of the next one; in case that is lost, all queues are polled.
 //!
-//! Bounded by the number of transactions that may be open.
+//! A million deliveries may sleep here, so a place is small.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,6 +15,7 @@ use std::{
 
 use futures_util::future::join_all;
 use handfast_core::{
+    id::RunId,
     share::{Blocks, block},
     transaction::{Index, Known, Saved, Transaction},
 };
@@ -81,7 +82,10 @@ struct QueuePosition {
     call: Option<WaitingDelivery>,
 }
 
-type WaitingDelivery = (Arc<Resource>, CallRequest);
+enum WaitingDelivery {
+    Held(Arc<Resource>, Box<CallRequest>),
+    Asleep(RunId),
+}
 
 /// Tells a share that it has the first of these queues.
 #[derive(Serialize, Deserialize)]
@@ -111,12 +115,14 @@ impl WakeLanes {
 }
 
 impl Lanes {
-    /// Returns a delivery if it has its turn, and else keeps it until then.
+    /// Returns a delivery if it has its turn, and else keeps it until then. It sleeps unless `hold`
+    /// returns it.
     pub(crate) fn enter(
         &self,
         resource: &Arc<Resource>,
         key: &str,
         request: CallRequest,
+        hold: impl FnOnce(CallRequest) -> Option<CallRequest>,
     ) -> Option<CallRequest> {
         let (key, mut state) = (Known::lane(&resource.name, key), self.state.lock());
         let front = state.lanes.get(&*key).map(|lane| &lane.front);
@@ -126,7 +132,11 @@ impl Lanes {
             return Some(request);
         }
         let place = state.place(&Arc::clone(&request.gid), request.branch, &key);
-        place.call = Some((Arc::clone(resource), request));
+        let run = request.run;
+        place.call = Some(match hold(request) {
+            Some(request) => WaitingDelivery::Held(Arc::clone(resource), Box::new(request)),
+            None => WaitingDelivery::Asleep(run),
+        });
         let key = Arc::clone(&place.key);
         state.changed.entry(key).or_default();
         self.has_work.notify_one();
@@ -137,7 +147,17 @@ impl Lanes {
     pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<CallRequest> {
         let mut state = self.state.lock();
         let place = state.places.get_mut(gid)?.iter_mut().find(|place| place.branch == branch)?;
-        place.call.take().map(|(_, request)| request)
+        match place.call.take()? {
+            WaitingDelivery::Held(_, request) => Some(*request),
+            asleep @ WaitingDelivery::Asleep(_) => {
+                place.call = Some(asleep);
+                None
+            }
+        }
+    }
+
+    pub(super) fn has_deliveries(&self, resource: &Resource, key: &str) -> bool {
+        self.state.lock().lanes.contains_key(&*Known::lane(&resource.name, key))
     }
 
     /// The gid of the first in a delivery's queue, if that was another one at the last look.
@@ -164,11 +184,11 @@ impl Lanes {
     fn follow(&self, gid: &Arc<str>, saved: &Saved) {
         let queued = saved.known.as_ref().and_then(Known::queued).unwrap_or_default();
         let mut state = self.state.lock();
-        let had = state.places.remove(gid).unwrap_or_default();
+        let mut kept = state.places.remove(gid).unwrap_or_default();
         let stays = |place: &QueuePosition| {
             queued.iter().any(|it| it.branch == place.branch && *it.key == *place.key)
         };
-        let (kept, gone): (Vec<_>, Vec<_>) = had.into_iter().partition(stays);
+        let gone: Vec<_> = kept.extract_if(.., |place| !stays(place)).collect();
         let has_changed = !gone.is_empty() || kept.len() < queued.len();
         if !kept.is_empty() {
             state.places.insert(Arc::clone(gid), kept);
@@ -208,6 +228,7 @@ impl State {
             let key = self.lanes.get_key_value(key).map_or_else(|| key.into(), |it| it.0.clone());
             self.lanes.entry(Arc::clone(&key)).or_default().own += 1;
             self.changed.entry(Arc::clone(&key)).or_default();
+            places.reserve_exact(1);
             places.push(QueuePosition { branch, key, call: None });
             places.len() - 1
         });
@@ -331,9 +352,16 @@ fn read(
         let next = front.first.as_ref().filter(|_| was_left && !front.has_turn);
         let next = next.filter(|(gid, _)| !execution.role.holds(gid));
         others.extend(next.map(|(gid, _)| (block(gid), Arc::clone(&key))));
+        let first = front.first.clone();
         let call = own.state.lock().note(&key, front);
-        if let Some((resource, request)) = call {
-            calls::leave(execution, &resource, request);
+        match call.zip(first) {
+            Some((WaitingDelivery::Held(resource, request), _)) => {
+                calls::leave(execution, &resource, *request);
+            }
+            Some((WaitingDelivery::Asleep(run), (gid, branch))) => {
+                execution.wake_call(&gid, run, branch);
+            }
+            None => {}
         }
     }
     Ok(others)

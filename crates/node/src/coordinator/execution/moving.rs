@@ -122,6 +122,7 @@ impl Execution {
     /// Forgets the calls that these blocks have queued.
     pub(crate) fn drop_calls(&self, blocks: Blocks) {
         self.lanes.iter().for_each(|lanes| lanes.dropped(blocks));
+        self.drop_sleepers(blocks);
         let Some(moving) = &self.moving else { return };
         let (mut state, now) = (moving.state.lock(), Instant::now());
         state.left_at.extend(blocks.iter().map(|block| (block, now)));

@@ -2,25 +2,77 @@
 
 use std::sync::Arc;
 
-use handfast_core::{id::RunId, transaction::Index};
+use handfast_core::{
+    id::RunId,
+    machine::Queued,
+    transaction::{Index, QueuedFor},
+};
+use handfast_log::Position;
 
 use super::{
     Execution,
     calls::{self, CallRequest},
+    ordered::Released,
 };
 use crate::coordinator::resources::Resource;
 
 impl Execution {
-    /// Returns a delivery if it may be called now, and else keeps it until then.
+    /// Returns a delivery if it may be called now, and else keeps it or lets it sleep until then.
     pub(super) fn enter_in_order(
         &self,
         resource: &Arc<Resource>,
         key: &str,
         request: CallRequest,
     ) -> Option<CallRequest> {
+        let queues = self.queues(resource);
+        // This runs under the lock of the order, so the machine is told before it can be woken.
+        let hold = |mut request: CallRequest, is_read_ahead: bool| {
+            if request.queue.is_none() {
+                return Some(request);
+            }
+            let permits =
+                if is_read_ahead { &queues.read_ahead_permits } else { &queues.order_permits };
+            request.permit = Arc::clone(permits).try_acquire_owned().ok();
+            if request.permit.is_none() {
+                self.answer_queued(&request, QueuedFor::Order);
+                return None;
+            }
+            Some(request)
+        };
         match &self.lanes {
-            Some(lanes) => lanes.enter(resource, key, request),
-            None => self.queues(resource).ordered.enter(key, request),
+            Some(lanes) => lanes.enter(resource, key, request, |request| hold(request, false)),
+            None => queues.ordered.enter(key, request, hold),
+        }
+    }
+
+    /// Whether a further delivery with this key would sleep.
+    pub(super) fn is_order_full(&self, resource: &Resource, key: &str) -> bool {
+        let queues = self.queues(resource);
+        let has_earlier = || match &self.lanes {
+            Some(lanes) => lanes.has_deliveries(resource, key),
+            None => queues.ordered.has_deliveries(key),
+        };
+        queues.order_permits.available_permits() == 0 && has_earlier()
+    }
+
+    /// Gives deliveries their places at a start, by the log positions at which they got them. It
+    /// must precede the first call, which could otherwise overtake a run that is not loaded yet.
+    pub(crate) fn restore_order(&self, mut places: Vec<(Position, Arc<str>, RunId, Queued)>) {
+        places.sort_unstable_by_key(|(position, _, run, place)| (*position, *run, place.branch));
+        for (_, gid, run, place) in places {
+            // This reverses `Known::lane`. The name of a resource has no space.
+            if let Some((name, key)) = place.key.split_once(' ')
+                && let Some(resource) = self.resources.get(name)
+            {
+                self.reserve_in_order(resource, key, &gid, (run, place.branch));
+            }
+        }
+    }
+
+    fn release(self: &Arc<Self>, resource: &Arc<Resource>, delivery: Released) {
+        match delivery {
+            Released::Held(request) => calls::leave(self, resource, *request),
+            Released::Asleep(gid, run, branch) => self.wake_call(&gid, run, branch),
         }
     }
 
@@ -59,8 +111,14 @@ impl Execution {
         key: &str,
         done: &CallRequest,
     ) {
-        if let Some(next) = self.queues(resource).ordered.finished(key, done) {
-            calls::leave(self, resource, next);
+        let queues = self.queues(resource);
+        let Some(next) = queues.ordered.finished(key, done) else { return };
+        self.release(resource, next);
+        // The second is read from the log while the first is called.
+        if queues.read_ahead_permits.available_permits() > 0
+            && let Some(second) = queues.ordered.wake_second(key)
+        {
+            self.release(resource, second);
         }
     }
 
@@ -72,7 +130,7 @@ impl Execution {
         still_waits: impl Fn(RunId, Index, &str) -> bool,
     ) {
         for next in self.queues(resource).ordered.settle(gid, still_waits) {
-            calls::leave(self, resource, next);
+            self.release(resource, next);
         }
     }
 

@@ -7,10 +7,11 @@
 //! queue is called until it is finished or an operator has dealt with it; only then the second is
 //! called. So a stuck delivery blocks its queue, and nothing else.
 //!
-//! Bounded by the number of transactions that may be open. A share uses [`super::lanes`] instead.
+//! A million deliveries may sleep here, so a place is small.
+//! A share uses [`super::lanes`] instead.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, VecDeque},
     sync::Arc,
 };
 
@@ -18,14 +19,14 @@ use handfast_core::{
     id::RunId,
     plan::{Calls, Kind, Planned},
     share::Blocks,
-    transaction::{Decision, Index, Known, Record, Transaction},
+    transaction::{Index, Known, Transaction},
     work::Work,
 };
-use handfast_log::{Entry, Log as _, LogError, Position};
+use handfast_log::{Log as _, LogError, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::calls::CallRequest;
-use crate::platform::partition_host::Partition;
+use crate::{coordinator::runs::entry_of, platform::partition_host::Partition};
 
 /// The ordered queues of one resource.
 #[derive(Default)]
@@ -36,14 +37,29 @@ struct State {
     /// Queues by key. Within a queue, deliveries are sorted by number.
     ordered: HashMap<Arc<str>, Lane>,
     /// Places by gid, so that no queue is ever searched.
-    places: HashMap<Arc<str>, Vec<QueuePosition>>,
+    places: HashMap<Arc<str>, Box<[QueuePosition]>>,
+    /// The requests that wait in memory for their turn, by number.
+    held: HashMap<u64, Box<CallRequest>>,
     /// The last number that was assigned.
     last: u64,
 }
 
-/// Gid and queued request. The request is `None` for the first delivery, which is being called or
-/// waits for a retry, and for one whose condition is being evaluated.
-type Lane = BTreeMap<u64, (Arc<str>, Option<CallRequest>)>;
+/// The number and the gid of each delivery.
+type Lane = VecDeque<(u64, Arc<str>)>;
+
+/// A delivery whose wait for its turn ends.
+pub(crate) enum Released {
+    Held(Box<CallRequest>),
+    Asleep(Arc<str>, RunId, Index),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sleep {
+    /// Its request is held or under way, or its machine will ask for the call by itself.
+    Awake,
+    Asleep,
+    Woken,
+}
 
 /// The place of a delivery in its queue.
 struct QueuePosition {
@@ -51,20 +67,42 @@ struct QueuePosition {
     branch: Index,
     key: Arc<str>,
     number: u64,
+    sleep: Sleep,
 }
 
 impl OrderedQueues {
     /// Adds a delivery to its queue, and returns it if it is the first and may be called now. A
     /// delivery that has a place keeps it: the first is retried, and any other is called in its
-    /// turn.
-    pub(crate) fn enter(&self, key: &str, request: CallRequest) -> Option<CallRequest> {
-        let mut state = self.lock();
+    /// turn. `hold` learns whether it was woken, and returns it unless it sleeps until then.
+    pub(crate) fn enter(
+        &self,
+        key: &str,
+        request: CallRequest,
+        hold: impl FnOnce(CallRequest, bool) -> Option<CallRequest>,
+    ) -> Option<CallRequest> {
+        let state = &mut *self.lock();
         let number = state.reserve(key, &request.gid, (request.run, request.branch));
-        if state.is_first(key, number) {
+        let is_first = state.is_first(key, number);
+        let place =
+            state.places.get_mut(&request.gid)?.iter_mut().find(|it| it.number == number)?;
+        let was_woken = std::mem::replace(&mut place.sleep, Sleep::Awake) == Sleep::Woken;
+        if is_first {
             return Some(request);
         }
-        state.ordered.get_mut(key)?.get_mut(&number)?.1 = Some(request);
+        match hold(request, was_woken) {
+            Some(request) => drop(state.held.insert(number, Box::new(request))),
+            None => place.sleep = Sleep::Asleep,
+        }
         None
+    }
+
+    pub(super) fn has_deliveries(&self, key: &str) -> bool {
+        self.lock().ordered.contains_key(key)
+    }
+
+    /// The second of a queue, if it sleeps. The caller must wake it.
+    pub(super) fn wake_second(&self, key: &str) -> Option<Released> {
+        self.lock().wake(key, 1)
     }
 
     /// Keeps a place for a delivery that [enters](Self::enter) later, or is
@@ -75,9 +113,9 @@ impl OrderedQueues {
 
     /// Takes back the request of a delivery that waits for its turn. It keeps its place.
     pub(crate) fn withdraw(&self, gid: &str, branch: Index) -> Option<CallRequest> {
-        let State { ordered, places, .. } = &mut *self.lock();
+        let State { held, places, .. } = &mut *self.lock();
         let place = places.get(gid)?.iter().find(|place| place.branch == branch)?;
-        ordered.get_mut(&place.key)?.get_mut(&place.number)?.1.take()
+        held.remove(&place.number).map(|request| *request)
     }
 
     /// The gid that a delivery waits for: that of the first in its queue. `None` if it is the
@@ -90,7 +128,7 @@ impl OrderedQueues {
     ) -> Option<Arc<str>> {
         let state = self.lock();
         let number = state.place(gid, delivery, key)?;
-        let (first, (whose, _)) = state.ordered.get(key)?.first_key_value()?;
+        let (first, whose) = state.ordered.get(key)?.front()?;
         (*first != number).then(|| Arc::clone(whose))
     }
 
@@ -105,12 +143,12 @@ impl OrderedQueues {
         let state = self.lock();
         let number = state.place(gid, delivery, key)?;
         let mut lane = state.ordered.get(key)?.iter();
-        lane.next().filter(|(first, _)| **first == number)?;
-        lane.next().map(|(_, (whose, _))| Arc::clone(whose))
+        lane.next().filter(|(first, _)| *first == number)?;
+        lane.next().map(|(_, whose)| Arc::clone(whose))
     }
 
     /// Removes a finished delivery that was the first. Returns the next, which may be called now.
-    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<CallRequest> {
+    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<Released> {
         let mut state = self.lock();
         let number = state.number(key, done)?;
         if !state.is_first(key, number) {
@@ -126,7 +164,7 @@ impl OrderedQueues {
         &self,
         gid: &str,
         still_waits: impl Fn(RunId, Index, &str) -> bool,
-    ) -> Vec<CallRequest> {
+    ) -> Vec<Released> {
         let mut state = self.lock();
         let goes = |place: &QueuePosition| !still_waits(place.run, place.branch, &place.key);
         let touched = state.take_out(gid, goes);
@@ -148,9 +186,12 @@ impl State {
         let number = self.last;
         let key =
             self.ordered.get_key_value(key).map_or_else(|| key.into(), |(key, _)| key.clone());
-        let place = QueuePosition { run, branch, key: Arc::clone(&key), number };
-        self.places.entry(Arc::clone(gid)).or_default().push(place);
-        self.ordered.entry(key).or_default().insert(number, (Arc::clone(gid), None));
+        let place =
+            QueuePosition { run, branch, key: Arc::clone(&key), number, sleep: Sleep::Awake };
+        let places = self.places.entry(Arc::clone(gid)).or_default();
+        *places = std::mem::take(places).into_iter().chain([place]).collect();
+        let lane = self.ordered.entry(key).or_insert_with(|| Lane::with_capacity(1));
+        lane.push_back((number, Arc::clone(gid)));
         number
     }
 
@@ -166,35 +207,49 @@ impl State {
     }
 
     fn is_first(&self, key: &str, number: u64) -> bool {
-        let first = self.ordered.get(key).and_then(|lane| lane.keys().next());
-        first == Some(&number)
+        self.ordered.get(key).and_then(Lane::front).is_some_and(|(first, _)| *first == number)
     }
 
     /// Removes deliveries of a transaction from their queues; returns the keys of these queues.
     fn take_out(&mut self, gid: &str, goes: impl Fn(&QueuePosition) -> bool) -> BTreeSet<Arc<str>> {
         let mut touched = BTreeSet::new();
-        let Some(places) = self.places.get_mut(gid) else { return touched };
+        let Some((gid, places)) = self.places.remove_entry(gid) else { return touched };
+        let mut places = places.into_vec();
         for gone in places.extract_if(.., |place| goes(place)) {
-            if let Some(lane) = self.ordered.get_mut(&gone.key) {
-                lane.remove(&gone.number);
+            if let Some(lane) = self.ordered.get_mut(&gone.key)
+                && let Ok(at) = lane.binary_search_by_key(&gone.number, |(number, _)| *number)
+            {
+                lane.remove(at);
             }
+            self.held.remove(&gone.number);
             touched.insert(gone.key);
         }
-        if places.is_empty() {
-            self.places.remove(gid);
+        if !places.is_empty() {
+            self.places.insert(gid, places.into());
         }
         touched
     }
 
-    /// Takes the first request of a queue, if it was not called yet. Removes an empty queue.
-    fn next(&mut self, key: &str) -> Option<CallRequest> {
-        match self.ordered.get_mut(key)?.first_entry() {
-            Some(mut first) => first.get_mut().1.take(),
-            None => {
-                self.ordered.remove(key);
-                None
+    /// Releases the first of a queue, if it waits for its turn. Removes an empty queue.
+    fn next(&mut self, key: &str) -> Option<Released> {
+        let Some(&(first, _)) = self.ordered.get(key)?.front() else {
+            self.ordered.remove(key);
+            if self.ordered.is_empty() {
+                // Frees the memory that a backlog needed.
+                self.ordered.shrink_to(1_024);
+                self.places.shrink_to(1_024);
             }
-        }
+            return None;
+        };
+        self.held.remove(&first).map(Released::Held).or_else(|| self.wake(key, 0))
+    }
+
+    fn wake(&mut self, key: &str, at: usize) -> Option<Released> {
+        let (number, gid) = self.ordered.get(key)?.get(at)?;
+        let mut places = self.places.get_mut(gid)?.iter_mut();
+        let place = places.find(|it| it.number == *number && it.sleep == Sleep::Asleep)?;
+        place.sleep = Sleep::Woken;
+        Some(Released::Asleep(Arc::clone(gid), place.run, place.branch))
     }
 }
 
@@ -261,16 +316,6 @@ fn queued(known: &Known) -> Vec<(Index, bool)> {
     queued.map(|(branch, _)| (branch, is_delayed(branch))).collect()
 }
 
-/// The position at which a delayed delivery became due, or else that of the decision to commit.
-fn entry_of(entries: &[Entry], delayed: Option<Index>) -> Option<Position> {
-    let is_it = |entry: &&Entry| match serde_json::from_str(&entry.body) {
-        Ok(Record::Decided { decision: Decision::Commit, .. }) => delayed.is_none(),
-        Ok(Record::Reached { branch }) => delayed == Some(branch),
-        _ => false,
-    };
-    Some(entries.iter().find(is_it).or(entries.last())?.position)
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -288,26 +333,35 @@ mod tests {
             verb: Verb::Deliver,
             within: Duration::ZERO,
             filling: Filling::default(),
+            queue: None,
+            permit: None,
         }
     }
 
-    fn gid(request: Option<CallRequest>) -> Option<String> {
-        request.map(|request| request.gid.to_string())
+    fn gid(released: Option<Released>) -> Option<String> {
+        released.map(|released| match released {
+            Released::Held(request) => request.gid.to_string(),
+            Released::Asleep(gid, ..) => format!("wake {gid}"),
+        })
+    }
+
+    fn enter(ordered: &OrderedQueues, key: &str, request: CallRequest) -> Option<Released> {
+        ordered.enter(key, request, |request, _| Some(request)).map(Box::new).map(Released::Held)
     }
 
     fn is_empty(ordered: &OrderedQueues) -> bool {
         let state = ordered.lock();
-        state.ordered.is_empty() && state.places.is_empty()
+        state.ordered.is_empty() && state.places.is_empty() && state.held.is_empty()
     }
 
     #[test]
     fn one_that_has_a_place_gets_no_second() {
         let ordered = OrderedQueues::default();
-        assert_eq!(gid(ordered.enter("k", delivery(0, 0))).as_deref(), Some("t0"));
-        assert_eq!(gid(ordered.enter("k", delivery(1, 0))), None);
-        assert_eq!(gid(ordered.enter("k", delivery(1, 0))), None, "it waits already");
-        assert_eq!(gid(ordered.enter("k", delivery(2, 0))), None);
-        assert_eq!(gid(ordered.enter("k", delivery(0, 0))).as_deref(), Some("t0"), "tried again");
+        assert_eq!(gid(enter(&ordered, "k", delivery(0, 0))).as_deref(), Some("t0"));
+        assert_eq!(gid(enter(&ordered, "k", delivery(1, 0))), None);
+        assert_eq!(gid(enter(&ordered, "k", delivery(1, 0))), None, "it waits already");
+        assert_eq!(gid(enter(&ordered, "k", delivery(2, 0))), None);
+        assert_eq!(gid(enter(&ordered, "k", delivery(0, 0))).as_deref(), Some("t0"), "tried again");
         assert_eq!(gid(ordered.finished("k", &delivery(1, 0))), None, "it is not the first");
         assert_eq!(gid(ordered.finished("k", &delivery(0, 0))).as_deref(), Some("t1"));
         assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
@@ -316,13 +370,26 @@ mod tests {
     }
 
     #[test]
+    fn a_sleeper_is_woken_once_and_is_not_overtaken() {
+        let ordered = OrderedQueues::default();
+        let hold_if_woken = |request: CallRequest, was_woken: bool| was_woken.then_some(request);
+        let is_called = |number| ordered.enter("k", delivery(number, 0), hold_if_woken).is_some();
+        assert_eq!([0, 1, 2].map(is_called), [true, false, false]);
+        assert_eq!(gid(ordered.finished("k", &delivery(0, 0))).as_deref(), Some("wake t1"));
+        assert_eq!(gid(ordered.wake_second("k")).as_deref(), Some("wake t2"));
+        assert_eq!(gid(ordered.wake_second("k")), None);
+        assert_eq!([2, 1].map(is_called), [false, true]);
+        assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
+    }
+
+    #[test]
     fn a_reserved_place_is_not_overtaken() {
         let ordered = OrderedQueues::default();
         for CallRequest { gid, run, branch, .. } in [delivery(0, 0), delivery(1, 0)] {
             ordered.reserve("k", &gid, (run, branch));
         }
-        assert_eq!(gid(ordered.enter("k", delivery(2, 0))), None);
-        assert_eq!(gid(ordered.enter("k", delivery(1, 0))), None);
+        assert_eq!(gid(enter(&ordered, "k", delivery(2, 0))), None);
+        assert_eq!(gid(enter(&ordered, "k", delivery(1, 0))), None);
         assert_eq!(gid(ordered.settle("t0", |_, _, _| false).pop()).as_deref(), Some("t1"));
         assert_eq!(gid(ordered.finished("k", &delivery(1, 0))).as_deref(), Some("t2"));
     }
@@ -333,16 +400,13 @@ mod tests {
         for (key, number, branch) in
             [("k", 0, 0), ("k", 1, 0), ("k", 1, 1), ("k", 2, 0), ("l", 1, 2), ("l", 3, 0)]
         {
-            ordered.enter(key, delivery(number, branch));
+            enter(&ordered, key, delivery(number, branch));
         }
         assert!(ordered.settle("nobody", |_, _, _| false).is_empty());
         assert!(ordered.settle("t1", |_, branch, key| (branch, key) != (0, "k")).is_empty());
         assert_eq!(gid(ordered.settle("t0", |_, _, _| false).pop()).as_deref(), Some("t1"));
         let left = ordered.settle("t1", |_, _, _| false).into_iter();
-        assert_eq!(
-            left.map(|request| request.gid).collect::<Vec<_>>(),
-            ["t2", "t3"].map(Arc::<str>::from)
-        );
+        assert_eq!(left.filter_map(|it| gid(Some(it))).collect::<Vec<_>>(), ["t2", "t3"]);
         ordered.settle("t2", |_, _, _| false);
         ordered.settle("t3", |_, _, _| false);
         assert!(is_empty(&ordered));

@@ -1,8 +1,9 @@
 //! What a transaction waits for, as far as only this process knows: its timers, queues and locks.
 
 use handfast_core::{
+    id::RunId,
     plan::Kind,
-    transaction::{Activity, Index, Known, Live, Saved, Timer},
+    transaction::{Activity, Index, Known, Live, QueuedFor, Saved, Timer},
     work::Work,
 };
 use handfast_wire::{self as wire, BranchKind, BranchState};
@@ -17,6 +18,10 @@ impl Execution {
         let known = saved.known.as_ref();
         let Some(run) = view::run(saved, live) else { return };
         for (at, branch) in (0..).zip(&mut view.branches) {
+            if known.is_some_and(|known| known.is_paused(at)) {
+                branch.waits_for = Some(wire::BranchView::OPERATOR.into());
+                continue;
+            }
             if branch.waiting.is_none()
                 && let Some(commits) = known.and_then(|known| awaited_commits(known, live, at))
             {
@@ -28,13 +33,16 @@ impl Execution {
             }
             let activity = live.activity(at);
             // During a call, the timer of the previous try may still run.
-            if !activity.is_called() {
+            if !activity.is_called() && live.queued(at).is_none() {
                 branch.next_attempt_at_ms = self.runs.table().due_ms(run, Timer::Retry(run, at));
             }
             // After an abort, a call that is under way must be answered or given up before its
             // undo.
             let is_doing = live.voting.is_none() && activity == Activity::Doing;
             branch.waits_for = match branch.kind {
+                _ if live.queued(at) == Some(QueuedFor::Target) => {
+                    Some(format!("its turn in the backlog of `{}`", branch.resource))
+                }
                 BranchKind::Step if is_doing => Some("its do, which is under way".into()),
                 BranchKind::Prepare if is_doing => Some("its try, which is under way".into()),
                 BranchKind::Prepare if branch.state == Working => self
@@ -59,6 +67,10 @@ impl Execution {
                 self.isolation.admission().queued(&view.gid).and_then(|queued| queued.waits_for),
             );
         }
+        self.add_deadline(view, run, live);
+    }
+
+    fn add_deadline(&self, view: &mut wire::Transaction, run: RunId, live: &Live) {
         let deadline = self.runs.table().due_ms(run, Timer::Deadline(run));
         match &mut view.asking {
             Some(asking) => asking.next_attempt_at_ms = deadline,
