@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{World, done, ended, first_of, poll, report, shows, start, step, take};
+use super::{World, done, ended, first_of, poll, report, start, step, take};
 use crate::pauses::Pauses;
 
 fn world() -> World {
@@ -44,7 +44,7 @@ async fn a_late_result_makes_a_finished_run_mixed() {
     report(&world, &lost, "refused", json!({ "needs_undo": true })).await;
     assert_eq!(world.get("/v1/transactions/g").await.body["outcome"], "aborted");
     report(&world, &lost, "failed", json!({ "needs_undo": true })).await;
-    shows(&world, "g", |it| it["outcome"] == "mixed").await;
+    assert_eq!(ended(&world, "g", "mixed").await["outcome"], "unknown");
 }
 
 #[tokio::test]
