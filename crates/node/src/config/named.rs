@@ -52,8 +52,8 @@ pub struct Resource {
     pub marker_table: String,
     /// For databases: whether its commit may be the decision of a transaction with sessions.
     pub may_decide: bool,
-    /// For databases: whether SDKs take leases, although no database may decide.
-    pub session_leases: bool,
+    /// For databases: `true` turns leases on, and `false` leaves this database out of them.
+    pub session_leases: Option<bool>,
     /// For services: the time limit for a call.
     pub call_timeout_ms: u64,
     /// For services: the headers that are sent with every call.
@@ -145,6 +145,7 @@ impl Resource {
         {
             from.fault(&key("replies"), "longer than 256 bytes, or holds a control character");
         }
+        let leases_key = key("session_leases");
         let resource = Self {
             name: name.into(),
             speaks: from.parsed(&key("url"), speaks),
@@ -157,7 +158,7 @@ impl Resource {
             lock_timeout_ms: from.number(&key("lock_timeout_ms")),
             marker_table: from.text(&key("marker_table")).unwrap_or_default(),
             may_decide: from.switch(&key("may_decide")),
-            session_leases: from.switch(&key("session_leases")),
+            session_leases: from.is_given(&leases_key).then(|| from.switch(&leases_key)),
             call_timeout_ms: from.number(&key("call_timeout_ms")),
             headers: secrets::read_headers(from, &key("headers"), &key("headers_file")),
             signing_secret: secrets::read(
@@ -183,7 +184,12 @@ impl Resource {
     }
 
     fn check_database_switches(&self, from: &mut Layers) {
-        let switches = [("may_decide", self.may_decide), ("session_leases", self.session_leases)];
+        if self.may_decide && self.session_leases == Some(false) {
+            let key = format!("resources.{}.session_leases", self.name);
+            from.fault(&key, "`may_decide` needs leases; remove one of the two settings");
+        }
+        let has_leases = self.session_leases == Some(true);
+        let switches = [("may_decide", self.may_decide), ("session_leases", has_leases)];
         for (field, is_set) in switches {
             if is_set && !matches!(self.speaks, BranchContent::Sql(_)) {
                 let key = format!("resources.{}.{field}", self.name);

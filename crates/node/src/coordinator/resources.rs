@@ -62,7 +62,7 @@ pub(crate) struct NewResource {
     pub(crate) workers: Option<Arc<Workers>>,
     pace: Pace,
     may_decide: bool,
-    session_leases: bool,
+    session_leases: Option<bool>,
 }
 
 /// The settings of a resource that the node applies, and its participant does not know.
@@ -75,7 +75,7 @@ pub(crate) struct ResourceOptions {
     /// Given if workers take its calls.
     lease: Option<Duration>,
     may_decide: bool,
-    session_leases: bool,
+    session_leases: Option<bool>,
 }
 
 impl ResourceOptions {
@@ -85,7 +85,7 @@ impl ResourceOptions {
             pauses_resource: configured.calls.pauses_resource,
             lease: configured.calls.lease,
             may_decide: configured.may_decide,
-            session_leases: configured.session_leases || configured.may_decide,
+            session_leases: configured.session_leases.or(configured.may_decide.then_some(true)),
         }
     }
 }
@@ -108,7 +108,7 @@ impl NewResource {
             workers: None,
             pace,
             may_decide: false,
-            session_leases: false,
+            session_leases: None,
         }
     }
 

@@ -82,11 +82,15 @@ pub(super) const SETTINGS: &[Setting] = &[
          request and two syncs. If this database then fails, rows of the block's second database \
          can stay locked until it is back. It implies `session_leases`.",
     ),
-    switch(
-        "resources.<name>.session_leases",
-        "Databases: let the SDKs begin blocks under a lease, which saves a request. It applies to \
-         all databases of each token that may use this one.",
-    ),
+    Setting {
+        default: "",
+        ..switch(
+            "resources.<name>.session_leases",
+            "Databases: `true` lets the SDKs begin blocks under a lease, which saves a request. It \
+             applies to all databases of each token that may use this one, except those with \
+             `false`.",
+        )
+    },
     number(
         "resources.<name>.call_timeout_ms",
         (1, DAY_MS, "ms"),

@@ -67,16 +67,20 @@ impl Scoped<'_> {
     }
 
     fn has_leases_on(self) -> bool {
-        self.api.resources.values().any(|it| it.session_leases && self.scope.has_resource(&it.name))
+        let mut all = self.api.resources.values();
+        all.any(|it| it.session_leases == Some(true) && self.scope.has_resource(&it.name))
     }
 
     /// The databases of a lease whose request names none. If they are too many, the last are cut.
     fn configured_databases(self, local: Option<&String>) -> Vec<Arc<Resource>> {
         let is_on = self.has_leases_on();
         let mut all = self.api.leases.databases();
-        all.retain(|it| Some(&it.name) == local || is_on && self.scope.has_resource(&it.name));
+        all.retain(|it| {
+            let has_leases = it.session_leases.unwrap_or(is_on);
+            Some(&it.name) == local || has_leases && self.scope.has_resource(&it.name)
+        });
         all.sort_by_cached_key(|it| {
-            (Some(&it.name) != local, !it.may_decide, !it.session_leases, it.name.clone())
+            (Some(&it.name) != local, !it.may_decide, it.session_leases.is_none(), it.name.clone())
         });
         all.truncate(RESOURCES_MAX);
         all

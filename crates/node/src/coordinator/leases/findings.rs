@@ -36,7 +36,10 @@ impl Leases {
     /// `None` if the database does not answer.
     async fn describe_path(&self, resource: &Resource) -> Option<String> {
         let open = |why: &str| Some(format!("`open` (two requests; the node decides): {why}"));
-        if !self.resources.values().any(|one| one.session_leases) {
+        if resource.session_leases == Some(false) {
+            return open("it has `session_leases = false`");
+        }
+        if !self.resources.values().any(|one| one.session_leases == Some(true)) {
             return open("no database has `session_leases` or `may_decide`");
         }
         if let Err(why) = self.check_room(DEFAULT_DEADLINE_MS) {
@@ -50,7 +53,7 @@ impl Leases {
                 return Some(path.into());
             }
             Ok(_) if resource.may_decide => "it has `may_decide`, but cannot decide",
-            Ok(_) if resource.session_leases => "it has `session_leases`",
+            Ok(_) if resource.session_leases == Some(true) => "it has `session_leases`",
             Ok(_) => {
                 "another database has `session_leases` or `may_decide`; a token that may use no \
                  such database takes the path `open`"

@@ -60,8 +60,8 @@ pub(crate) struct Resource {
     pub(crate) can: Capabilities,
     /// Whether its commit may be the decision about a leased run.
     pub(crate) may_decide: bool,
-    /// Whether it turns leases on for the tokens that may use it. `may_decide` implies this.
-    pub(crate) session_leases: bool,
+    /// `true`, which `may_decide` implies, turns leases on for its tokens. `false` leaves it out.
+    pub(crate) session_leases: Option<bool>,
     /// What takes its messages, if it is a broker or the event store.
     pub(crate) receiver: Option<MessageReceiver>,
     /// Who takes its calls, if it is a resource of workers.

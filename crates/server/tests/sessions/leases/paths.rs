@@ -59,6 +59,18 @@ async fn either_setting_turns_leases_on_for_all_databases() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_database_can_be_left_out_of_leases() {
+    let flags = [DECIDING[0], ("resources.d1.session_leases", "false")];
+    let Some(site) = Site::new(&[POSTGRES, MYSQL], &flags).await else { return };
+    assert_eq!(commit_path(&site, "d0").await, "database");
+    assert_eq!(commit_path(&site, "d1").await, "open");
+    let taken = site.world.post("/v1/session-leases", json!({ "resources": [] })).await;
+    let lease: SessionLease = serde_json::from_value(taken.body).unwrap();
+    assert_eq!(Vec::from_iter(lease.sessions.keys()), ["d0"]);
+    assert_eq!(lease.unavailable, ["bank"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_gets_leases_only_by_and_for_the_databases_in_its_scope() {
     let digest = |secret: &str| -> String {
         Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect()
