@@ -41,12 +41,14 @@ export interface CodeSaga {
   deadline_ms: number;
   in_workers?: boolean;
   input?: Record<string, unknown>;
-  branches: (wire.Branch & { function?: string })[];
+  branches: (wire.Branch & { function?: string; on_exhausted?: wire.OnExhausted })[];
+  on_exhausted?: wire.OnExhausted;
 }
 
 /** The fields of all commands; each has only its own. */
 export interface Command {
   op: string;
+  concurrency?: number;
   stops?: string[];
   timeout_ms?: number;
   traceparent?: string;

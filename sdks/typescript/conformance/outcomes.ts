@@ -1,11 +1,19 @@
 // Outcomes, as the suite reads them.
 
-import { AbortedError, type Handfast, type Outcome, ProblemError, UnknownError } from "handfast";
+import {
+  AbortedError,
+  type Handfast,
+  type Outcome,
+  PausedError,
+  ProblemError,
+  UnknownError,
+} from "handfast";
 
 export function shown(seen: Outcome): object {
   const { outcome, gid } = seen;
   if (seen.outcome === "aborted")
     return { outcome, gid, code: seen.code, ...(seen.retryable && { retryable: true }) };
+  if (seen instanceof PausedError) return { outcome: "paused", gid, step: seen.step };
   if (seen.outcome === "unknown") return { outcome, gid };
   const steps = seen.transaction?.branches?.filter(({ kind }) => kind === "step") ?? [];
   const outputs = Object.fromEntries(steps.map(({ name }) => [name, seen.output(name)]));

@@ -41,6 +41,10 @@ interface Instruction {
   sql?: string[];
   swallow?: boolean;
   end?: "commit" | "rollback";
+  block_ms?: number;
+  hang?: string;
+  exit?: boolean;
+  await_run?: string;
   pause?: string;
   refuse?: unknown;
   fail?: boolean;
@@ -50,13 +54,17 @@ interface Instruction {
 }
 
 /** The function that asks the scenario what to do. */
-function hooked(hook: string, about: object) {
+function hooked(hf: Handfast, hook: string, about: object) {
   return async ({ db, ...given }: SagaCall & { db?: Connection }): Promise<unknown> => {
     const body = stringifyJson({ ...about, ...given });
     const response = await fetch(hook, { method: "POST", body });
     const told = parseJson(await response.text()) as Instruction;
     if (db) await runAll(db, told.sql ?? [], told.swallow);
     if (db && told.end) await endSession(db, told.end).catch(() => undefined);
+    if (told.block_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, told.block_ms);
+    if (told.hang) await (await fetch(told.hang)).text();
+    if (told.exit) process.exit(1);
+    if (told.await_run) await hf.wait(told.await_run, { timeoutMs: Infinity });
     if (told.pause) await (await fetch(told.pause)).text();
     if ("refuse" in told) throw new Refusal(told.refuse);
     if (told.fail) throw failure(told.status);
@@ -64,20 +72,33 @@ function hooked(hook: string, about: object) {
   };
 }
 
-function declare(command: Command) {
+function declare(hf: Handfast, command: Command) {
   const { database, secret = false, prefix: sagaPrefix, hook } = command;
   const pool: Pool = database ? poolOf(database) : new pg.Pool();
   const step = steps({ pool, secret, sagaPrefix, onError: () => undefined });
-  const one = ({ name, branches, in_workers, input, ...settings }: CodeSaga): AnySaga => {
-    const typed = { ...settings, input: (input ?? Order) as typeof Order };
+  const one = ({
+    name,
+    branches,
+    in_workers,
+    input,
+    on_exhausted,
+    ...settings
+  }: CodeSaga): AnySaga => {
+    const typed = {
+      ...settings,
+      onExhausted: on_exhausted,
+      input: (input ?? Order) as typeof Order,
+    };
     const saga = in_workers
       ? workerSaga(name, { ...typed, pool })
       : step.saga(name, { ...typed, resource: "service" });
-    for (const { name, function: kind, ...fields } of branches) {
-      const work = (call: string) => hooked(hook, { version: settings.version, step: name, call });
+    for (const { name, function: kind, on_exhausted: onExhausted, ...fields } of branches) {
+      const work = (call: string) =>
+        hooked(hf, hook, { version: settings.version, step: name, call });
       // The branches are known only now, so their types cannot be followed.
       const own = {
         ...fields,
+        onExhausted,
         do: work("do"),
         undo: fields.undo ? work("undo") : undefined,
       } as never;
@@ -86,7 +107,7 @@ function declare(command: Command) {
       else if (kind === "after_commit") saga.afterCommit(name, own);
       else if (kind === "after_abort") saga.afterAbort(name, own);
       else if (fields.kind === "wait") saga.wait(name, fields);
-      else saga.branch(name, fields as never, { literalStrings: false });
+      else saga.branch(name, { ...fields, onExhausted } as never, { literalStrings: false });
     }
     return saga;
   };
@@ -94,12 +115,12 @@ function declare(command: Command) {
   return { pool, step, sagas, first: sagas[0] as AnySaga };
 }
 
-export async function code_definition(_: Handfast, command: Command): Promise<object> {
-  return { definition: declare(command).first.declaration.definition() };
+export async function code_definition(hf: Handfast, command: Command): Promise<object> {
+  return { definition: declare(hf, command).first.declaration.definition() };
 }
 
-export async function code_serve(_: Handfast, command: Command): Promise<object> {
-  const { pool, step, sagas } = declare(command);
+export async function code_serve(hf: Handfast, command: Command): Promise<object> {
+  const { pool, step, sagas } = declare(hf, command);
   const handler = step.mount(...sagas);
   await barrier.createTable(pool);
   const catchAll: express.ErrorRequestHandler = (error, _request, response, next) =>
@@ -110,23 +131,24 @@ export async function code_serve(_: Handfast, command: Command): Promise<object>
 }
 
 export function code_register(hf: Handfast, command: Command): Promise<object> {
-  const { step, sagas } = declare(command);
+  const { step, sagas } = declare(hf, command);
   step.mount(...sagas);
   return step.register(hf);
 }
 
 export async function code_start(hf: Handfast, command: Command): Promise<object> {
   const { gid, input } = command;
-  return { started: (await hf.startSaga(declare(command).first, { gid, input })).gid };
+  return { started: (await hf.startSaga(declare(hf, command).first, { gid, input })).gid };
 }
 
 export function code_run(hf: Handfast, command: Command): Promise<object> {
   const { gid, input } = command;
-  return outcomeOf(hf, hf.saga(declare(command).first, { gid, input }));
+  return outcomeOf(hf, hf.saga(declare(hf, command).first, { gid, input }));
 }
 
 export async function code_work(hf: Handfast, command: Command): Promise<object> {
-  worker = await hf.worker(declare(command).sagas, { onError: () => undefined }).start();
+  const options = { concurrency: command.concurrency, onError: () => undefined };
+  worker = await hf.worker(declare(hf, command).sagas, options).start();
   return { working: true };
 }
 

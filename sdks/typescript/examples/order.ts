@@ -12,7 +12,13 @@ const step = steps({ pool, secret: SIGNING_SECRET });
 const Order = z.object({ item: z.string(), count: z.int().min(1) });
 
 export const order = step
-  .saga("order", { version: 1, resource: "shop", input: Order, deadline: "4d" })
+  .saga("order", {
+    version: 1,
+    resource: "shop",
+    input: Order,
+    deadline: "4d",
+    onExhausted: "pause",
+  })
   .transaction("reserve", {
     async do({ input: { item, count }, db }) {
       const take = "UPDATE item SET free = free - $1 WHERE id = $2 AND free >= $1 RETURNING price";

@@ -109,6 +109,25 @@ export class UnknownError extends Error {
   }
 }
 
+/** A step has used up its retries, and the run waits for an operator. It may still commit. */
+export class PausedError extends UnknownError {
+  override name = "PausedError";
+  declare readonly gid: string;
+  /** The name of the paused step. */
+  readonly step: string;
+  /** The text of the step's last exception or response. */
+  readonly exception: string;
+
+  constructor(transaction: wire.Transaction, step: wire.BranchView, askAt?: string) {
+    const { gid } = transaction;
+    const exception = step.last_answer ?? "";
+    const cure = `correct the cause, and run \`handfast tx retry ${gid}\``;
+    super(`it is paused at \`${step.name}\` (${cure}): ${exception}`, { gid, askAt, transaction });
+    this.step = step.name;
+    this.exception = exception;
+  }
+}
+
 const CANCEL_MESSAGES = {
   timeout: "the function has passed its timeout",
   aborted: "the run has aborted",

@@ -7,6 +7,7 @@ export {
   AbortedError,
   CancelledError,
   HandfastError,
+  PausedError,
   ProblemError,
   TooLateError,
   UnknownError,

@@ -5,6 +5,7 @@ import { hostname } from "node:os";
 import { Backoff } from "./backoff.js";
 import { ProblemError, UnknownError, messageOf } from "./errors.js";
 import { warn } from "./log.js";
+import { waitSignal } from "./step-signal.js";
 import { type Call, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -182,8 +183,9 @@ async function takeBack(transport: Transport, path: string, body: wire.AcquireLo
 export async function acquire(
   transport: Transport,
   name: string,
-  { ttlMs = 30_000, waitMs = 30_000, mode, owner, delayMs, signal }: LockOptions,
+  { ttlMs = 30_000, waitMs = 30_000, mode, owner, delayMs, signal: own }: LockOptions,
 ): Promise<Lease> {
+  const signal = waitSignal(own);
   signal?.throwIfAborted();
   const path = `/v1/locks/${escape(name)}:acquire`;
   const request = crypto.randomUUID();

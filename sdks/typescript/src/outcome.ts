@@ -1,9 +1,10 @@
 /** How a transaction ended, as far as that is known. */
 
 import { Backoff } from "./backoff.js";
-import { AbortedError, ProblemError, UnknownError, messageOf } from "./errors.js";
+import { AbortedError, PausedError, ProblemError, UnknownError, messageOf } from "./errors.js";
 import { parseJson } from "./json.js";
 import { unmarked } from "./frozen/index.js";
+import { waitSignal } from "./step-signal.js";
 import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -69,6 +70,8 @@ function outcomeIn(transport: Transport, transaction: wire.Transaction): Outcome
   const { gid, outcome, state } = transaction;
   if (outcome === "committed") return new Committed(gid, transaction);
   if (outcome === "aborted") return new AbortedError(transaction);
+  const paused = transaction.branches?.find((one) => one.waits_for === "operator");
+  if (paused) return new PausedError(transaction, paused, transport.addresses.base() + pathOf(gid));
   const at = transaction.waiting?.[0]?.branch;
   let why = at ? `it waits at \`${at}\`` : `it is not decided yet, but ${state}`;
   const failing = transaction.branches?.find((one) => one.state === "working" && one.last_answer);
@@ -105,16 +108,17 @@ export function orThrow(outcome: Outcome): Committed {
 }
 
 /**
- * Polls until the outcome is known or `isEnough`, for `timeoutMs` at most.
+ * Polls until the outcome is known or `isEnough`, or the run is paused, for `timeoutMs` at most.
  *
  * @throws ProblemError if the node refuses to tell, or does not know the gid.
  */
 export async function poll(
   transport: Transport,
   gid: string,
-  { timeoutMs = transport.timeoutMs, signal }: Pick<CallOptions, "timeoutMs" | "signal">,
+  { timeoutMs = transport.timeoutMs, signal: own }: Pick<CallOptions, "timeoutMs" | "signal">,
   isEnough = (outcome: Outcome): boolean => outcome.outcome !== "unknown",
 ): Promise<Outcome> {
+  const signal = waitSignal(own);
   const backoff = new Backoff(5, 1000, timeoutMs);
   for (;;) {
     const call = await transport.call("GET", pathOf(gid), { timeoutMs: backoff.left(), signal });
@@ -123,7 +127,7 @@ export async function poll(
     const found = call.answer?.json as wire.Transaction | undefined;
     const seen =
       found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, call.why);
-    if (isEnough(seen) || !(await backoff.wait(signal))) return seen;
+    if (isEnough(seen) || seen instanceof PausedError || !(await backoff.wait(signal))) return seen;
   }
 }
 

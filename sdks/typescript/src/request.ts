@@ -1,9 +1,11 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
 import { Backoff } from "./backoff.js";
+import { PausedError } from "./errors.js";
 import { msOf } from "./durations.js";
 import { Decimal, type Loss, findLoss, fitsNumber, refuseEmptying } from "./json.js";
 import { type Outcome, outcomeOf, pollBegun, refusalOf } from "./outcome.js";
+import { waitSignal } from "./step-signal.js";
 import type { Strings, TransactionRequest } from "./strings.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
@@ -138,6 +140,7 @@ export async function submit(
 ): Promise<Outcome> {
   const limitMs = options.ownMs + (options.timeoutMs ?? transport.timeoutMs);
   const backoff = new Backoff(50, 1000, isUnlimited ? Infinity : limitMs);
+  const step = waitSignal();
   const send = (gid: string) =>
     transport.call("POST", path, { ...options, body: { ...body, gid } });
   const { gid, call } = await sendNamed(transport, body.gid, send);
@@ -148,10 +151,12 @@ export async function submit(
   let [last, seen] = [call, outcomeOf(transport, gid, call)];
   // Polling cannot replace the response: the gid may belong to other work.
   while (isUnlimited && !seen.transaction && !refusalOf(last) && (await backoff.wait())) {
+    if (step?.aborted) return seen;
     last = { ...(await send(gid)), mayHaveArrived: true };
     seen = outcomeOf(transport, gid, last);
   }
   const waits = body.wait !== "none" && !body.hold && !body.open;
   if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;
+  if (seen instanceof PausedError || step?.aborted) return seen;
   return pollBegun(transport, gid, { timeoutMs: backoff.left() });
 }

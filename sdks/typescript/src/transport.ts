@@ -21,6 +21,7 @@ import {
   dispatch,
   readWhole,
 } from "./responses.js";
+import { waitSignal } from "./step-signal.js";
 import { Strings } from "./strings.js";
 import type * as wire from "./wire.js";
 import { tokenOf } from "./token.js";
@@ -218,6 +219,8 @@ export class Transport {
     const backoff = new Backoff(50, 1000, timeoutMs === 0 ? 0 : ownMs + timeoutMs);
     let [at, within, rounds, mayHaveArrived] = [this.addresses.current, attemptMs, 1, false];
     let faults: string[] = [];
+    // A cancelled step ends the call as a timeout does, which every caller can handle.
+    const step = waitSignal();
     for (;;) {
       const { answer, why, next } = await this.#attempt(at, target, init, within, isDirect);
       faults.push(`${this.addresses.base(at)}: ${why}`);
@@ -225,7 +228,7 @@ export class Transport {
       const call = { answer, why: faults.join("; "), mayHaveArrived };
       const moves = next === "elsewhere" || next === "lost";
       at = moves ? this.addresses.leave(at) : this.addresses.stay(at);
-      if (next === "enough" || (mayHaveArrived && options.once)) return call;
+      if (next === "enough" || (mayHaveArrived && options.once) || step?.aborted) return call;
       if (!moves || faults.length === this.addresses.count) {
         // A standby does not know when another node will be back.
         const obeys = next === "later" || (this.addresses.count === 1 && next !== "lost");
@@ -234,6 +237,7 @@ export class Transport {
         if (rounds === ROUNDS_MAX || !(await backoff.wait(signal, pause))) return call;
         [rounds, faults] = [rounds + 1, []];
       }
+      if (step?.aborted) return call;
       if (timeoutMs === 0) continue;
       if (backoff.left() === 0) return call;
       within = Math.min(attemptMs, Math.max(backoff.left(), ATTEMPT_MS_LEAST));
@@ -282,7 +286,13 @@ export class Transport {
     const attempt = new Stopper();
     const stop = (why: string) => () => attempt.stop(new Error(why));
     const late = stop(`no response within ${Math.round(withinMs)} ms`);
-    const timer = setTimeout(late, Math.min(withinMs, TIMER_MS_MAX));
+    let timer = setTimeout(late, Math.min(withinMs, TIMER_MS_MAX));
+    const step = waitSignal();
+    const shortenTimeout = () => {
+      clearTimeout(timer);
+      timer = setTimeout(stop("the calling function was cancelled"), ATTEMPT_MS_LEAST);
+    };
+    step?.addEventListener("abort", shortenTimeout);
     const unwatch = this.addresses.watch(at, stop("the node does not even answer `/healthz`"));
     init.signal?.addEventListener("abort", late);
     try {
@@ -303,6 +313,7 @@ export class Transport {
     } finally {
       clearTimeout(timer);
       unwatch();
+      step?.removeEventListener("abort", shortenTimeout);
       init.signal?.removeEventListener("abort", late);
     }
   }

@@ -402,6 +402,11 @@ export type Branch = {
    * transaction: this step and later ones are retried until they succeed.
    */
   no_return?: boolean;
+  /**
+   * What happens when the step has used up its retries. Only in a saga's definition,
+   * which stores it in `defaults.steps`.
+   */
+  on_exhausted?: OnExhausted;
   /** What happens if the service refuses the step or reservation; `abort` if absent. */
   on_refusal?: OnRefusal;
   /** What happens if the signal does not come in time; `abort` if absent. */
@@ -566,7 +571,10 @@ export type BranchView = {
   wait?: boolean;
   /** The signal, time or reply that the branch waits for now. `state` is `waiting` then. */
   waiting?: Waiting;
-  /** What the branch waits for, if it is not one of the branches in `after`. */
+  /**
+   * What the branch waits for, if it is not one of the branches in `after`. It is exactly
+   * `operator` if, and only if, the step is paused.
+   */
   waits_for?: string;
   /** Why the branch does not run as it was asked to: its resource has a lower time limit. */
   warning?: string;
@@ -959,10 +967,19 @@ export type Decision = {
 
 /** The defaults of a saga's branches. A branch overrides single fields and single rules. */
 export type Defaults = {
+  /** What happens when a step has used up its retries; `abort` if absent. */
+  on_exhausted?: OnExhausted;
+  /** When a committed run releases its `locks`; `at_end` if absent. */
+  release_locks?: ReleaseLocks;
   /** For every `do`, `try` and `message` at a service. */
   responses?: Responses;
   /** For every step, reservation and delivery. */
   retry?: Retry;
+  /**
+   * The exceptions for single steps, by their names. An `on_exhausted` that is written in a
+   * step is stored here.
+   */
+  steps?: Record<string, StepOptions>;
   /** For every undo, confirm and cancel. */
   undo_retry?: Retry;
 };
@@ -2001,6 +2018,9 @@ export type NodeShare = {
   number: number;
 };
 
+/** What happens when a step has used up its retries. */
+export type OnExhausted = "abort" | "pause";
+
 /**
  * What happens when a run becomes overdue: either `run`, or `resource` and `message`.
  *
@@ -2305,6 +2325,9 @@ export type ReleaseKey = {
   /** Why; kept in the key's history. */
   reason?: string;
 };
+
+/** When a committed run releases its locks. */
+export type ReleaseLocks = "at_end" | "before_deliveries";
 
 /**
  * What a reload has done. The lists name settings, such as `auth.tokens.app`, `tls` or
@@ -2687,8 +2710,8 @@ export type SagaDefinition = {
   /** How long a run waits for its locks before it is refused. Default 5000. */
   lock_wait_ms?: number;
   /**
-   * Locks that a run holds from before its first branch until it has ended everywhere. They can
-   * contain `{{input.field}}`.
+   * Locks that a run holds from before its first branch until it has ended everywhere, unless
+   * `defaults.release_locks` says otherwise. They can contain `{{input.field}}`.
    */
   locks?: Array<string>;
   /** The name: 1 to 64 letters, digits and `. _ -`. */
@@ -3080,6 +3103,12 @@ export type Statement = [string, Array<unknown>, {
    */
   rows?: number | null;
 }] | [string, Array<unknown>] | [string];
+
+/** The options in which one step differs from its saga's defaults. */
+export type StepOptions = {
+  /** What happens when this step has used up its retries. */
+  on_exhausted?: OnExhausted;
+};
 
 /** The store of a cluster. */
 export type StoreHealth = {
@@ -3577,6 +3606,8 @@ export type WorkerLine = {
   capacity: number;
   /** Its name. */
   name: string;
+  /** How many of these still run after their timeout. */
+  overdue?: number;
   /** Its resource. */
   resource: string;
   /** How many calls it has now. */
@@ -3628,6 +3659,11 @@ export type WorkerPoll = {
   stopping?: boolean;
   /** How many calls it wants now. */
   take?: number;
+  /**
+   * For each step with a limit, such as `order@1/mail`, how many more of its `do` calls it wants
+   * now. Undos have no limit.
+   */
+  take_by_step?: Record<string, number>;
   /** How long to wait if there is nothing to tell. The node waits a quarter of a lease at most. */
   wait_ms?: number;
   /** A name that is new for each start of the worker: 1 to 64 letters, digits and `. _ - :`. */
@@ -3638,6 +3674,8 @@ export type WorkerPoll = {
 export type WorkerQueue = {
   /** For how long the oldest of these has waited, on this node; 0 if there is none. */
   oldest_waiting_ms: number;
+  /** How many of these still run after their timeout. */
+  overdue?: number;
   /** Its resource. */
   resource: string;
   /** How many calls workers have now. */
@@ -3658,7 +3696,10 @@ export type WorkerResult = {
   exception?: WorkerException;
   /** The lease of its call. */
   lease: string;
-  /** Whether a function that refuses may have had an effect. */
+  /**
+   * Whether a function that refuses may have had an effect. With `done` and `failed`: whether
+   * an external step has ended when its lease may have been over.
+   */
   needs_undo?: boolean;
   /** What has happened. */
   outcome: WorkerOutcome;

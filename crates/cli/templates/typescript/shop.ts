@@ -22,7 +22,13 @@ const Order = z.object({
   address: z.string().min(1),
 });
 
-const checkout = saga("checkout", { version: 1, input: Order, deadline: "10m", pool })
+const checkout = saga("checkout", {
+  version: 1,
+  input: Order,
+  deadline: "1d",
+  onExhausted: "pause",
+  pool,
+})
   .branch("charge", {
     resource: "payments",
     kind: "step",

@@ -12,7 +12,12 @@ const Order = z.object({
   address: z.string(),
 });
 
-const purchase = saga("purchase", { version: 1, input: Order, deadline: "1d" })
+const purchase = saga("purchase", {
+  version: 1,
+  input: Order,
+  deadline: "1d",
+  onExhausted: "pause",
+})
   .external("charge", {
     do({ input, gid, key }) {
       if (input.card === "declined") throw new Refusal("the card is declined");

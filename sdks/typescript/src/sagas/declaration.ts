@@ -14,6 +14,7 @@ import { type Schema, describe, isStandard } from "./schema.js";
 import { nameOf } from "./trees.js";
 import type {
   DefinitionSettings,
+  Exhaustion,
   SagaSettings,
   Served,
   Timeout,
@@ -26,9 +27,11 @@ import { isOmitted, refusePromises, writeOutput } from "./values.js";
 /** Long enough for a restart or a rolling deployment, which the node's 30 s are not. */
 const RETRY = { attempts: 10, within_ms: 900_000 };
 const TIMEOUT_MS_MAX = 86_400_000;
+const CONCURRENCY_MAX = 4096;
 
 /** A function branch as its user has written it. */
-export type Declared = Pick<Served, "do" | "undo"> &
+export type Declared = Pick<Served, "do" | "undo" | "concurrency"> &
+  Exhaustion &
   Omit<Branch, "name" | "do" | "undo"> &
   Timeout &
   UndoTimeout & { needs?: readonly string[] };
@@ -58,6 +61,7 @@ export class Declaration {
   /** The database of a saga in workers. */
   readonly pool: Pool | undefined;
   readonly #branches: wire.Branch[] = [];
+  readonly #stepOptions = new Map<string, wire.StepOptions>();
   readonly #outputsForNothing = new Map<string, object | null>();
   readonly #stepsWithLosses = new Set<string>();
 
@@ -105,12 +109,15 @@ export class Declaration {
 
   definition(): wire.SagaDefinition {
     const input = jsonSchemaOf(this.settings.input);
-    const head = { name: this.name, ...this.settings, input, branches: [] };
+    const head = { name: this.name, ...this.#wireSettings(), input, branches: [] };
     const whole = { ...new DefinitionStrings(true).saga(head), branches: this.#branches };
     return parseJson(stringifyJson(whole)) as wire.SagaDefinition;
   }
 
-  addBranch({ output, ...branch }: Branch & { output?: Schema }, literalStrings = true): void {
+  addBranch(
+    { output, onExhausted, ...branch }: Branch & Exhaustion & { output?: Schema },
+    literalStrings = true,
+  ): void {
     const { name } = branch;
     this.#checkName(name);
     if (this.isSealed)
@@ -121,17 +128,25 @@ export class Declaration {
     // JSON would drop it silently, and with it perhaps a misspelt undo.
     const [stray] = Object.entries(branch).find(([, value]) => typeof value === "function") ?? [];
     if (stray) throw this.#mistake(`\`${stray}\` of \`${name}\` cannot be a function`);
+    if ("concurrency" in branch) {
+      throw this.#mistake(`\`concurrency\` of \`${name}\` limits only functions: remove it`);
+    }
+    if (onExhausted !== undefined && (branch.kind === "deliver" || branch.kind === "wait")) {
+      throw this.#mistake(`\`onExhausted\` of \`${name}\` is only for steps: remove it`);
+    }
     this.#checkUnions(output, name);
     const alone = { name: this.name, version: 1, branches: [branch] };
     const written = new DefinitionStrings(literalStrings).saga(alone).branches;
     this.#branches.push(...written.map(exactBranch));
+    if (onExhausted !== undefined) this.#stepOptions.set(name, { on_exhausted: onExhausted });
     if (output) this.outputs.set(name, { schema: output, isList: branch.for_each !== undefined });
   }
 
   addFunction(name: string, kind: Served["kind"], declared: Declared): void {
     // A spread leaves out the methods of a class.
     const whole = { ...declared, do: declared.do, undo: declared.undo, needs: declared.needs };
-    const { do: work, undo, needs = [], ...fields } = this.#withTimeouts(name, whole);
+    const { do: work, undo, needs = [], concurrency, ...fields } = this.#withTimeouts(name, whole);
+    if (concurrency !== undefined) this.#checkConcurrency(name, concurrency);
     if (typeof work !== "function" || !["function", "undefined"].includes(typeof undo)) {
       throw this.#mistake(`\`do\` and \`undo\` of \`${name}\` must be functions`);
     }
@@ -152,7 +167,16 @@ export class Declaration {
       kind === "delivery" ? { kind: "deliver" } : { kind: "step", retry, undo: undo && undoCall };
     const checksInput = fields.when !== "aborted" && !this.#followsFunction(fields.after);
     this.addBranch({ ...fields, name, resource, do: call, ...own });
-    this.functions.set(name, { kind, needs, do: work, undo, declared, checksInput, faults: {} });
+    this.functions.set(name, {
+      kind,
+      needs,
+      do: work,
+      undo,
+      declared,
+      checksInput,
+      concurrency,
+      faults: {},
+    });
   }
 
   /** The output of a step that has returned `undefined`, which may be `void` or a missing row. */
@@ -182,6 +206,29 @@ export class Declaration {
       warn("HANDFAST_OUTPUT", `saga ${this.label}: ${rule}. ${losses.join("; ")}`);
     }
     return output;
+  }
+
+  /** Moves options into `defaults`. A saga without them keeps the definition that is stored. */
+  #wireSettings(): DefinitionSettings {
+    const { onExhausted, releaseLocks, ...settings } = this.settings;
+    const steps = { ...settings.defaults?.steps, ...Object.fromEntries(this.#stepOptions) };
+    const added = {
+      ...(onExhausted !== undefined && { on_exhausted: onExhausted }),
+      ...(releaseLocks !== undefined && { release_locks: releaseLocks }),
+      ...(this.#stepOptions.size > 0 && { steps }),
+    };
+    if (Object.keys(added).length === 0) return settings;
+    return { ...settings, defaults: { ...settings.defaults, ...added } };
+  }
+
+  #checkConcurrency(name: string, limit: number): void {
+    const field = `\`concurrency\` of \`${name}\``;
+    if (!this.isInWorkers) {
+      throw this.#mistake(`${field} cannot limit a route: run the saga in workers, or remove it`);
+    }
+    if (!Number.isInteger(limit) || limit < 1 || limit > CONCURRENCY_MAX) {
+      throw this.#mistake(`${field} must be a whole number from 1 to ${CONCURRENCY_MAX}`);
+    }
   }
 
   /** Whether a function may get this step's output. */

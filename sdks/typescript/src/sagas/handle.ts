@@ -38,7 +38,8 @@ export class RunHandle<Outputs = unknown> {
   /**
    * Waits until the run has committed, also while the node is away.
    *
-   * @throws AbortedError if it has aborted, and UnknownError after `timeoutMs`.
+   * @throws AbortedError if it has aborted, PausedError at a pause, and UnknownError after
+   * `timeoutMs`.
    * @throws TypeError if the gid belongs to another saga.
    */
   async result({ timeoutMs = Infinity, signal }: WaitOptions = {}): Promise<RunResult<Outputs>> {

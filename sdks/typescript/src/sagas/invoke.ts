@@ -46,10 +46,14 @@ export async function invokeOutside(
   step: StepCall,
   kind: FunctionKind,
   output: unknown,
+  onBegin?: () => void,
 ): Promise<barrier.Verdict & { hasRun: boolean }> {
   let hasRun = false;
-  const onBegin = () => (hasRun = true);
-  const result = await invoke(step, kind, output, (work) => work({}), onBegin);
+  const noteBegin = () => {
+    hasRun = true;
+    onBegin?.();
+  };
+  const result = await invoke(step, kind, output, (work) => work({}), noteBegin);
   return { ...result, hasRun };
 }
 

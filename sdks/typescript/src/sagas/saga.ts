@@ -6,6 +6,7 @@ import type * as wire from "../wire.js";
 import { Declaration, type Declared } from "./declaration.js";
 import type { Accepted, Parsed, Schema, StandardSchema } from "./schema.js";
 import type {
+  Exhaustion,
   FunctionDelivery,
   FunctionStep,
   ListItem,
@@ -137,6 +138,7 @@ export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
     name: Name,
     branch: Omit<Branch, "name" | keyof Shape<never, never, never>> &
       Shape<Each, If, Continue> &
+      Exhaustion &
       Typed<Output>,
     { literalStrings }: Pick<DefinitionOptions, "literalStrings"> = {},
   ): Saga<Db, S, Outputs & Record<Name, Visible<Output, Each, If, Continue>>> {

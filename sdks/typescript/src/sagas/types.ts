@@ -11,6 +11,10 @@ export interface DefinitionSettings<S extends Schema = Schema> extends Templated
 > {
   /** The type of the input: a JSON Schema, or a schema of a library such as zod. */
   input?: S;
+  /** With `pause`, a step that has used up its retries waits for an operator. Default `abort`. */
+  onExhausted?: wire.OnExhausted;
+  /** When a committed run releases its `locks`. Default `at_end`. */
+  releaseLocks?: wire.ReleaseLocks;
 }
 
 /** The settings of a saga whose functions the node calls on a route. */
@@ -105,11 +109,25 @@ export interface UndoTimeout {
   undo_timeout_ms?: number;
 }
 
+/** What follows when a step has used up its retries. */
+export interface Exhaustion {
+  /** Overrides the saga's `onExhausted`. */
+  onExhausted?: wire.OnExhausted;
+}
+
+/** A limit within each worker. It is no part of the definition, and a route refuses it. */
+export interface Concurrency {
+  /** How many calls of `do` run at once in one worker, from 1 to 4096. Undos are not limited. */
+  concurrency?: number;
+}
+
 /** A step that is a function. `Call` is what it gets, and `Lost` its output if none is known. */
 export interface FunctionStep<Call, Needs, Returned, Lost>
   extends
     Timeout,
     UndoTimeout,
+    Exhaustion,
+    Concurrency,
     Pick<Branch, Common | "undo_retry" | "require" | "no_return" | "compensation"> {
   /** The earlier branches whose outputs the functions get. */
   needs?: readonly Needs[];
@@ -120,7 +138,10 @@ export interface FunctionStep<Call, Needs, Returned, Lost>
 
 /** A delivery that is a function. */
 export interface FunctionDelivery<Call, Needs, Each>
-  extends Timeout, Pick<Branch, Common | "if" | "delay" | "delay_ms" | "until" | "order_key"> {
+  extends
+    Timeout,
+    Concurrency,
+    Pick<Branch, Common | "if" | "delay" | "delay_ms" | "until" | "order_key"> {
   /** The earlier branches whose outputs the function gets. */
   needs?: readonly Needs[];
   /** An expression that gives a list. The function runs once for each item. */
@@ -146,7 +167,7 @@ export interface Fault {
 }
 
 /** A function branch, as it is served. */
-export interface Served {
+export interface Served extends Concurrency {
   readonly kind: "transaction" | "external" | "delivery";
   readonly needs: readonly string[];
   readonly do: (call: never) => unknown;

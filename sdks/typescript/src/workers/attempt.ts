@@ -15,6 +15,7 @@ import {
   invokeOutside,
 } from "../sagas/invoke.js";
 import { OMITTED } from "../sagas/values.js";
+import { withStepSignal } from "../step-signal.js";
 import type * as wire from "../wire.js";
 import { exceptionOf } from "./exception.js";
 
@@ -23,14 +24,22 @@ const BODY_BYTES_MAX = 256 << 10;
 /** Stands for an output or a refusal that the node would not take. */
 export const OMITTED_BODY = JSON.stringify({ [OMITTED]: true });
 
+/** One attempt in a worker. */
+export interface AttemptState {
+  readonly signal: AbortSignal;
+  /** Set when the `do` of an external step begins, whose effect no barrier guards. */
+  mayHaveEffect: boolean;
+}
+
 /** Never throws: any error is the result `failed`, and goes to `onError`. */
 export async function runAttempt(
   sagas: ReadonlyMap<string, Declaration>,
   leased: wire.WorkerCall,
-  signal: AbortSignal,
+  state: AttemptState,
   onError: CallSettings["onError"] = logFailure,
 ): Promise<wire.WorkerResult> {
   const { lease, gid, branch, step: name, attempt, headers } = leased;
+  const { signal } = state;
   const kind = leased.verb as FunctionKind;
   const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}` };
   try {
@@ -42,7 +51,8 @@ export async function runAttempt(
     }
     const call = withKeepMs(named, headers["handfast-keep-ms"] ?? null);
     const body = parseJson(leased.body) as CallBody;
-    return await runFunction({ saga, name, served, call, body, signal }, kind, lease);
+    const step = { saga, name, served, call, body, signal };
+    return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
     // The id of a branch does not show its name.
     const call = { ...named, branch: name };
@@ -57,13 +67,15 @@ async function runFunction(
   step: StepCall,
   verb: FunctionKind,
   lease: string,
+  state: AttemptState,
 ): Promise<wire.WorkerResult> {
   const { saga, served, body, call } = step;
   if (saga.pool && served.kind !== "external") {
     return resultOf(lease, await invokeBehindBarrier(saga.pool, step, verb));
   }
-  const { result, answer, hasRun } = await invokeOutside(step, verb, body.output ?? null);
   const mayHaveEffect = served.kind === "external" && verb === "do";
+  const onBegin = () => (state.mayHaveEffect = mayHaveEffect);
+  const { result, answer, hasRun } = await invokeOutside(step, verb, body.output ?? null, onBegin);
   // An earlier attempt may have had other types, and so its effect.
   const needsUndo = result === "refused" && mayHaveEffect && (hasRun || call.attempt > 1);
   return { lease, outcome: result, body: bodyOf(answer), ...(needsUndo && { needs_undo: true }) };

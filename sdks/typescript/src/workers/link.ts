@@ -19,7 +19,9 @@ const RESPONSE_MS_LEAST = 10_000;
 const PASSING_STATUSES = [401, 408, 413, 425, 429];
 
 /** The fields that differ between the requests of one worker. */
-type PollRequest = Pick<wire.WorkerPoll, "take" | "running" | "results"> & { wait_ms: number };
+type PollRequest = Pick<wire.WorkerPoll, "take" | "take_by_step" | "running" | "results"> & {
+  wait_ms: number;
+};
 
 /** A clock that all threads share. */
 const nowMs = (): bigint => process.hrtime.bigint() / 1_000_000n;
@@ -28,6 +30,18 @@ const nowMs = (): bigint => process.hrtime.bigint() / 1_000_000n;
 export function responseIn({ answer }: Call): wire.WorkerOrders | undefined {
   const response = answer?.json as wire.WorkerOrders | null | undefined;
   return answer?.status === 200 && response?.lease_ms ? response : undefined;
+}
+
+/** The field of a request. It is absent without limits, because an older node refuses it. */
+export function takeByStep(room: ReadonlyMap<string, number>): PollRequest["take_by_step"] {
+  return room.size > 0 ? Object.fromEntries(room) : undefined;
+}
+
+/** The cure, if the node may have refused the request because it is older than this SDK. */
+function upgradeCure({ code }: wire.Problem, request: PollRequest): string | undefined {
+  if (code === "no_such_route") return "Upgrade the node: this one has no workers.";
+  if (code !== "wrong_shape" || !request.take_by_step) return undefined;
+  return "Upgrade the node, or remove `concurrency` from the steps.";
 }
 
 /** The way from one worker to its resource. */
@@ -47,6 +61,7 @@ export class WorkerLink {
     private readonly transport: Transport,
     resource: string,
     private readonly offer: { sagas: string[]; capacity: number },
+    private readonly onStop: (notices: wire.WorkerStop[]) => void,
   ) {
     const host = hostname()
       .replaceAll(/[^\w.-]/g, "-")
@@ -71,6 +86,8 @@ export class WorkerLink {
     const response = responseIn(call);
     if (!response) return call;
     this.leaseMs = response.lease_ms;
+    // First, or a function that ends now would take its lost lease for renewed.
+    this.onStop(response.stop ?? []);
     // The thread may have renewed later.
     if (request.running) Atomics.compareExchange(this.#renewedAt, 0, renewedAt, sentAt);
     return call;
@@ -85,8 +102,7 @@ export class WorkerLink {
     const call = await this.send(request, signal);
     const [response, problem] = [responseIn(call), call.answer?.problem];
     if (problem && this.#isFinal(problem.status) && !problem.retryable) {
-      const cure = "Upgrade the node: this one has no workers.";
-      throw new ProblemError(problem.code === "no_such_route" ? { ...problem, cure } : problem);
+      throw new ProblemError({ ...problem, cure: upgradeCure(problem, request) ?? problem.cure });
     }
     if (!response) this.noteOutage(call.why);
     else if (this.#isDown) {
@@ -94,6 +110,11 @@ export class WorkerLink {
       warn("HANDFAST_WORKER", `the worker ${this.name} reaches the node again`);
     }
     return response;
+  }
+
+  /** Whether the last successful renewal was sent less than a lease ago. */
+  isRenewed(): boolean {
+    return nowMs() - Atomics.load(this.#renewedAt, 0) < this.leaseMs;
   }
 
   /** Warns once for each outage. */
@@ -104,9 +125,9 @@ export class WorkerLink {
   }
 
   /** Starts the thread that renews leases while the event loop is blocked. */
-  startThread(onStop: (notices: wire.WorkerStop[]) => void): void {
+  startThread(): void {
     // A thread cannot use the client's own `fetch`, and must not go around it.
-    if (!this.transport.hasOwnFetch) this.#thread = new RenewalThread(this.#renewedAt, onStop);
+    if (!this.transport.hasOwnFetch) this.#thread = new RenewalThread(this.#renewedAt, this.onStop);
   }
 
   /** Gives that thread the leases of the moment. */
@@ -121,6 +142,10 @@ export class WorkerLink {
       running,
       leaseMs: this.leaseMs,
     });
+  }
+
+  readThreadNotices(): void {
+    this.#thread?.readNotices();
   }
 
   async endThread(): Promise<void> {

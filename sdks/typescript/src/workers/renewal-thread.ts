@@ -3,7 +3,7 @@
  * Otherwise the thread only listens.
  */
 
-import { Worker as Thread } from "node:worker_threads";
+import { MessageChannel, Worker as Thread, receiveMessageOnPort } from "node:worker_threads";
 
 import { messageOf } from "../errors.js";
 import { warn } from "../log.js";
@@ -20,7 +20,7 @@ export interface Renewal {
 
 /** As text, because a bundler would lose a file, and a test's coverage would rewrite a function. */
 const SOURCE = `
-const { parentPort, workerData: renewedAt } = require("node:worker_threads");
+const { parentPort, workerData: { renewedAt, notices } } = require("node:worker_threads");
 const now = () => process.hrtime.bigint() / 1_000_000n;
 let latest, timer;
 
@@ -43,8 +43,8 @@ async function renew(renewal) {
     const request = { method: "POST", headers, body, signal, redirect: "manual" };
     const { lease_ms, stop = [] } = await (await fetch(urls[0], request)).json();
     if (!lease_ms) throw new Error("refused");
+    if (stop.length > 0) notices.postMessage(stop);
     Atomics.store(renewedAt, 0, sentAt);
-    if (stop.length > 0) parentPort.postMessage(stop);
     const lost = stop.filter(({ reason }) => reason === "lost").map(({ lease }) => lease);
     renewal.running = running.filter((lease) => !lost.includes(lease));
   } catch {
@@ -59,18 +59,26 @@ async function renew(renewal) {
 export class RenewalThread {
   #thread: Thread | undefined;
   #hasLeases = false;
+  /** Unlike the thread's own channel, it can be read without a turn of the event loop. */
+  readonly #notices = new MessageChannel();
 
   /** @param renewedAt Shared with the thread: when the last successful renewal was sent. */
-  constructor(renewedAt: BigInt64Array, onStop: (notices: wire.WorkerStop[]) => void) {
+  constructor(
+    renewedAt: BigInt64Array,
+    private readonly onStop: (notices: wire.WorkerStop[]) => void,
+  ) {
     const onError = (error: unknown) => {
       const what = "leases will not be renewed while a function blocks the event loop";
       warn("HANDFAST_WORKER", `${what}, because their thread has failed: ${messageOf(error)}`);
     };
     // Without the application's loaders and instrumentation.
     const env = { ...process.env, NODE_OPTIONS: "" };
+    const { port1, port2 } = this.#notices;
+    port1.on("message", onStop).unref();
+    const shared = { workerData: { renewedAt, notices: port2 }, transferList: [port2] };
     try {
-      this.#thread = new Thread(SOURCE, { eval: true, execArgv: [], env, workerData: renewedAt });
-      this.#thread.on("message", onStop).on("error", onError).unref();
+      this.#thread = new Thread(SOURCE, { eval: true, execArgv: [], env, ...shared });
+      this.#thread.on("error", onError).unref();
     } catch (error) {
       onError(error);
     }
@@ -83,7 +91,17 @@ export class RenewalThread {
     if (hadLeases || this.#hasLeases) this.#thread?.postMessage(renewal);
   }
 
+  /** Passes on the notices that have come while the event loop was blocked. */
+  readNotices(): void {
+    for (;;) {
+      const received = receiveMessageOnPort(this.#notices.port1);
+      if (!received) return;
+      this.onStop(received.message as wire.WorkerStop[]);
+    }
+  }
+
   async end(): Promise<void> {
+    this.#notices.port1.close();
     await this.#thread?.terminate();
   }
 }

@@ -1,20 +1,25 @@
 /** What a worker checks and prepares before it takes calls. */
 
+import type { EventEmitter } from "node:events";
+
 import { Backoff } from "../backoff.js";
 import { createTable } from "../barrier.js";
 import { type Pool, transaction } from "../database.js";
 import { ProblemError, UnknownError, UnreachableError } from "../errors.js";
+import { warn } from "../log.js";
 import { type Declaration, addVersion } from "../sagas/declaration.js";
 import { register } from "../sagas/register.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { targetOf } from "../session/joinable.js";
 import type { Transport } from "../transport.js";
-import { PAUSE_MS_MAX, type WorkerLink } from "./link.js";
+import { PAUSE_MS_MAX, type WorkerLink, takeByStep } from "./link.js";
 
 /** The sagas of one worker. */
 export interface WorkerSagas {
   readonly resource: string;
   readonly byLabel: ReadonlyMap<string, Declaration>;
+  /** The `concurrency` of the steps that have one, by names such as `order@1/mail`. */
+  readonly stepLimits: ReadonlyMap<string, number>;
 }
 
 /** @throws TypeError if one worker cannot run these sagas. */
@@ -22,6 +27,7 @@ export function checkSagas(sagas: readonly AnySaga[]): WorkerSagas {
   const resource = sagas[0]?.declaration?.resource;
   if (resource === undefined) throw new TypeError("a worker needs a saga, or a list of sagas");
   const byLabel = new Map<string, Declaration>();
+  const stepLimits = new Map<string, number>();
   for (const { declaration: saga } of sagas) {
     const mistake = (why: string) => new TypeError(`saga ${saga.label} ${why}`);
     if (!saga.isInWorkers) {
@@ -40,8 +46,23 @@ export function checkSagas(sagas: readonly AnySaga[]): WorkerSagas {
       throw mistake(`has the transaction step \`${step}\`, which needs a database: ${cure}`);
     }
     addVersion(byLabel, saga);
+    for (const [name, { concurrency }] of saga.functions) {
+      if (concurrency !== undefined) stepLimits.set(`${saga.label}/${name}`, concurrency);
+    }
   }
-  return { resource, byLabel };
+  return { resource, byLabel, stepLimits };
+}
+
+/** Without a listener, a pool of `pg` ends the process when the server ends an idle connection. */
+export function listenForPoolErrors({ byLabel }: WorkerSagas): void {
+  for (const { pool } of byLabel.values()) {
+    if (!pool || !("totalCount" in pool)) continue;
+    const events = pool as Partial<EventEmitter>;
+    if (events.listenerCount?.("error") !== 0) continue;
+    events.on?.("error", ({ message }: Error) => {
+      warn("HANDFAST_WORKER", `an idle database connection has ended, and is replaced: ${message}`);
+    });
+  }
 }
 
 /** Creates the barrier's table in each database that needs it. */
@@ -67,11 +88,12 @@ function hasBarrier(pool: Pool): Promise<boolean> {
 export async function registerWorker(
   transport: Transport,
   link: WorkerLink,
-  { byLabel }: WorkerSagas,
+  { byLabel, stepLimits }: WorkerSagas,
   signal: AbortSignal,
 ): Promise<void> {
+  const check = { take: 0, take_by_step: takeByStep(stepLimits), wait_ms: 0, running: [] };
   for (const backoff = new Backoff(20, PAUSE_MS_MAX); ; await backoff.wait(signal)) {
-    if (!(await link.poll({ take: 0, wait_ms: 0, running: [] }, signal))) continue;
+    if (!(await link.poll(check, signal))) continue;
     try {
       await register(transport, [...byLabel.values()]);
       return;

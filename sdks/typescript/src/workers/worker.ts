@@ -13,14 +13,21 @@ import type { Transport } from "../transport.js";
 import type * as wire from "../wire.js";
 import { runAttempt } from "./attempt.js";
 import { awaitDecidedRuns } from "./decided-runs.js";
-import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink } from "./link.js";
+import { HealthServer } from "./health.js";
+import { LEASES_MAX, PAUSE_MS_MAX, WorkerLink, takeByStep } from "./link.js";
 import { Reporter } from "./reporter.js";
-import { RunningFunctions } from "./running.js";
-import { type WorkerSagas, checkSagas, installBarriers, registerWorker } from "./startup.js";
+import { RunningFunctions, describeCall } from "./running.js";
+import {
+  type WorkerSagas,
+  checkSagas,
+  installBarriers,
+  listenForPoolErrors,
+  registerWorker,
+} from "./startup.js";
+import { StopSignals } from "./stop-signals.js";
 
 /** How long cancelled functions have to end, and their results to reach the node. */
 const AFTER_CANCEL_MS = 5000;
-const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 
 /** The settings of a worker. */
 export interface WorkerOptions {
@@ -28,6 +35,8 @@ export interface WorkerOptions {
   readonly concurrency?: number;
   /** How long functions may go on after a stop, before they are cancelled. Default: no limit. */
   readonly graceMs?: number;
+  /** `HOST:PORT` at which the worker answers `GET /livez` and `GET /readyz`. Default: none. */
+  readonly healthAddress?: string;
   /** Gets each error of a function, with the step's name as `branch`. By default it is printed. */
   readonly onError?: CallSettings["onError"];
 }
@@ -46,6 +55,7 @@ export class Worker implements AsyncDisposable {
   readonly #link: WorkerLink;
   readonly #functions: RunningFunctions;
   readonly #reporter: Reporter;
+  readonly #health: HealthServer | undefined;
   /** Ends all requests and pauses. */
   readonly #end = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
@@ -57,7 +67,7 @@ export class Worker implements AsyncDisposable {
   #isAnnouncingStop = false;
 
   constructor(transport: Transport, sagas: readonly AnySaga[], options: WorkerOptions) {
-    const { concurrency = 64, graceMs = Infinity, onError } = options;
+    const { concurrency = 64, graceMs = Infinity, healthAddress, onError } = options;
     if ("declaration" in options) throw new TypeError("give a worker several sagas as one list");
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > LEASES_MAX) {
       throw new TypeError("`concurrency` must be a whole number from 1 to 4096");
@@ -67,14 +77,23 @@ export class Worker implements AsyncDisposable {
       concurrency,
       checkGrace(graceMs),
     ];
-    const { resource, byLabel } = (this.#sagas = checkSagas(sagas));
+    const { resource, byLabel, stepLimits } = (this.#sagas = checkSagas(sagas));
     const offer = { sagas: [...byLabel.keys()], capacity: concurrency };
-    this.#link = new WorkerLink(transport, resource, offer);
+    this.#link = new WorkerLink(transport, resource, offer, (stop) => this.#functions.stop(stop));
     this.#reporter = new Reporter(this.#link, this.#end.signal, () => this.#endIfDrained());
     this.#functions = new RunningFunctions(
-      (call, signal) => runAttempt(byLabel, call, signal, onError),
+      this.#link,
+      stepLimits,
+      (call, state) => runAttempt(byLabel, call, state, onError),
       (call, result) => this.#report(call, result),
     );
+    if (healthAddress !== undefined) {
+      this.#health = new HealthServer(
+        healthAddress,
+        () => this.isHealthy(),
+        () => this.#isReady(),
+      );
+    }
   }
 
   /** The name by which the node shows this worker. */
@@ -88,6 +107,12 @@ export class Worker implements AsyncDisposable {
    */
   get ended(): Promise<void> {
     return this.#ended;
+  }
+
+  /** Whether it has started and not ended, and overdue functions do not hold all its places. */
+  isHealthy(): boolean {
+    const isRunning = this.#hasStarted && !this.#end.signal.aborted;
+    return isRunning && this.#functions.overdueCount < this.#concurrency;
   }
 
   /**
@@ -112,19 +137,18 @@ export class Worker implements AsyncDisposable {
 
   /** Works until SIGTERM or SIGINT, and then stops. A second signal cancels the functions. */
   async run(): Promise<void> {
-    const unlisten = () => SIGNALS.forEach((name) => process.off(name, onSignal));
-    const onSignal = () => {
+    const signals = new StopSignals(() => {
       const isSecond = this.#link.isStopping;
       // A third signal has its usual effect.
-      if (isSecond) unlisten();
+      if (isSecond) signals.unlisten();
       this.#beginStop(isSecond ? 0 : this.#graceMs);
-    };
-    for (const name of SIGNALS) process.on(name, onSignal);
+    });
     try {
       await this.start();
       await this.#ended;
     } finally {
-      unlisten();
+      signals.unlisten();
+      signals.raiseAgainLater();
     }
   }
 
@@ -146,7 +170,13 @@ export class Worker implements AsyncDisposable {
     return this.stop();
   }
 
+  #isReady(): boolean {
+    return this.isHealthy() && this.#isWorking && !this.#link.isStopping && this.#link.isRenewed();
+  }
+
   async #prepare(): Promise<void> {
+    listenForPoolErrors(this.#sagas);
+    await this.#health?.listen();
     await installBarriers(this.#sagas);
     await registerWorker(this.#transport, this.#link, this.#sagas, this.#end.signal).catch(
       (error: unknown) => {
@@ -159,7 +189,7 @@ export class Worker implements AsyncDisposable {
     const { signal } = this.#end;
     this.#isWorking = true;
     try {
-      if (!signal.aborted) this.#link.startThread((notices) => this.#functions.stop(notices));
+      if (!signal.aborted) this.#link.startThread();
       for (const backoff = new Backoff(20, PAUSE_MS_MAX); !signal.aborted;) {
         if (await this.#takeCalls()) backoff.reset();
         else await backoff.wait(signal);
@@ -184,17 +214,21 @@ export class Worker implements AsyncDisposable {
     const [link, sentAt] = [this.#link, performance.now()];
     const taken = this.#functions.count + this.#reporter.count;
     const take = link.isStopping ? 0 : Math.max(0, this.#concurrency - taken);
-    const request = { take, wait_ms: Math.floor(link.leaseMs / 4), running: this.#leases() };
+    const request = {
+      take,
+      take_by_step: takeByStep(this.#functions.roomByStep),
+      wait_ms: Math.floor(link.leaseMs / 4),
+      running: this.#leases(),
+    };
     this.#isTaking = take > 0;
     const response = await link.poll(request, this.#end.signal);
     this.#isTaking = false;
-    this.#functions.stop(response?.stop ?? []);
     this.#reporter.noteLost(response?.stop ?? []);
     // After a pause of this process, the leases may have ended, and their steps may be undone.
     const isLate = link.isStopping || performance.now() - sentAt >= link.leaseMs;
     for (const call of response?.calls ?? []) {
-      if (isLate) this.#report(call, { lease: call.lease, outcome: "not_started" });
-      else this.#functions.begin(call);
+      const hasBegun = !isLate && this.#functions.begin(call);
+      if (!hasBegun) this.#report(call, { lease: call.lease, outcome: "not_started" });
     }
     link.updateThread(this.#leases());
     this.#endIfDrained();
@@ -205,8 +239,8 @@ export class Worker implements AsyncDisposable {
     return [...this.#functions.leases(), ...this.#reporter.leases()].slice(0, LEASES_MAX);
   }
 
-  #report({ verb, step, gid }: wire.WorkerCall, result: wire.WorkerResult): void {
-    this.#reporter.add(result, `the ${verb} of \`${step}\` in ${gid}`);
+  #report(call: wire.WorkerCall, result: wire.WorkerResult): void {
+    this.#reporter.add(result, describeCall(call));
   }
 
   #beginStop(graceMs: number): void {
@@ -248,6 +282,7 @@ export class Worker implements AsyncDisposable {
   async #close(): Promise<void> {
     this.#end.abort();
     this.#timers.forEach(clearTimeout);
+    this.#health?.close();
     await this.#link.endThread();
   }
 }

@@ -1,6 +1,7 @@
 // A worker's process, for tests that send it signals. Its function returns at a line of input.
 
 import { once } from "node:events";
+import { createServer } from "node:http";
 
 import { type CancelledError, Handfast, saga } from "../../src/index.js";
 
@@ -16,5 +17,9 @@ const held = saga(name, { version: 1, workers }).external("a", {
     return "child";
   },
 });
+if (name.startsWith("web-")) {
+  const server = createServer().listen(0, "127.0.0.1");
+  if (name === "web-closing") process.once("SIGTERM", () => server.close());
+}
 await new Handfast(url).worker(held, { onError: () => undefined }).run();
 process.stdin.destroy();
