@@ -40,3 +40,20 @@ it("workers, waiting calls and an exception are shown", async (tab) => {
   await open("/");
   await page.getByRole("row", { name: /^b@2/ }).getByText("None").waitFor();
 });
+
+it("a paused step is shown with its exception", async ({ stage, open, sees }) => {
+  const poll = (more) =>
+    stage.api("POST /v1/workers/workers:poll", { worker: "w-2", sagas: ["c@1"], ...more });
+  const branches = [{ ...step("pay", "c/1"), retry: { attempts: 1 } }];
+  const defaults = { on_exhausted: "pause" };
+  await stage.api("PUT /v1/sagas/c", { name: "c", version: 1, defaults, branches });
+  await stage.api("POST /v1/sagas/c:run", { gid: "buggy", wait: "none" });
+  let calls = [];
+  while (calls.length === 0) ({ calls } = await poll({ capacity: 1, take: 1, wait_ms: 1000 }));
+  const exception = { type: "KeyError", message: "card", stack: "" };
+  await poll({ results: [{ lease: calls[0].lease, outcome: "failed", exception }] });
+  await open("/transactions/buggy");
+  await sees("is paused at");
+  await sees("KeyError: card");
+  await sees("waits for an operator's retry");
+});

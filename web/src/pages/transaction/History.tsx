@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import type { TimelineEntry, Transaction } from "../../api";
 import { Button, Card, clock, type Column, duration, Empty, Table, timestamp } from "../../ui";
-import { askedIn, type Attempt, markOf, runsOf, timelineOf } from "./attempts";
+import { askedIn, type Attempt, labelOf, markOf, runsOf, timelineOf } from "./attempts";
 import { bareAnswer, branchesOf, splitStack } from "./facts";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
@@ -43,7 +43,7 @@ function When({ entry, passed }: Line) {
 
 function What({ entry, times }: Line) {
   const asked = askedIn(entry);
-  if (!asked) return <MarkBadge mark={markOf(entry.what)}>{entry.what}</MarkBadge>;
+  if (!asked) return <MarkBadge mark={markOf(entry.what)}>{labelOf(entry.what)}</MarkBadge>;
   return (
     <span class="muted nowrap">
       {asked.verb} called{times > 1 && ` ${times} times`}

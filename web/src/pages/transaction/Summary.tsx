@@ -5,7 +5,16 @@ import { href } from "../../router";
 import { Code, Icon, lookOf } from "../../ui";
 import { runsOf } from "./attempts";
 import { Countdown } from "./Countdown";
-import { bareAnswer, branchesOf, dueVerb, named, nameList, splitStack, stays } from "./facts";
+import {
+  bareAnswer,
+  branchesOf,
+  dueVerb,
+  named,
+  nameList,
+  splitStack,
+  stays,
+  isPaused,
+} from "./facts";
 import { sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { nextOf } from "./next";
@@ -45,7 +54,8 @@ function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
 function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...BranchView[]] }) {
   const [first] = branches;
   const verb = branches.length > 1 ? "are" : "is";
-  const how = { stuck: "stuck", heuristic: "against the decision" }[first.state as string];
+  const stuck = branches.every(isPaused) ? "paused" : "stuck";
+  const how = { stuck, heuristic: "against the decision" }[first.state as string];
   const repeated = dueVerb(tx, first) === "poll" ? "being polled" : "being retried";
   const stands = `${verb} ${how ?? repeated}`;
   const notCalled = first.not_called;

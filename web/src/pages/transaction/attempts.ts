@@ -21,7 +21,8 @@ export interface Attempt {
 
 const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["voted", ["voted yes", "precommitted"]],
-  ["waiting", ["waits", "accepted for later", "rescheduled"]],
+  ["waiting", ["waits", "accepted for later", "rescheduled", "resumed"]],
+  ["warning", ["late_result"]],
   ["decided", ["decided to commit", "decided to abort"]],
   ["applied", ["done", "committed", "confirmed", "delivered", "found committed", "declared done"]],
   ["undone", ["undone", "cancelled", "rolled back", "declared undone"]],
@@ -30,7 +31,7 @@ const WORDS: readonly (readonly [Mark, readonly string[]])[] = [
   ["undone", ["items undone", "items cancelled"]],
   ["refused", ["refused", "item refused", "items not done"]],
   ["unknown", ["vote not known", "not known to be done"]],
-  ["danger", ["stuck", "asking back is stuck", "found missing"]],
+  ["danger", ["stuck", "paused", "asking back is stuck", "found missing"]],
   ["danger", ["found finished against the decision"]],
 ];
 
@@ -60,6 +61,9 @@ export function timelineOf({ timeline = [] }: Transaction): TimelineEntry[] {
 export const markOf = (what: string): Mark =>
   WORDS.find(([, words]) => words.includes(what))?.[0] ?? "idle";
 
+/** The name of a record, in words. */
+export const labelOf = (what: string): string => (what === "late_result" ? "late result" : what);
+
 /** An attempt that only the node's memory has. */
 export function askedIn(entry: TimelineEntry): Attempt | undefined {
   if (!entry.attempt) return undefined;
@@ -82,7 +86,7 @@ function recorded(entry: TimelineEntry, decision?: TimelineEntry): Attempt {
     isEarlier,
     took: entry.took_ms,
     verb: entry.call ?? undefined,
-    result: entry.what,
+    result: labelOf(entry.what),
     mark: markOf(entry.what),
     answer: entry.detail,
     tries: entry.tries ?? undefined,

@@ -90,3 +90,6 @@ export function nameList(branches: readonly BranchView[]): string {
   const last = rest.length > 1 ? `${String(rest.length)} more` : rest.join("");
   return names.length > 0 ? `${names.join(", ")} and ${last}` : last;
 }
+
+/** Whether a step has used up its retries, and is not called until an operator retries it. */
+export const isPaused = (branch: BranchView): boolean => branch.waits_for === "operator";

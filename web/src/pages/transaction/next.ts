@@ -7,6 +7,7 @@ import {
   decisionOf,
   dueVerb,
   isOnAbort,
+  isPaused,
   isOver,
   isRerun,
   isToCome,
@@ -51,6 +52,7 @@ export function waitsFor(tx: Transaction, branch: BranchView): string | undefine
   if (branch.waiting) return awaited(branch.waiting);
   const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
   if (first) return `the undo of ${named(first.name)}`;
+  if (isPaused(branch)) return "an operator's retry";
   if (branch.waits_for) return branch.waits_for;
   if (branch.session && branch.state === "working" && tx.state === "held") return APPLICATION;
   if (branch.state !== "waiting") return undefined;

@@ -8,6 +8,7 @@ import {
   isAgainst,
   isFunction,
   isOnAbort,
+  isPaused,
   isPolled,
   isRerun,
   isReservation,
@@ -88,7 +89,7 @@ export function standingOf(tx: Transaction, branch: BranchView): Standing {
     case "in-doubt":
       return inDoubt(tx, branch);
     case "stuck":
-      return ["Stuck", "danger"];
+      return [isPaused(branch) ? "Paused" : "Stuck", "danger"];
     case "finished":
       return finished(tx, branch);
     case "heuristic":

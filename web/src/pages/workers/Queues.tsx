@@ -6,6 +6,13 @@ import { Badge, Card, type Column, count, duration, Table } from "../../ui";
 const runsHref = (saga: string) =>
   href("transactions", undefined, { state: "open", saga: saga.replace(/@\d+$/, "") });
 
+/** The functions that still run after their timeout. */
+export const OVERDUE: Column<{ overdue?: number }> = {
+  title: "Overdue",
+  align: "right",
+  cell: ({ overdue }) => (overdue ? <Badge tone="danger">{count(overdue)}</Badge> : "–"),
+};
+
 const COLUMNS: Column<WorkerQueue>[] = [
   {
     title: "Saga",
@@ -22,6 +29,7 @@ const COLUMNS: Column<WorkerQueue>[] = [
     cell: ({ workers }) => (workers === 0 ? <Badge tone="danger">None</Badge> : count(workers)),
   },
   { title: "Running", align: "right", cell: ({ running }) => count(running) },
+  OVERDUE,
   { title: "Waiting", align: "right", cell: ({ waiting }) => count(waiting) },
   {
     title: "Longest wait",

@@ -11,7 +11,7 @@ import {
   PageHeader,
   Table,
 } from "../../ui";
-import { Queues } from "./Queues";
+import { OVERDUE, Queues } from "./Queues";
 
 const COLUMNS: Column<WorkerLine>[] = [
   { title: "Worker", cell: ({ name }) => <span class="mono">{name}</span> },
@@ -26,6 +26,7 @@ const COLUMNS: Column<WorkerLine>[] = [
     align: "right",
     cell: ({ running, capacity }) => `${count(running)} of ${count(capacity)}`,
   },
+  OVERDUE,
   { title: "Sagas", cell: ({ sagas }) => <span class="mono">{sagas.join(", ")}</span> },
 ];
 
