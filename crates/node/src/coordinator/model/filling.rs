@@ -36,6 +36,9 @@ use crate::{
 
 /// The least time for which a service is asked to remember a step. It does so that long anyway.
 const KEEP_MS_MIN: u64 = 3_600_000;
+/// The wait for workers that a barrier's rows outlast. It applies to every saga in workers, so a
+/// longer one would multiply the size of their tables.
+const WORKER_OUTAGE_MS: u64 = 7 * 24 * 3_600_000;
 
 /// The values that the calls of a branch may use now.
 #[derive(Clone, Default)]
@@ -252,7 +255,8 @@ impl Filling {
             Some(at_ms) if terms.open || terms.hold || outlasts_outages => {
                 at_ms.saturating_sub(now_ms())
             }
-            None if outlasts_outages => WAIT_MS_MAX,
+            None if !terms.pausing_steps.is_empty() => WAIT_MS_MAX,
+            None if outlasts_outages => WORKER_OUTAGE_MS,
             _ => 0,
         };
         let keep_ms = for_others_ms + terms.rules.iter().map(longest_ms).sum::<u64>();
