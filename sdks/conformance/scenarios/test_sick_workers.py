@@ -16,7 +16,8 @@ CASES_AT_ONCE = 3
 
 
 def an_input_that_kills_its_worker_fails_only_its_own_run(ward):
-    saga = ward.saga("poison", external("parse", **ONCE))
+    twice = QUICK | {"retry": {"attempts": 2, "first_ms": 10}}
+    saga = ward.saga("poison", external("parse", **twice))
     healthy = []
 
     def parse(gid):
@@ -35,11 +36,11 @@ def an_input_that_kills_its_worker_fails_only_its_own_run(ward):
     ward.work(saga)
     healthy += [ward.start(saga, number) for number in range(2)]
     bad = ward.start(saga, "bad")
-    for attempt in (2, 3):
+    for attempt in (2, 3, 4):
         eventually(lambda attempt=attempt: has_ended(bad) or len(ward.calls_of(bad)) >= attempt)
     eventually(lambda: all(map(has_ended, [bad, *healthy])))
     assert [ward.end_of(gid) for gid in [bad, *healthy]] == ["aborted", "committed", "committed"]
-    assert ward.calls_of(bad).count("do parse") == 3
+    assert ward.calls_of(bad).count("do parse") == 4
 
 
 def a_hung_call_takes_two_places_and_its_blocked_undo_is_stuck(ward):

@@ -29,14 +29,9 @@ async fn only_attempt(leases_ms: &mut std::slice::Iter<'_, &str>, more: Json) ->
 }
 
 #[tokio::test]
-async fn the_third_loss_costs_a_try_and_the_result_of_a_lost_lease_does_not_count() {
-    let once = json!({ "retry": { "attempts": 1, "first_ms": 1 },
-        "undo_retry": { "first_ms": 1 } });
+async fn a_result_from_a_lost_lease_changes_nothing() {
+    let once = json!({ "retry": { "attempts": 1 }, "undo_retry": { "first_ms": 1 } });
     let (world, lost) = only_attempt(&mut LEASES_MS.iter(), once).await;
-    while world.get("/v1/transactions/g").await.body["state"] != "aborting" {
-        let call = first_of(&world, "calls", json!({ "take": 1 })).await;
-        assert!(call["verb"] == "undo" || call["attempt"].as_u64() <= Some(3), "{call}");
-    }
     let reason = ended(&world, "g", "aborting").await["reason"]["message"].take();
     assert!(reason.as_str().unwrap().contains("the worker one has lost its lease"), "{reason}");
     let stop = first_of(&world, "stop", json!({ "running": [lost["lease"]] })).await;

@@ -53,7 +53,11 @@ impl ReplyOnce<'_> {
         let permit = self.request.permit.take();
         let ended = self.attempt((resource, workers), self.request.verb, pin, permit).await;
         let Some(ended) = ended else { return };
-        let EndedCall { ending, took, mut receipt } = ended;
+        let EndedCall { mut ending, took, mut receipt } = ended;
+        if let CallEnding::Lost { was_suspect, .. } = &mut ending {
+            // The function may have had its effect, and `attempts: 1` asks for no repeat.
+            *was_suspect |= self.request.filling.has_single_attempt(self.request.branch);
+        }
         let is_blocked = matches!(ending, CallEnding::Blocked { .. });
         let is_free_loss = matches!(ending, CallEnding::Lost { was_suspect: false, .. });
         let reply = match ending {

@@ -76,6 +76,10 @@ impl Filling {
         }
     }
 
+    pub(crate) fn has_single_attempt(&self, branch: Index) -> bool {
+        self.plan.branches[usize::from(branch)].patience.attempts == Some(1)
+    }
+
     /// Leaves out the branch's own output, if that was too long to keep. A function's undo must do
     /// without it anyway, and should not be stuck for it.
     pub(crate) fn drop_partial_output(&mut self, branch: Index) {
