@@ -94,6 +94,9 @@ const NOT_SPREAD: &[&str] = &[
     "responses::resources::a_service_that_fails_does_not_fill_the_node_for_others",
     "responses::resources::a_token_is_fetched_once_and_renewed_once_after_a_401",
     "responses::resources::an_abort_does_not_wait_for_its_step_that_another_calls_429_has_paused",
+    // Each share has its own `waiting_max`, and counts a target's failures by itself.
+    "responses::backlogs::at_waiting_max_only_new_work_for_the_backlog_is_refused",
+    "responses::backlogs::bad_messages_at_both_ends_of_a_backlog_do_not_hold_it_back",
     // It asks the owner, and only the share that has found the branch is fenced.
     "sessions::strays::a_later_branch_of_a_node_stops_this_one",
 ];
