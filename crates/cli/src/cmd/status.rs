@@ -122,7 +122,7 @@ fn title(concern: &Concern) -> String {
             (None, None) => format!("FAILING transactions: {count}"),
         },
         ConcernKind::Overloaded if saga.is_some() => {
-            format!("BEHIND: the workers of {at}; calls waiting: {count}")
+            format!("BEHIND: the workers of {at}; calls waiting or overdue: {count}")
         }
         ConcernKind::Overloaded => format!("OVERLOADED; transactions refused: {count}"),
         ConcernKind::FailingRequests => format!("FAILING requests: {count}"),
