@@ -60,6 +60,7 @@ pub enum Search {
 
 /// What happens to a node.
 #[derive(Clone, PartialEq, Eq, Hash)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each step an allocation")]
 pub enum Event {
     Transaction(usize, Input),
     Shard(shard::Input),
