@@ -41,7 +41,7 @@ enum Task {
         brokers: Option<Vec<String>>,
     },
     /// Measure Handfast and its yardsticks side by side, and print a table; --record keeps it.
-    Bench(bench::Options),
+    Bench(Box<bench::Options>),
     /// Run a cluster under load and random faults, and check all that it has said and done.
     Soak(soak::Options),
     /// Make the tarball, the Debian package, the wheel, the npm packages and the image.

@@ -74,6 +74,7 @@ impl<M: Machine> Node<M> {
 }
 
 /// What happens next, and to which life of whom.
+#[allow(clippy::large_enum_variant, reason = "a schedule holds only a few events")]
 enum Event {
     ToCoordinator(transaction::Input, Option<u32>),
     ToShard(usize, shard::Input, Option<u32>),
