@@ -122,12 +122,13 @@ pub(crate) fn filled(text: &str, input: &Value, gid: Option<&str>) -> Result<Str
     };
     let segment = |segment: Segment<'_>| match segment {
         Segment::Text(text) => Ok(text.to_owned()),
-        Segment::Value(placeholder) => text_of(placeholder, input, gid),
+        Segment::Value(placeholder) => text_of(placeholder, &json_of(placeholder, input, gid)?),
     };
     segments.into_iter().map(segment).collect()
 }
 
-fn text_of(
+/// The value of a placeholder. It is null if it is optional and absent.
+pub(crate) fn json_of(
     placeholder: Placeholder<'_>,
     input: &Value,
     gid: Option<&str>,
@@ -155,15 +156,20 @@ fn text_of(
                 .map_err(|why| format!("uses {placeholder}, which fails: {why}"))?
             {
                 Some(Calculated::Json(json)) => json,
-                Some(Calculated::Absent) => return Ok(String::new()),
-                None if is_of_input => return Ok(String::new()),
+                Some(Calculated::Absent) => Value::Null.to_string(),
+                None if is_of_input => Value::Null.to_string(),
                 None | Some(Calculated::NeedsOutput) => return Err(missing()),
             }
         }
     };
-    match serde_json::from_str::<Option<String>>(&json) {
+    Ok(json)
+}
+
+/// The value of a placeholder as a part of a text.
+pub(crate) fn text_of(placeholder: Placeholder<'_>, json: &str) -> Result<String, String> {
+    match serde_json::from_str::<Option<String>>(json) {
         Ok(text) => Ok(text.unwrap_or_default()),
-        Err(_) => without_exponent(&json)
+        Err(_) => without_exponent(json)
             .map(Cow::into_owned)
             .map_err(|why| format!("uses {placeholder}, which is {why}")),
     }

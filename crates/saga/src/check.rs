@@ -24,11 +24,13 @@ const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN];
 /// resources are configured, and which branches they accept.
 pub fn validate(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let defaults = definition.defaults.as_ref();
+    let labels = definition.labels();
     let definition = &match crate::expanded(definition) {
         Ok(definition) => definition,
         Err(fault) => return vec![fault.into()],
     };
     let mut errors = head(definition);
+    errors.extend(crate::labels::errors(labels));
     let schema = definition.input.as_ref();
     errors.extend(definition.branches.iter().filter_map(name_of_branch));
     errors.extend(definition.branches.iter().filter_map(|branch| {

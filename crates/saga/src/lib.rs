@@ -15,10 +15,13 @@ mod fields;
 mod frozen;
 #[doc(hidden)]
 pub mod functions;
+mod gid_uses;
 mod graph;
 mod headers;
 #[doc(hidden)]
 pub mod items;
+#[doc(hidden)]
+pub mod labels;
 mod lint;
 #[doc(hidden)]
 pub mod long_texts;
@@ -49,6 +52,8 @@ pub use expression::{EXPRESSION_BYTES_MAX, Expression, Read};
 #[doc(hidden)]
 pub use fallbacks::REASON;
 pub use fields::{Fault, check_branch, check_together, is_plain};
+#[doc(hidden)]
+pub use gid_uses::gid_uses;
 pub use graph::{graph, graph_of};
 pub use headers::check_header_names;
 pub use lint::lint;

@@ -27,6 +27,7 @@ use crate::{
 /// The errors of [`validate`], or, if there are none, the warnings.
 pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     let (errors, defaults) = (validate(definition), definition.defaults.as_ref());
+    let of_labels = unknown_fields_of_labels(definition);
     let pauses = !crate::pausing_steps(definition).is_empty();
     let has_fixed_deadline = definition.deadline.as_ref().is_none_or(|it| !it.contains("{{"));
     let Ok(definition) = &crate::expanded(definition) else { return errors };
@@ -45,6 +46,7 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(held(&definition.branches, &order));
     warnings.extend(deliveries(&definition.branches));
     warnings.extend(input(definition));
+    warnings.extend(of_labels);
     warnings.extend(waits::warnings(definition, &order));
     warnings.extend(lost::warnings(definition, &order));
     warnings.extend(intent::warnings(definition));
@@ -361,6 +363,23 @@ fn input(definition: &SagaDefinition) -> Vec<SagaFinding> {
             }
             let better = format!("put {field:?} into `properties` and `required` of `input`");
             warnings.push(warning(code, Some(branch), message, better));
+        }
+    }
+    warnings
+}
+
+/// A label with a misspelled field is left out of every run, without an error.
+fn unknown_fields_of_labels(definition: &SagaDefinition) -> Vec<SagaFinding> {
+    let schema = definition.input.as_ref();
+    let Some(known) = schema.and_then(|it| it["properties"].as_object()) else { return Vec::new() };
+    let mut warnings = Vec::new();
+    for (name, text) in definition.labels() {
+        let uses = template::uses_at_begin("labels", text, "").unwrap_or_default();
+        let mut fields = uses.iter().filter_map(|used| used.name.path.first().copied());
+        if let Some(field) = fields.find(|field| !known.contains_key(*field)) {
+            let message = format!("the label {name:?} uses {field:?}, which the schema lacks");
+            let better = format!("correct it, or put {field:?} into `properties` of `input`");
+            warnings.push(warning("input_unchecked", None, message, better));
         }
     }
     warnings

@@ -311,7 +311,7 @@ pub(crate) fn uses_at_begin<'a>(
 
 /// The texts of a definition's branch that can use the input only, with their fields. They are
 /// filled in when a run begins.
-fn of_input(branch: &Branch) -> Vec<(&'static str, &str)> {
+pub(crate) fn of_input(branch: &Branch) -> Vec<(&'static str, &str)> {
     let mut texts = Vec::new();
     texts.extend(branch.order_key.iter().map(|key| ("order_key", key)));
     for NewEvent { stream, id, tags, .. } in branch.events.iter().flatten() {

@@ -10,6 +10,7 @@ mod expression;
 mod fields;
 mod graph;
 mod intent;
+mod labels;
 mod lint;
 mod lists;
 mod lost;

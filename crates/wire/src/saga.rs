@@ -1,6 +1,7 @@
 //! Sagas: transactions that are defined once, and run with an input.
 
 mod read;
+mod write;
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,12 @@ use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use super::{AckWhen, Branch, FindingLevel, Responses, Retry, Wait, not_null, wait::is_zero};
+use super::{
+    AckWhen, Branch, FindingLevel, Labels, Responses, Retry, Wait, not_null, wait::is_zero,
+};
 
 /// The definition of a saga. A version never changes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields, from = "read::ReadDefinition")]
 pub struct SagaDefinition {
@@ -60,6 +63,22 @@ pub struct SagaDefinition {
     pub branches: Vec<Branch>,
 }
 
+impl SagaDefinition {
+    /// The labels of its runs, as templates over `input` and `gid`.
+    pub fn labels(&self) -> &Labels {
+        static NONE: Labels = Labels::new();
+        self.defaults.as_ref().map_or(&NONE, |defaults| &defaults.labels)
+    }
+
+    /// Replaces the labels. They are kept inside `defaults`, so assign that field first.
+    pub fn set_labels(&mut self, labels: Labels) {
+        if labels != *self.labels() {
+            self.defaults.get_or_insert_default().labels = labels;
+            self.defaults.take_if(|defaults| *defaults == Defaults::default());
+        }
+    }
+}
+
 /// The defaults of a saga's branches. A branch overrides single fields and single rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
@@ -85,6 +104,10 @@ pub struct Defaults {
     /// step is stored here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub steps: BTreeMap<String, StepOptions>,
+    /// The definition's `labels`. Programs write [`SagaDefinition`] with all of its fields, so it
+    /// cannot get another.
+    #[serde(skip)]
+    labels: Labels,
 }
 
 /// The options in which one step differs from its saga's defaults.

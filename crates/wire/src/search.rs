@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 #[cfg_attr(feature = "openapi", into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub struct Search {
-    /// An id or name, or the beginning of a name: 1 to 1024 bytes.
+    /// An id, a name or its beginning, or a label as `TEXT` or `NAME=TEXT`: 1 to 1024 bytes.
     pub q: String,
 }
 
@@ -39,6 +39,6 @@ pub struct Found {
     /// The scope of a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// What matched: `gid`, `branch id`, `message id`, `trace id`, `name` or `prefix`.
+    /// What matched: `gid`, `branch id`, `message id`, `trace id`, `label`, `name` or `prefix`.
     pub by: String,
 }

@@ -6,7 +6,9 @@
 use serde::Deserialize;
 
 use super::{Defaults, SagaDefinition};
-use crate::{TransactionIsolation, branch::fields::BranchWithOptions, not_null};
+use crate::{
+    Labels, TransactionIsolation, branch::fields::BranchWithOptions, labels::read_labels, not_null,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "struct SagaDefinition")]
@@ -17,6 +19,8 @@ pub(super) struct ReadDefinition {
     description: String,
     #[serde(default, deserialize_with = "not_null")]
     input: Option<serde_json::Value>,
+    #[serde(default, deserialize_with = "read_labels")]
+    labels: Labels,
     isolation: Option<TransactionIsolation>,
     timeout_ms: Option<u64>,
     #[serde(default, deserialize_with = "not_null")]
@@ -45,7 +49,7 @@ impl From<ReadDefinition> for SagaDefinition {
             }
             branches.push(branch);
         }
-        Self {
+        let mut definition = Self {
             name: read.name,
             version: read.version,
             description: read.description,
@@ -60,6 +64,8 @@ impl From<ReadDefinition> for SagaDefinition {
             lock_wait: read.lock_wait,
             defaults,
             branches,
-        }
+        };
+        definition.set_labels(read.labels);
+        definition
     }
 }
