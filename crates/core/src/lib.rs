@@ -25,6 +25,7 @@ pub mod transaction;
 
 pub mod gate;
 pub mod id;
+pub mod labels;
 pub mod lease;
 pub mod limits;
 pub mod plan;

@@ -182,6 +182,11 @@ impl<M: Machine + ?Sized> Output<M> {
         self.records.push(record);
     }
 
+    /// As [`Output::note`], ahead of the record that is at this place now.
+    pub(crate) fn note_at(&mut self, at: usize, record: M::Record) {
+        self.records.insert(at, record);
+    }
+
     /// Requests an effect, which leaves once all forced records are durable.
     pub fn effect(&mut self, effect: M::Effect) {
         self.effects.push(effect);

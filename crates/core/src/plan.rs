@@ -131,6 +131,24 @@ pub struct Terms {
     /// Older programs may ignore this field: they only keep the locks for longer.
     #[serde(default, skip_serializing_if = "is_false")]
     pub releases_locks_early: bool,
+    /// The names and texts by which users find the transaction; see [`crate::labels`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<(String, String)>,
+    /// The earlier tries, if an operator's restart has begun this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<Box<RestartOf>>,
+    /// Whether a subscription or a flow has begun the run.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub has_starter: bool,
+}
+
+/// The aborted run that an operator has restarted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RestartOf {
+    /// Its gid.
+    pub gid: String,
+    /// The gid of the first try, from which those of all later tries are derived.
+    pub first_gid: String,
 }
 
 /// The service that has added a branch with the transaction's ticket.
@@ -317,7 +335,8 @@ impl Default for Patience {
 }
 
 /// The purpose of a call to a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Verb {
     /// Do a step.
     Do,

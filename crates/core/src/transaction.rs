@@ -31,7 +31,8 @@
 //! A branch with [rules](crate::rules) may be skipped or wait (`turns`, `signals`), get its result
 //! later (`replies`), be called for each of its items (`item_calls`), have a fallback (`refusals`),
 //! or bar the way back (`no_return`). A call may be queued (`backlog`), a step may wait for an
-//! operator (`pause`), and a worker's attempt may end after its undo (`late`).
+//! operator (`pause`), and a worker's attempt may end after its undo (`late`). The last failure of
+//! each call is kept (`failures`), and an aborted saga may get another try (`restart`).
 //!
 //! Rules, with their sources (Mohan, Lindsay, Obermarck 1986, "R*"; Gray and Lamport 2006):
 //!
@@ -70,7 +71,9 @@ mod deadline;
 mod decide;
 mod effects;
 mod evicted;
+mod failures;
 mod fit;
+mod inquiry;
 mod item_calls;
 mod items;
 mod joins;
@@ -92,6 +95,7 @@ mod repair;
 mod replies;
 mod reschedule;
 mod responses;
+mod restart;
 mod session;
 mod signals;
 mod state;
@@ -109,6 +113,7 @@ pub use command::Command;
 pub use course::{Course, Skip, Wait, WaitsFor};
 pub use effects::{Answer, Effect};
 pub use evicted::Evicted;
+pub use failures::Failure;
 pub use item_calls::{Item, ItemCalls};
 pub use items::{ItemEnd, ItemIndex, ItemState, Items};
 pub use joins::CommitRequest;
@@ -119,6 +124,7 @@ pub use messages::{
 };
 pub use records::Record;
 pub use responses::Response;
+pub use restart::{NextTry, RestartRefusal};
 pub use signals::{Late, Receipt};
 pub use state::{Fate, Known, KnownBranch, Saved};
 pub use turns::WAITS_BRIEFLY_MS;
@@ -188,7 +194,10 @@ impl Machine for Transaction {
             Input::Seen { run, branch, committed, detail } => {
                 step.seen(run, branch, committed, detail);
             }
+            Input::Failed { run, failure } => step.count_failure(run, failure),
+            Input::SaveFailures => step.save_failures(before),
         }
+        step.save_failures_with_result(before);
         let has_callers = !step.live.waiters.is_empty() || !step.live.adders.is_empty();
         if let Some(known) = step.ruled().filter(|_| has_callers) {
             let after = known.after(&step.out.records()[before..]);
@@ -447,25 +456,6 @@ impl Step<'_> {
         } else {
             self.decide(Decision::Abort(reason));
         }
-    }
-
-    /// Presumed abort: a run that is neither decided nor waiting for votes can never commit. While
-    /// votes are awaited, the answer "abort" could be proved wrong by a later yes.
-    ///
-    /// This also holds with a commit protocol. Paxos commit records `Begun` before any branch can
-    /// ask, so a run that is not known here never began. Three-phase commit records `PreCommitted`
-    /// before any member can be precommitted. So if a run is not known here, all of its members are
-    /// uncertain, and if they terminate, they abort.
-    fn inquired(&mut self, request: RequestId, run: RunId) {
-        let voting = self.live.voting.as_ref().is_some_and(|voting| voting.run == run);
-        let answer = match self.known.filter(|known| known.run == run) {
-            Some(Known { decision: Some(Decision::Commit), .. }) => Answer::InquiryCommit,
-            Some(Known { decision: Some(Decision::Abort(_)), .. }) => Answer::InquiryAbort,
-            Some(Known { decision: None, .. }) => Answer::InquiryPending,
-            None if voting => Answer::InquiryPending,
-            None => Answer::InquiryAbort,
-        };
-        self.reply(request, answer);
     }
 }
 

@@ -16,6 +16,7 @@ mod peers;
 mod protocol;
 mod records;
 mod resource_locks;
+mod restarts;
 mod shard;
 mod transaction;
 mod waits;

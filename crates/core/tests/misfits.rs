@@ -15,6 +15,7 @@ const ABORT: &str = include_str!("traces/records/transaction/02_abort.txt");
 const ONE_PHASE: &str = include_str!("traces/records/transaction/03_one_phase.txt");
 const UNDONE: &str = include_str!("traces/records/transaction/07_steps_undone.txt");
 const OPEN: &str = include_str!("traces/records/transaction/09_open.txt");
+const RESTART: &str = include_str!("traces/records/transaction/28_restart.txt");
 const SHARD: &str = include_str!("traces/records/shard/01_two_phase.txt");
 
 fn records(story: &str) -> Vec<&str> {
@@ -60,6 +61,9 @@ fn a_transaction_refuses_what_its_state_excludes() {
         (OPEN, 4, r#"{"kind":"paused","branch":0,"detail":""}"#, decided),
         (UNDONE, 1, r#"{"kind":"resumed","branch":0}"#, "it is not paused"),
         (UNDONE, 1, late_result, "the transaction is not aborted"),
+        (COMMIT, 1, records(RESTART)[1], "the transaction has no plan"),
+        (RESTART, 1, records(RESTART)[7], "the transaction is not aborted"),
+        (RESTART, 8, records(RESTART)[7], "the transaction is restarted already"),
         (COMMIT, 5, records(COMMIT)[3], "the transaction is finished"),
         (ABORT, 1, r#"{"kind":"rerun","branch":0,"reason":""}"#, "the transaction is aborted"),
     ] {

@@ -15,7 +15,7 @@ fn traces_are_as_written() {
     check_traces("outages", 15);
 }
 
-fn after(story: &str) -> World<Transaction> {
+pub fn after(story: &str) -> World<Transaction> {
     let mut world = World::default();
     for line in story.split("; ") {
         match line {
@@ -32,6 +32,7 @@ fn a_queued_run_is_evicted_without_an_allocation() {
         "begin r1 A:step@x B:deliver@y; A does unknown; retry A; A does done; B is queued",
         "begin r1 A@x B:deliver@y; A votes yes; A answers finished; B is queued",
         "begin r1 A:step@x B:step@y; A does done; crash; B is queued",
+        "begin r1 A:step@x B:deliver@y; A raises do KeyError; A does done; B is queued",
     ] {
         let World { saved, live, .. } = after(story);
         assert_eq!(live.queued(1), Some(QueuedFor::Target), "{story}");

@@ -246,6 +246,7 @@ fn begin(request: RequestId, words: &[&str]) -> Input {
             ticket_hash: after("joinable").unwrap_or_default().into(),
             pausing_steps,
             releases_locks_early: has("releases"),
+            saga: has("saga").then(|| "order@1".into()),
             ..Terms::default()
         }),
     })

@@ -3,9 +3,11 @@
 
 use handfast_core::{
     machine::{Machine, Output},
-    plan::Planned,
+    plan::{Planned, Verb},
     rules::{ForEach, Require, Rules, Time, Verdict},
-    transaction::{Branch, Command, Effect, Evicted, Input, Live, Timer, Transaction},
+    transaction::{
+        Branch, Command, Effect, Evicted, Failure, Input, Live, NextTry, Timer, Transaction,
+    },
     vote::{Cause, Proof, Refusal},
 };
 
@@ -146,8 +148,28 @@ pub fn input(line: &str) -> Input {
         ["cancel", who, branch] => {
             command(who, Command::Cancel { branch: (*branch).into() }, "not needed")
         }
+        [branch, "raises", rest @ ..] => failed(branch, rest, now_ms),
+        ["save", "failures"] => Input::SaveFailures,
+        ["restart", who, gid] => {
+            let next = NextTry { gid: (*gid).into(), version: 1, at_ms: now_ms };
+            command(who, Command::Restart(next.into()), "fixed")
+        }
         _ => transaction::input(line),
     }
+}
+
+/// `undo KeyError refund`: the verb, the text, and perhaps the function.
+fn failed(branch: &str, words: &[&str], at_ms: u64) -> Input {
+    let failure = Failure {
+        branch: index(branch),
+        verb: if words[0] == "undo" { Verb::Undo } else { Verb::Do },
+        count: 0,
+        at_ms,
+        text: words[1].into(),
+        worker: None,
+        function: words.get(2).map(|name| (*name).into()),
+    };
+    Input::Failed { run: run("1.1"), failure: failure.into() }
 }
 
 /// `B=wait,signal:paid,in:500` are the rules of `B`. With `chain`, deliveries are in order.

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, vec::Vec};
 
 use super::{
-    AckWhen, Answer, CommitRequest, Index, Known, Reason, Step, WAITERS_MAX, no_return,
+    AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, Step, WAITERS_MAX, no_return,
     operate::Declared,
 };
 use crate::{
@@ -87,6 +87,8 @@ pub enum Command {
         /// The time now, in ms since 1970. A timeout that is over by then comes first.
         now_ms: u64,
     },
+    /// Record that this try follows an aborted run of a saga, unless one is recorded already.
+    Restart(Box<NextTry>),
 }
 
 impl Command {
@@ -103,6 +105,7 @@ impl Command {
             Self::Reply { .. } => "reply",
             Self::Cancel { .. } => "cancel",
             Self::Reschedule { .. } => "reschedule",
+            Self::Restart(_) => "restart",
         }
     }
 
@@ -120,7 +123,7 @@ impl Command {
     pub fn branch(&self) -> Option<&str> {
         match self {
             Self::Commit | Self::CommitWith(_) | Self::Abort | Self::AbortRetryable => None,
-            Self::Signal { .. } => None,
+            Self::Signal { .. } | Self::Restart(_) => None,
             Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
             Self::Edit { branch, .. }
             | Self::Resolve { branch, .. }
@@ -161,6 +164,7 @@ impl Step<'_> {
             Command::Reschedule { until_ms, now_ms, .. } => {
                 self.reschedule(request, named, (until_ms, now_ms), reason);
             }
+            Command::Restart(next) => self.restart_asked(request, next, reason),
         }
     }
 

@@ -6,6 +6,7 @@ use alloc::{boxed::Box, string::String, vec::Vec};
 
 use super::{
     backlog::QueuedFor,
+    failures::Failure,
     live::{Activity, Live, Progress, Voting},
     messages::{AckWhen, Index},
     state::{Known, Saved},
@@ -76,6 +77,7 @@ struct Rare {
     adders: Box<[(RequestId, Index)]>,
     asks: u32,
     ask_answer: Option<String>,
+    unwritten_failures: Box<[Failure]>,
 }
 
 impl Evicted {
@@ -83,7 +85,8 @@ impl Evicted {
     /// votes or ballots that are not recorded, because a branch is about to answer, or because it
     /// is held and its caller is about to decide.
     pub(super) fn of(saved: &Saved, live: &Live) -> Option<Self> {
-        let Live { voting, lead, waiters, adders, progress, asks, ask_answer } = live;
+        let Live { voting, lead, waiters, adders, progress, asks, ask_answer, unwritten_failures } =
+            live;
         let known = saved.known.as_ref().filter(|_| lead.is_none())?;
         if progress.iter().any(|branch| branch.activity.is_called() || branch.is_checked) {
             return None;
@@ -99,8 +102,12 @@ impl Evicted {
                 is_recorded.then_some(Some(said))?
             }
         };
-        let (asks, ask_answer) = (*asks, ask_answer.clone());
-        let rare = Rare { adders: adders.as_slice().into(), asks, ask_answer };
+        let rare = Rare {
+            adders: adders.as_slice().into(),
+            asks: *asks,
+            ask_answer: ask_answer.clone(),
+            unwritten_failures: unwritten_failures.as_slice().into(),
+        };
         let inline = InlineProgress::of(&progress[..begun]);
         let busy = Busy {
             progress: if inline.is_some() { Box::default() } else { progress[..begun].into() },
@@ -128,6 +135,7 @@ impl Evicted {
             progress,
             asks: rare.asks,
             ask_answer: rare.ask_answer,
+            unwritten_failures: rare.unwritten_failures.into(),
         }
     }
 }

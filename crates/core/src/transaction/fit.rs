@@ -74,6 +74,8 @@ impl Known {
             Record::Rescheduled { branch, .. } => {
                 require(self.period(*branch).is_some(), "its branch does not wait")
             }
+            Record::Failed { failure } => has(&failure.branch).and(planned),
+            Record::Restarted { .. } => self.check_restarted(),
         }
     }
 

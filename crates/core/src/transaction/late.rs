@@ -39,6 +39,7 @@ impl Known {
     /// An ordered delivery that has entered its queue would lose its place.
     fn can_undo_again(&self, branch: Index) -> bool {
         !self.finished
+            && self.next_try().is_none()
             && self.branches[usize::from(branch)].fate == Fate::Applied
             && self.items(branch).is_none()
             && tries::is_undo_due(self)

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeSet, format, string::String, sync::Arc, vec::Vec};
 
 use super::{
-    ItemCalls, QueuedFor,
+    Failure, ItemCalls, QueuedFor,
     again::Again,
     messages::{AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Reason, Tried, Voted},
     state::Known,
@@ -38,6 +38,9 @@ pub struct Live {
     pub asks: u32,
     /// The last answer to that question that did not settle it.
     pub ask_answer: Option<String>,
+    /// The failures that are newer than their calls' last records, as they will be recorded. Read
+    /// them with [`Known::failures`].
+    pub unwritten_failures: Vec<Failure>,
 }
 
 impl Live {

@@ -87,6 +87,7 @@ impl Transaction {
         }
         out.force(Record::Decided { decision: Decision::Commit, case: Some(all_voted_yes(known)) });
         let decided = known.after(&out.records()[before..]);
+        Step { known: Some(known), live, out }.save_failures(before);
         let Live { waiters, adders, .. } = core::mem::take(live);
         live.waiters = waiters;
         let mut step = Step { known: Some(known), live, out };

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
-use super::{Command, ItemIndex, LeasedDecision, QueuedFor, Response};
+use super::{Command, Failure, ItemIndex, LeasedDecision, QueuedFor, Response};
 use crate::{
     id::{RequestId, RunId},
     plan::{Planned, Terms},
@@ -21,6 +21,7 @@ pub type Index = u8;
 /// Every answer and timer names its run. If that is not the current run, the input is late and
 /// changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[allow(clippy::large_enum_variant, reason = "a boxed `Begin` costs every run an allocation")]
 pub enum Input {
     /// A caller asks to run the transaction, or repeats the request.
     Begin(Begin),
@@ -188,6 +189,15 @@ pub enum Input {
         /// The attempt's lease, by which a repeated report is recognised.
         attempt: String,
     },
+    /// An attempt of a call has failed. It must come before the call's answer.
+    Failed {
+        /// The run.
+        run: RunId,
+        /// The failure. The machine sets its count.
+        failure: Box<Failure>,
+    },
+    /// The live state is about to be dropped, so its failures are to be recorded.
+    SaveFailures,
 }
 
 /// A transaction to run.

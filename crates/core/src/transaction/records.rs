@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 
 use super::{
-    ItemEnd, ItemIndex, Response,
+    Failure, ItemEnd, ItemIndex, NextTry, Response,
     messages::{Branch, Case, Decision, Index, Tried, is_empty},
 };
 use crate::{
@@ -297,6 +297,18 @@ records! {
             branch: Index,
             /// The attempt's lease.
             attempt: String,
+        },
+        /// An attempt of a call has failed. Not every attempt has a record.
+        Failed {
+            /// The failure, which replaces the earlier one of its call.
+            failure: Box<Failure>,
+        },
+        /// An operator has restarted the aborted run. The next try begins only after this record.
+        Restarted {
+            /// The next try.
+            next: Box<NextTry>,
+            /// The reason, and who gave the command.
+            reason: String,
         },
     }
 }

@@ -2,7 +2,7 @@
 
 use alloc::{boxed::Box, format, string::String, sync::Arc, vec::Vec};
 
-use super::{Branch, Case, CaseBranch, Course, Decision, Index, Items, Record, Voted};
+use super::{Branch, Case, CaseBranch, Course, Decision, Index, Items, Record, Voted, failures};
 use crate::{
     id::RunId,
     plan::{Calls, Kind, Plan},
@@ -49,6 +49,8 @@ pub struct Known {
     pub acceptor: Acceptor,
     /// Paxos: the highest ballot that this node used as leader.
     pub claimed: Ballot,
+    /// Shared, because many steps copy the whole state.
+    pub(super) setbacks: Option<Arc<failures::Setbacks>>,
 }
 
 /// A branch, as known from the log.
@@ -131,6 +133,7 @@ impl Known {
             sealed: false,
             acceptor: Acceptor::default(),
             claimed: Ballot::default(),
+            setbacks: None,
         }
     }
 
@@ -381,6 +384,8 @@ impl Known {
                 self.set_fate(*branch, Fate::Resolved { committed, open, reason });
             }
             Record::LateResult { branch, attempt } => self.apply_late_result(*branch, attempt),
+            Record::Failed { failure } => self.apply_failure(failure),
+            Record::Restarted { next, .. } => self.setbacks_mut().next_try = Some((**next).clone()),
             Record::Finished => self.finished = true,
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
             Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),

@@ -1,16 +1,24 @@
 //! What lists show of a transaction, and filter it by.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 
 use super::{Known, KnownBranch, Saved};
-use crate::machine::Summary;
+use crate::{labels, machine::Summary};
+
+impl Known {
+    /// The names and texts by which users find the transaction.
+    pub fn labels(&self) -> &[(String, String)] {
+        self.plan.as_ref().map_or(&[], |plan| &plan.terms.labels)
+    }
+}
 
 impl Saved {
     /// The words that lists filter by: `!` and the run, the resources, and `!saga=` and the saga.
     /// If it waits for an operator, also `!stuck`, and `!stuck@` and each resource that needs one.
     /// If a branch waits, [`Known::WAITING`], and [`Known::ASLEEP`] with the time if it sleeps. No
     /// resource's name starts with `!`. [`Known::JOINED`] marks the resources that only other
-    /// services have added.
+    /// services have added. Each of the [`labels`] has a word, and [`Known::FAILED`] and
+    /// [`Known::RESTARTED`] stay once they are there.
     ///
     /// The state of a run that [only waits](Known::only_waits) ends with `-waiting`.
     pub fn summary(&self) -> Summary {
@@ -39,6 +47,15 @@ impl Saved {
         for resource in known.stuck_at() {
             add("!stuck", "");
             add("!stuck@", resource);
+        }
+        for (name, text) in known.labels() {
+            add(&labels::prefix(text), name);
+        }
+        if !known.recorded_failures().is_empty() {
+            add(Known::FAILED, "");
+        }
+        if known.next_try().is_some() {
+            add(Known::RESTARTED, "");
         }
         if !known.has_rules() || known.waiting().next().is_none() {
             return Summary { state: known.state(), label };

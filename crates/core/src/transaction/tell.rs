@@ -27,7 +27,7 @@ impl Known {
         })
     }
 
-    fn is_told(&self, live: &Live, branch: Index) -> bool {
+    pub(super) fn is_told(&self, live: &Live, branch: Index) -> bool {
         let fate = &self.branches[usize::from(branch)].fate;
         live.activity(branch) == Activity::Finished
             || !self.concerns(branch)

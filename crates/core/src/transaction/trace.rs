@@ -141,6 +141,8 @@ impl Display for Input {
             Self::Returned { run, branch, output } => {
                 write!(f, "returned {run} #{branch} {}", output.0)
             }
+            Self::Failed { run, failure } => write!(f, "failed {run} {failure}"),
+            Self::SaveFailures => f.write_str("save failures"),
         }
     }
 }
@@ -155,6 +157,7 @@ impl Display for Command {
                 commit.joined.iter().try_for_each(|name| write!(f, " joined {name}"))
             }
             Self::AbortRetryable => f.write_str(" retryable"),
+            Self::Restart(next) => write!(f, " as {}", next.gid),
             Self::Retry { fresh_key: true, .. } => f.write_str(" with a fresh key"),
             Self::Resolve { committed, anyway, .. } => {
                 let anyway = if *anyway { " anyway" } else { "" };

@@ -1,9 +1,19 @@
 //! The texts of the records that change the course of a branch.
 
-use core::fmt::{self, Formatter};
+use core::fmt::{self, Display, Formatter};
 
 use super::word;
-use crate::transaction::Record;
+use crate::transaction::{Failure, Record};
+
+/// `#0 undo 7 times, at 500 in refund on worker-1: KeyError`, without the stack.
+impl Display for Failure {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "#{} {} {} times, at {}", self.branch, self.verb.name(), self.count, self.at_ms)?;
+        self.function.iter().try_for_each(|function| write!(f, " in {function}"))?;
+        self.worker.iter().try_for_each(|worker| write!(f, " on {worker}"))?;
+        self.text.lines().take(1).try_for_each(|message| write!(f, ": {message}"))
+    }
+}
 
 pub(super) fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
     match record {
@@ -45,6 +55,10 @@ pub(super) fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Resul
         Record::Paused { branch, detail } => write!(f, "Paused #{branch} {detail}"),
         Record::Resumed { branch } => write!(f, "Resumed #{branch}"),
         Record::LateResult { branch, attempt } => write!(f, "LateResult #{branch} {attempt}"),
+        Record::Failed { failure } => write!(f, "Failed {failure}"),
+        Record::Restarted { next, reason } => {
+            write!(f, "Restarted as {} version {} {reason}", next.gid, next.version)
+        }
         other => write!(f, "{other:?}"),
     }
 }
