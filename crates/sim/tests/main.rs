@@ -19,6 +19,7 @@ mod outages;
 mod page;
 mod published;
 mod refinement;
+mod restarts;
 mod scans;
 mod sessions;
 mod shares;
