@@ -22,6 +22,7 @@ use crate::{
     transfer::{Import, LogItem},
 };
 
+mod labels;
 mod lists;
 mod owners;
 mod records;
@@ -84,7 +85,8 @@ pub fn node_conformance(fresh: &mut Fresh<'_>) {
         fresh: &mut || open(&**last.borrow_mut().insert(fresh())),
         reopen: &mut |log| reopen(last.borrow().as_deref().expect("it has a disk"), log),
     });
-    for check in [owners::CHECKS, lists::CHECKS, transfers::CHECKS].into_iter().flatten() {
+    let checks = [owners::CHECKS, lists::CHECKS, labels::CHECKS, transfers::CHECKS];
+    for check in checks.into_iter().flatten() {
         check(fresh);
     }
 }

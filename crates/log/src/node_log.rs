@@ -104,6 +104,44 @@ pub trait LogReader: Send + Sync {
     /// See the trait.
     fn list(&self, query: &ListQuery) -> Result<Page, LogError>;
 
+    /// Whether the storage has the index of labels, and no node without it can join. It does no
+    /// I/O, and once it is true, it stays true.
+    fn is_migrated(&self) -> bool {
+        true
+    }
+
+    /// As [`LogReader::list`], but only transactions with all of these
+    /// [words of labels](handfast_core::labels::word).
+    ///
+    /// # Errors
+    /// See the trait.
+    fn list_labelled(&self, query: &ListQuery, words: &[String]) -> Result<Page, LogError> {
+        let label = query.label.as_ref().or(words.first()).cloned();
+        let mut page = self.list(&ListQuery { label, ..query.clone() })?;
+        let has = |line: &Line, wanted: &String| line.label.split(' ').any(|word| word == wanted);
+        page.lines.retain(|line| words.iter().all(|word| has(line, word)));
+        Ok(page)
+    }
+
+    /// At most `limit` transactions with a label whose word has this
+    /// [prefix](handfast_core::labels::prefix), the last changed first.
+    ///
+    /// # Errors
+    /// See the trait.
+    fn find_labelled(&self, word_prefix: &str, limit: usize) -> Result<Vec<Line>, LogError> {
+        let mut query = ListQuery { starts: Some(word_prefix.into()), ..ListQuery::default() };
+        let mut lines = Vec::new();
+        loop {
+            query.limit = limit - lines.len();
+            let page = self.list(&query)?;
+            lines.extend(page.lines);
+            if page.next.is_none() || lines.len() >= limit {
+                return Ok(lines);
+            }
+            query.before = page.next;
+        }
+    }
+
     /// The index of the first of these streams that has records.
     ///
     /// # Errors

@@ -41,6 +41,7 @@ mod export;
 mod fault;
 mod import;
 mod index;
+mod labels;
 mod names;
 mod node_log;
 mod opening;

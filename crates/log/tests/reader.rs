@@ -1,7 +1,9 @@
 //! The read side, while the log is being written.
 
 use handfast_core::machine::Summary;
-use handfast_log::{Batch, Change, Line, ListQuery, Log, Page, Reader, Sqlite, sqlite::WALK_MAX};
+use handfast_log::{
+    Batch, Change, Line, ListQuery, Log, LogReader as _, Page, Reader, Sqlite, sqlite::WALK_MAX,
+};
 
 use crate::scratch::{Scratch, batch};
 
@@ -212,4 +214,37 @@ fn there_is_nothing_to_read_where_there_is_no_log() {
     let error = Reader::open(&scratch.dir).unwrap_err().to_string();
     assert!(error.contains("log.db"), "{error}");
     assert!(!scratch.dir.exists(), "and nothing is made");
+}
+
+#[test]
+fn a_walk_by_a_label_is_bounded_and_its_rows_leave_with_their_streams() {
+    let scratch = Scratch::new();
+    let mut log = scratch.open().unwrap();
+    let run = |number: u64| Change {
+        stream: number.to_string().into(),
+        records: vec!["{}".into()],
+        snapshot: false,
+        open: number == 0,
+        kept: false,
+        summary: Summary {
+            state: if number < 3 { "rare" } else { "done" },
+            label: "x !#a=b".into(),
+        },
+    };
+    let mut all = Batch::default();
+    (0..WALK_MAX + 2).for_each(|number| all.push(run(number)));
+    log.append(&all, 1).unwrap();
+    let mut query = ListQuery { states: vec!["rare".into()], limit: 9, ..ListQuery::default() };
+    for expected in [&["2"][..], &["1", "0"]] {
+        let page = log.readers().list_labelled(&query, &["!#a=b".into()]).unwrap();
+        assert_eq!(Vec::from_iter(page.lines.iter().map(|line| &*line.name)), expected);
+        query.before = page.next;
+    }
+    assert_eq!(query.before, None);
+
+    assert_eq!(log.prune(u64::MAX, 2).unwrap(), 2);
+    let database = rusqlite::Connection::open(scratch.path("log.db")).unwrap();
+    let rows: u32 =
+        database.query_row("SELECT count(*) FROM stream_label", [], |row| row.get(0)).unwrap();
+    assert_eq!(u64::from(rows), WALK_MAX - 1);
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 mod epochs;
 mod holders;
 mod leases;
+mod migration;
 mod owned;
 mod promotion;
 mod share;

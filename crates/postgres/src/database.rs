@@ -1,7 +1,10 @@
 //! The store's database: its address, and a pool of connections for any thread.
 
 use std::{
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -41,6 +44,7 @@ pub(crate) struct Server {
     pub primary: Mutex<Option<Primary>>,
     /// When a harmless warning of the server was last logged.
     pub warned_at: Mutex<Option<Instant>>,
+    is_migrated: AtomicBool,
     clock: Clock,
     /// The schema's name, quoted.
     schema: String,
@@ -103,6 +107,7 @@ impl Database {
             preferred: AtomicUsize::new(0),
             primary: Mutex::default(),
             warned_at: Mutex::default(),
+            is_migrated: AtomicBool::new(false),
             clock: Clock::default(),
             schema: schema::quoted(&settings.schema),
             runtime: Some(runtime),
@@ -113,6 +118,15 @@ impl Database {
 
     pub(crate) fn settings(&self) -> &StoreSettings {
         &self.server.settings
+    }
+
+    /// See [`LogReader::is_migrated`](handfast_log::LogReader::is_migrated).
+    pub(crate) fn is_migrated(&self) -> bool {
+        self.server.is_migrated.load(Relaxed)
+    }
+
+    pub(crate) fn set_migrated(&self) {
+        self.server.is_migrated.store(true, Relaxed);
     }
 
     /// The time of the cluster. It is set only once a map was read.

@@ -34,7 +34,7 @@ mod outer_key;
 mod cluster;
 
 pub use cluster::*;
-pub use schema::{FORMAT, schema_sql, spread_sql};
+pub use schema::{FORMAT, migration_sql, schema_sql, spread_sql};
 pub use settings::StoreSettings;
 
 #[cfg(test)]

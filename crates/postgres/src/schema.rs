@@ -19,6 +19,13 @@ pub(crate) const SPREAD: u32 = 2;
 /// The format of a store that a node or an administrator makes.
 pub(crate) const FORMAT_OF_NEW: u32 = 1;
 
+/// What a node announces as its newest format. 3 stands for a migrated store of format 1 or 2.
+pub(crate) const ANNOUNCED_FORMAT: i32 = 3;
+
+const LABELS: &str = include_str!("schema/labels.sql");
+const MIGRATION_TRIGGERS: &str = include_str!("schema/migration_triggers.sql");
+const GRANTS: &str = include_str!("schema/spread_end.sql");
+
 /// Adds the triggers that refuse nodes from before session leases, where they are missing.
 pub(crate) const VERSION_TRIGGERS: &str = include_str!("schema/versions.sql");
 
@@ -31,6 +38,8 @@ const FILES: &[&str] = &[
     include_str!("schema/import.sql"),
     include_str!("schema/events.sql"),
     include_str!("schema/event_writes.sql"),
+    LABELS,
+    MIGRATION_TRIGGERS,
     VERSION_TRIGGERS,
 ];
 
@@ -39,9 +48,17 @@ pub(crate) const SPREAD_FILES: &[&str] = &[
     include_str!("schema/spread_begin.sql"),
     include_str!("schema/shares.sql"),
     include_str!("schema/shared_logs.sql"),
-    include_str!("schema/spread_end.sql"),
+    GRANTS,
+    MIGRATION_TRIGGERS,
     VERSION_TRIGGERS,
 ];
+
+/// The statements that add to an older store what a new one has, in one transaction.
+pub(crate) const MIGRATION_FILES: &[&str] =
+    &[include_str!("schema/migration_begin.sql"), LABELS, MIGRATION_TRIGGERS, GRANTS];
+
+/// Has a row if the store is migrated.
+pub(crate) const IS_MIGRATED: &str = "SELECT WHERE to_regclass('{s}.stream_label') IS NOT NULL";
 
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 
@@ -56,6 +73,21 @@ pub fn schema_sql(schema: &str) -> String {
 pub fn spread_sql(schema: &str) -> String {
     let script = format!("BEGIN;\nSET LOCAL statement_timeout = 0;\n\n{}", SPREAD_FILES.join("\n"));
     script.replace("{s}", &quoted(schema)) + "\nCOMMIT;\n"
+}
+
+/// The transaction that migrates a store of 0.4.0 or earlier, for an administrator. Nodes may be
+/// running, but none of those versions. It may be repeated.
+pub fn migration_sql(schema: &str) -> String {
+    format!("BEGIN;\n\n{}\nCOMMIT;\n", MIGRATION_FILES.join("\n")).replace("{s}", &quoted(schema))
+}
+
+/// SQL with the value of `argument`, which also declares [`ANNOUNCED_FORMAT`] to the triggers of a
+/// migrated store. As an argument, it is certain to run before the function that begins an epoch.
+pub(crate) fn declaring_format(argument: &str) -> String {
+    format!(
+        "CASE WHEN set_config('handfast.format_max', '{ANNOUNCED_FORMAT}', true) <> '' \
+         THEN {argument} END"
+    )
 }
 
 /// The statements that make an empty store of this format.
@@ -130,6 +162,9 @@ pub(crate) fn prepare_as(database: &Database, new: u32) -> Result<Meta, LogError
     let name = settings.cluster.as_ref().map_or(made_up.as_str(), Cluster::as_str);
     let args = [arg(&settings.accept_unreplicated), arg(&name)];
     database.query("SELECT {s}.initialize($1, $2)", &args)?;
+    if !database.query(IS_MIGRATED, &[])?.is_empty() {
+        database.set_migrated();
+    }
     let meta = read_meta(database)?;
     match &settings.cluster {
         // A restore may not have written the name yet, and the caller refuses this state.

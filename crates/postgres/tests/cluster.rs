@@ -16,6 +16,7 @@ use xtask::{
 };
 
 mod losses;
+mod migration;
 mod promotion;
 mod refusals;
 mod restores;
@@ -25,6 +26,9 @@ mod spreading;
 mod status;
 mod take_over;
 mod versions;
+
+/// Lets a test write the rows of nodes up to 0.4.0.
+const ADMIT_OLDER_NODES: &str = "DROP FUNCTION {s}.refuse_unmigrated_node CASCADE";
 
 /// A schema that is dropped at the end.
 struct Bed {

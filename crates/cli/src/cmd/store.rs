@@ -10,10 +10,13 @@ use crate::{
 };
 
 pub fn run(args: Store, output: &Output) -> Result<Exit, Failure> {
-    let StoreCommand::Schema { schema, spread } = args.command;
-    let sql = match spread {
-        true => handfast_postgres::spread_sql(&schema),
-        false => format!("BEGIN;\n\n{}\nCOMMIT;\n", schema_sql(&schema)),
+    let StoreCommand::Schema { schema, spread, migrate } = args.command;
+    let sql = if spread {
+        handfast_postgres::spread_sql(&schema)
+    } else if migrate {
+        handfast_postgres::migration_sql(&schema)
+    } else {
+        format!("BEGIN;\n\n{}\nCOMMIT;\n", schema_sql(&schema))
     };
     output.data(&sql, Clone::clone);
     Ok(Exit::Ok)

@@ -15,9 +15,7 @@ fn a_node_moves_into_a_store_and_back() {
     let Some(_) = handfast_testkit::server_url(POSTGRES.variable) else { return };
     let options = Options::of([POSTGRES.in_this_round()]);
     let (world, servers) = (World::new(), Servers::start(&options, &Interrupt::default()).unwrap());
-    fs::write(world.path("key"), "k".repeat(32)).unwrap();
-    let config = "[store]\ndurability = \"single\"\nsubjects_key_file = \"key\"\n";
-    fs::write(world.path("cluster.toml"), config).unwrap();
+    write_settings(&world);
     let store = format!("--store {} --config cluster.toml", servers.0[0].url);
     let serve = |store: &str| {
         let node = Server::start(world.command(&format!("serve {store} --listen 127.0.0.1:0")));
@@ -28,6 +26,7 @@ fn a_node_moves_into_a_store_and_back() {
 
     let node = world.serve("a");
     node.fill();
+    run_with_label(&node);
     let (events, token) = (node.get("events"), node.lock("first"));
     drop(node);
     world.ok("backup in --move --data-dir a");
@@ -39,6 +38,7 @@ fn a_node_moves_into_a_store_and_back() {
     let node = serve(&store);
     assert_eq!(node.get("events"), events);
     node.check_lasting();
+    check_label(&node);
     node.ok("POST /v1/events:append", &json!({ "events": [{ "stream": "new", "type": "New" }] }));
     let (events, later) = (node.get("events"), node.lock("second"));
     assert!(later > token);
@@ -58,6 +58,7 @@ fn a_node_moves_into_a_store_and_back() {
     let node = world.serve("b");
     assert_eq!(node.get("events"), events);
     node.check();
+    check_label(&node);
     assert!(node.lock("third") > later);
     world.ok(&format!("loss status {}", node.flag()));
 
@@ -68,6 +69,23 @@ fn a_node_moves_into_a_store_and_back() {
     assert_eq!(node.get("streams/new")["events"][0]["type"], "New");
     world.fails(&format!("loss status {}", node.flag()), 1, "");
     check_that_the_open_block_can_only_abort(&node);
+}
+
+fn write_settings(world: &World) {
+    fs::write(world.path("key"), "k".repeat(32)).unwrap();
+    let config = "[store]\ndurability = \"single\"\nsubjects_key_file = \"key\"\n";
+    fs::write(world.path("cluster.toml"), config).unwrap();
+}
+
+fn run_with_label(node: &Server) {
+    let run = json!({ "gid": "of-ann", "ack": "applied", "labels": { "customer": "ann" } });
+    node.ok("POST /v1/sagas/open:run", &run);
+}
+
+fn check_label(node: &Server) {
+    let page = node.get("transactions?label=customer%3Dann");
+    let lines = page["transactions"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(lines.iter().map(|line| &line["gid"])), ["of-ann"]);
 }
 
 fn check_that_the_open_block_can_only_abort(node: &Server) {

@@ -40,11 +40,11 @@ fn items_of(mut export: Box<dyn Export<LogItem>>) -> Vec<LogItem> {
     iter::from_fn(|| export.next().expect("next item")).collect()
 }
 
-fn export(log: &dyn NodeLog) -> Vec<LogItem> {
+pub(super) fn export(log: &dyn NodeLog) -> Vec<LogItem> {
     items_of(log.reader().export().expect("export"))
 }
 
-fn import(disk: &dyn Disk, items: &[LogItem], gap: Gap) -> Result<(), LogError> {
+pub(super) fn import(disk: &dyn Disk, items: &[LogItem], gap: Gap) -> Result<(), LogError> {
     let mut import = disk.import()?;
     items.iter().try_for_each(|item| import.add(item.clone()))?;
     import.finish(gap)

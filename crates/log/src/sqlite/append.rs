@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use rusqlite::{Connection, OptionalExtension, Row, ToSql, params};
 
 use super::{
+    labels,
     names::Names,
     records::checksum,
     to_sql,
@@ -20,6 +21,8 @@ use super::{
 struct Place {
     id: i64,
     last_version: i64,
+    /// Whether the index of labels had the stream before the batches.
+    was_indexed: bool,
 }
 
 /// A row of `stream` after the batches.
@@ -57,7 +60,8 @@ pub(super) const FORMAT: i64 = 2;
 const ROWS: [usize; 3] = [32, 4, 1];
 
 const LAST_ID: &str = "SELECT ifnull(max(id), 0) FROM stream";
-const FIND_STREAM: &str = "SELECT id, last_version FROM stream WHERE name = ?1";
+const FIND_STREAM: &str =
+    "SELECT id, last_version, iif(open, 0, instr(label, ' !#')) FROM stream WHERE name = ?1";
 const UPDATE_STREAM: &str = "
     UPDATE stream SET state = ?2, label = ?3, open = ?4,
         first_position = ifnull(?5, first_position),
@@ -90,7 +94,11 @@ pub(super) fn write(
             .prepare_cached(CUT_RECORDS)?
             .execute((stream.place.id, stream.first_position))?;
     }
-    Ok(())
+    let mut words = Vec::new();
+    for stream in streams.iter().filter(|stream| !stream.last.open) {
+        words.extend(labels::words(stream.last.label).map(|word| (word, stream.last_position)));
+    }
+    labels::add(connection, words)
 }
 
 /// The rows that the batches change.
@@ -112,7 +120,7 @@ fn rows<'a>(
                 let place = found.unwrap_or_else(|| {
                     names.add(change.stream.as_bytes());
                     last_id += 1;
-                    Place { id: last_id, last_version: 0 }
+                    Place { id: last_id, last_version: 0, was_indexed: false }
                 });
                 streams.push(Stream::before(change, place, found.is_none(), position + 1));
             }
@@ -136,7 +144,9 @@ fn find(connection: &Connection, names: &Names, name: &str) -> rusqlite::Result<
     if !names.may_have(name) {
         return Ok(None);
     }
-    let place = |row: &Row<'_>| Ok(Place { id: row.get(0)?, last_version: row.get(1)? });
+    let place = |row: &Row<'_>| {
+        Ok(Place { id: row.get(0)?, last_version: row.get(1)?, was_indexed: row.get(2)? })
+    };
     connection.prepare_cached(FIND_STREAM)?.query_row([name], place).optional()
 }
 
@@ -156,6 +166,9 @@ impl<'a> Stream<'a> {
     }
 
     fn update(&self, connection: &Connection) -> rusqlite::Result<()> {
+        if self.place.was_indexed {
+            labels::remove(connection, self.place.id)?;
+        }
         let updated = connection.prepare_cached(UPDATE_STREAM)?.execute(params![
             self.place.id,
             self.last.state,

@@ -15,6 +15,7 @@ use super::{
     FILE,
     append::{FORMAT, INSERT_RECORDS, INSERT_STREAMS},
     fault::fault,
+    labels,
     opening::{prepare_once, record_loss, set_meta},
     records::checksum,
     schema, to_sql,
@@ -110,7 +111,10 @@ impl Importing {
                     stream.mark,
                     stream.kept,
                 ];
-                run(&self.insert_stream, row)
+                run(&self.insert_stream, row)?;
+                let words = labels::words(&stream.label).filter(|_| !stream.open);
+                let position = to_sql(stream.last_position);
+                labels::add(&self.connection, words.map(|word| (word, position)).collect())
             }
             LogItem::Record(entry) => {
                 let [position, version, at_ms] =

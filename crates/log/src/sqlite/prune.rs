@@ -2,14 +2,22 @@
 
 use rusqlite::{Connection, TransactionBehavior};
 
-use super::{from_sql, opening::set_meta, tables::Tables, to_sql};
+use super::{from_sql, labels, opening::set_meta, tables::Tables, to_sql};
 use crate::log::Position;
+
+struct OldStream {
+    id: i64,
+    has_labels: bool,
+}
 
 /// See [`Log::prune`](crate::Log::prune). The tables must hold everything that was appended.
 pub(super) fn prune(tables: &mut Tables, last: Position, limit: usize) -> rusqlite::Result<usize> {
     let prune = tables.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let (old, looked_to) = oldest(&prune, tables.pruned, last.min(tables.position), limit)?;
-    for id in &old {
+    for &OldStream { id, has_labels } in &old {
+        if has_labels {
+            labels::remove(&prune, id)?;
+        }
         prune.prepare_cached("DELETE FROM record WHERE stream = ?1")?.execute([id])?;
         prune.prepare_cached("DELETE FROM stream WHERE id = ?1")?.execute([id])?;
     }
@@ -36,9 +44,10 @@ fn oldest(
     from: Position,
     last: Position,
     limit: usize,
-) -> rusqlite::Result<(Vec<i64>, Position)> {
+) -> rusqlite::Result<(Vec<OldStream>, Position)> {
     let mut statement = connection.prepare_cached(
-        "SELECT stream.id, stream.open OR stream.kept, record.position FROM record
+        "SELECT stream.id, stream.open OR stream.kept, record.position, instr(stream.label, ' !#')
+         FROM record
          JOIN stream ON stream.id = record.stream AND stream.last_position = record.position
          WHERE record.position > ?1 AND record.position <= ?2 ORDER BY record.position",
     )?;
@@ -46,7 +55,7 @@ fn oldest(
     let mut old = Vec::new();
     while let Some(row) = rows.next()? {
         if !row.get::<_, bool>(1)? {
-            old.push(row.get(0)?);
+            old.push(OldStream { id: row.get(0)?, has_labels: row.get(3)? });
         }
         if old.len() >= limit {
             return Ok((old, from_sql(row.get(2)?)));

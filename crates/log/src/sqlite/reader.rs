@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, named_params, params};
+use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, ToSql, named_params, params};
 
 use super::{
     BUSY_WAIT, FILE,
@@ -16,6 +16,7 @@ use super::{
     fault::fault,
     from_sql,
     index::Index,
+    labels,
     opening::prepare_once,
     records, scan, schema, to_sql,
 };
@@ -114,6 +115,19 @@ impl Readers {
 impl LogReader for Readers {
     fn list(&self, query: &ListQuery) -> Result<Page, LogError> {
         self.ask(|reader| reader.list(query))
+    }
+
+    fn list_labelled(&self, query: &ListQuery, words: &[String]) -> Result<Page, LogError> {
+        if words.is_empty() {
+            return self.list(query);
+        }
+        self.ask(|it| labels::page(&it.connection, query, words).map_err(fault("read", &it.file)))
+    }
+
+    fn find_labelled(&self, word_prefix: &str, limit: usize) -> Result<Vec<Line>, LogError> {
+        self.ask(|it| {
+            labels::find(&it.connection, word_prefix, limit).map_err(fault("read", &it.file))
+        })
     }
 
     fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {
@@ -344,6 +358,17 @@ pub(super) fn select(
     source: &str,
     order: &str,
 ) -> rusqlite::Result<Vec<Line>> {
+    select_with(connection, query, source, order, &[])
+}
+
+/// As [`select`], for a source that has parameters of its own.
+pub(super) fn select_with(
+    connection: &Connection,
+    query: &ListQuery,
+    source: &str,
+    order: &str,
+    source_parameters: &[(&str, &dyn ToSql)],
+) -> rusqlite::Result<Vec<Line>> {
     // The first `instr` of each pair copies nothing, and refuses most rows.
     let sql = format!(
         "SELECT name, state, label, open, changed_at_ms, last_position FROM {source}
@@ -356,18 +381,16 @@ pub(super) fn select(
          ORDER BY {order} DESC LIMIT :limit"
     );
     let mut statement = connection.prepare_cached(&sql)?;
-    let rows = statement.query_map(
-        named_params! {
-            ":before": to_sql(query.before.unwrap_or(u64::MAX)),
-            ":states": serde_json::Value::from(query.states.as_slice()).to_string(),
-            ":label": query.label,
-            ":starts": query.starts,
-            ":prefix": query.prefix,
-            ":beyond": query.prefix.as_deref().map(beyond),
-            ":limit": to_sql(query.limit as u64),
-        },
-        line,
-    )?;
+    let parameters = named_params! {
+        ":before": to_sql(query.before.unwrap_or(u64::MAX)),
+        ":states": serde_json::Value::from(query.states.as_slice()).to_string(),
+        ":label": query.label,
+        ":starts": query.starts,
+        ":prefix": query.prefix,
+        ":beyond": query.prefix.as_deref().map(beyond),
+        ":limit": to_sql(query.limit as u64),
+    };
+    let rows = statement.query_map([parameters, source_parameters].concat().as_slice(), line)?;
     rows.collect()
 }
 
@@ -381,7 +404,7 @@ pub(super) fn connect(file: &Path) -> rusqlite::Result<Connection> {
 }
 
 /// An upper bound of all texts that start with the prefix.
-fn beyond(prefix: &str) -> String {
+pub(super) fn beyond(prefix: &str) -> String {
     format!("{prefix}\u{10ffff}")
 }
 

@@ -89,6 +89,15 @@ pub const MIGRATIONS: &[&str] = &[
     "
     -- A step may pause, and a late result may repeat its undo.
 ",
+    "
+    -- A plan may have labels, and a run may have failures and a restart.
+    -- The words of the labels of each stream that is not open, at its last position.
+    CREATE TABLE stream_label (
+        word TEXT NOT NULL,
+        position INTEGER NOT NULL,
+        PRIMARY KEY (word, position)
+    ) WITHOUT ROWID;
+",
 ];
 
 /// Migrates the database at `file` through `migrations`, all of them or none; returns whether it

@@ -13,6 +13,10 @@ use handfast_log::{Line, ListQuery, LogError, LogReader, Page, Position};
 use handfast_runtime::now_ms;
 use parking_lot::Mutex;
 
+mod selection;
+
+pub(crate) use selection::LogSelection;
+
 /// Most queries that are remembered, each with at most a page.
 const KEPT_MAX: usize = 16;
 /// Most short pages that are read to get down to what is remembered.

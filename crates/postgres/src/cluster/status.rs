@@ -13,7 +13,7 @@ use super::holders::{self, Holders};
 use crate::{
     database::{ANSWER_WITHIN, Database},
     link::Wait,
-    schema::SPREAD,
+    schema::{FORMAT, SPREAD},
 };
 
 /// A node that has not renewed its row for so long is shown as dead.
@@ -159,7 +159,9 @@ fn node(row: &Row, owner: Option<&Member>) -> NodeStatus {
         Some(owner) if *owner == member => NodeRole::Owner,
         _ => NodeRole::Standby,
     };
-    NodeStatus { member, role, format_max: small(row, "format_max"), silent_for }
+    // A higher number tells of the migration, and is no format that a store can be changed to.
+    let format_max = small(row, "format_max").min(FORMAT);
+    NodeStatus { member, role, format_max, silent_for }
 }
 
 fn health(row: &Row, latency: Duration) -> Health {

@@ -15,11 +15,12 @@ use parking_lot::Mutex;
 use super::{
     COMMAND_PATIENCE, Member, Observation, Owned, STUCK_AFTER_MS, Status, WATCH_EVERY,
     holders::Newest,
+    migration::Migration,
     state, status,
     watch::{Attempts, Watcher, passing},
 };
 use crate::{
-    FORMAT, StoreSettings,
+    StoreSettings,
     args::{arg, capped},
     database::{ANSWER_WITHIN, Database},
     link::{Link, Wait},
@@ -29,6 +30,8 @@ use crate::{
 };
 
 mod shares;
+
+pub(super) use shares::MAY_ALTER;
 
 /// How often a node renews its row.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
@@ -110,22 +113,36 @@ impl Store {
     }
 
     /// Lists this node in the store, and keeps it listed until it leaves or all clones are dropped.
+    /// It migrates a store of an older program, now or as soon as that is possible.
     ///
     /// # Errors
     /// It is not listed; the call may be repeated.
     pub fn join(&self, me: Member) -> Result<(), LogError> {
         let database = &self.0.database;
         database.pooled(|link| announce(link, &me)).map_err(|trouble| database.error(trouble))?;
+        let mut migration = Migration::new(database);
+        migration.attempt();
         let mut membership = self.0.membership.lock();
         if membership.member.is_none() {
             let shared = Arc::downgrade(&self.0);
-            let thread = thread::Builder::new().name("member".into());
-            thread.spawn(move || keep_listed(&shared)).map_err(|error| {
-                database.error(Trouble::Passing(format!("no thread could be started: {error}")))
-            })?;
+            self.spawn("member", Box::new(move || keep_listed(&shared)))?;
+            // It may wait for the standby, which must not delay the announcements.
+            if !database.is_migrated() {
+                let shared = Arc::downgrade(&self.0);
+                let is_member = move || {
+                    shared.upgrade().is_some_and(|it| it.membership.lock().member.is_some())
+                };
+                self.spawn("migration", Box::new(move || migration.repeat_while(is_member)))?;
+            }
         }
         (membership.member, membership.has_left) = (Some(me), false);
         Ok(())
+    }
+
+    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> Result<(), LogError> {
+        thread::Builder::new().name(name.into()).spawn(work).map(drop).map_err(|error| {
+            self.0.database.error(Trouble::Passing(format!("no thread could be started: {error}")))
+        })
     }
 
     /// Removes this node from the list, if the store answers soon, and ends a take-over that waits
@@ -295,13 +312,15 @@ impl Store {
             arg(&version),
             arg(&lease_ms),
         ];
-        let sql = "SELECT number, id \
-                   FROM {s}.take_over($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+        let sql = format!(
+            "SELECT number, id FROM {{s}}.take_over({}, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
+            schema::declaring_format("$1")
+        );
         let rows = database.pooled(|link| {
             let wait = Wait::up_to(ANSWER_WITHIN);
             link.query("SELECT {s}.end_stuck($1)", &[arg(&STUCK_AFTER_MS)], wait)?;
             let (id, earlier) = watcher.attempts.add();
-            link.query(sql, &[&args[..], &[arg(&id), arg(&earlier)]].concat(), wait)
+            link.query(&sql, &[&args[..], &[arg(&id), arg(&earlier)]].concat(), wait)
         });
         let rows = rows.map_err(|trouble| passing(database, &trouble))?;
         let Some(row) = rows.first() else { return Ok(None) };
@@ -321,8 +340,8 @@ impl Store {
 }
 
 fn announce(link: &mut Link, me: &Member) -> Result<(), Trouble> {
-    let ([name, address, version], format) = (me.bytes(), FORMAT.cast_signed());
-    let args = [arg(&name), arg(&address), arg(&version), arg(&format)];
+    let [name, address, version] = me.bytes();
+    let args = [arg(&name), arg(&address), arg(&version), arg(&schema::ANNOUNCED_FORMAT)];
     link.query("SELECT {s}.announce($1, $2, $3, $4)", &args, Wait::up_to(2 * ANNOUNCE_EVERY))
         .map(drop)
 }

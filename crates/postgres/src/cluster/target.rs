@@ -9,7 +9,7 @@ use handfast_log::{
 };
 use handfast_storage::{Collection, LogName, StoreName, Target};
 
-use super::{COMMAND_PATIENCE, state};
+use super::{COMMAND_PATIENCE, migration::Migration, state};
 use crate::{
     StoreSettings,
     args::{arg, random},
@@ -24,7 +24,8 @@ use crate::{
     writer::Writer,
 };
 
-/// The tables of logs. `begin_restore` empties `partition` and `batch` itself.
+/// The tables of logs. `begin_restore` empties `partition` and `batch` itself, and the rows of
+/// `stream_label` go with their streams.
 const LOG_TABLES: [&str; 5] = ["record", "stream", "age", "held", "lane"];
 /// How long it may take to remove what an unfinished restore has left.
 const EMPTY_WITHIN: Duration = Duration::from_secs(3_600);
@@ -58,6 +59,8 @@ impl StoreTarget {
         }
         let begun = database.link().script(&script, Wait::up_to(EMPTY_WITHIN));
         begun.map_err(|trouble| database.error(explain(trouble, settings)))?;
+        // Only now, so that a restore that is refused changes nothing.
+        Migration::new(&database).attempt();
         let tenure = Tenure::new(&database, epoch, Some(COMMAND_PATIENCE));
         Ok(Self { tenure, documents: Collections::new() })
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use handfast_core::labels;
 use handfast_log::{
     Entry, LogError,
     transfer::{Gap, Import, LogItem, Order, StreamHead},
@@ -57,6 +58,9 @@ struct Importing {
 
 impl Importing {
     fn take(&mut self, item: LogItem) -> Result<(), LogError> {
+        if let LogItem::Stream(head) = &item {
+            self.check_labels(head)?;
+        }
         let columns = &mut self.columns;
         columns.bytes += ITEM_BYTES;
         match item {
@@ -76,6 +80,22 @@ impl Importing {
             }
         }
         if columns.bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// A later migration would not index these labels.
+    fn check_labels(&self, head: &StreamHead) -> Result<(), LogError> {
+        let database = self.writer.tenure().database();
+        if database.is_migrated()
+            || self.kind != PartitionId::of(Part::Log(LogName::Transactions)).0
+            || !head.label.split(' ').any(|word| word.starts_with(labels::MARK))
+        {
+            return Ok(());
+        }
+        Err(database.error(Trouble::refused(
+            "it is not migrated, and the backup has transactions with labels",
+            "Let the schema's owner run what `handfast store schema --migrate` prints, and restore \
+             again.",
+        )))
     }
 
     fn flush(&mut self) -> Result<(), LogError> {

@@ -109,6 +109,22 @@ pub(super) fn line(rows: &Rows, row: &Row) -> Result<Line, LogError> {
 
 impl LogReader for Lists {
     fn list(&self, query: &ListQuery) -> Result<Page, LogError> {
+        self.list_labelled(query, &[])
+    }
+
+    fn is_migrated(&self) -> bool {
+        self.reader.tenure().database().is_migrated()
+    }
+
+    fn list_labelled(&self, query: &ListQuery, words: &[String]) -> Result<Page, LogError> {
+        if !words.is_empty() && !self.is_migrated() {
+            return Ok(Page { lines: Vec::new(), next: None });
+        }
+        let words: Vec<_> = words.iter().map(String::as_bytes).collect();
+        let (function, selector) = match words.is_empty() {
+            true => ("list", arg(&self.kind)),
+            false => ("list_labelled", arg(&words)),
+        };
         // No word has a space.
         let has_space = query.label.iter().chain(&query.starts).any(|word| word.contains(' '));
         let most = if has_space { 0 } else { capped(query.limit) };
@@ -118,7 +134,7 @@ impl LogReader for Lists {
         let start = format!(" {}", query.starts.as_deref().unwrap_or_default()).into_bytes();
         let prefix = query.prefix.as_deref().unwrap_or_default().as_bytes();
         let args = [
-            arg(&self.kind),
+            selector,
             arg(&before),
             arg(&most),
             arg(&walk),
@@ -128,12 +144,23 @@ impl LogReader for Lists {
             arg(&start),
             arg(&prefix),
         ];
-        let sql = "SELECT * FROM {s}.list($1, $2, $3, $4, $5, $6, $7, $8, $9)";
-        let rows = self.reader.read_settled(sql, &args)?;
+        let sql = format!("SELECT * FROM {{s}}.{function}($1, $2, $3, $4, $5, $6, $7, $8, $9)");
+        let rows = self.reader.read_settled(&sql, &args)?;
         let named = rows.iter().filter(|row| row.get::<_, Option<&[u8]>>(0).is_some());
         let lines = named.map(|row| line(&self.rows, row)).collect::<Result<Vec<_>, _>>()?;
         let goes_on = lines.len() == query.limit || lines.len() < rows.len();
         Ok(Page { lines, next: rows.last().filter(|_| goes_on).map(|row| number(row, 5)) })
+    }
+
+    fn find_labelled(&self, word_prefix: &str, limit: usize) -> Result<Vec<Line>, LogError> {
+        if !self.is_migrated() {
+            return Ok(Vec::new());
+        }
+        let sql = "SELECT name, state, label, is_open, changed_at_ms, last_position \
+                   FROM {s}.find_labelled($1, $2)";
+        let rows =
+            self.reader.read_settled(sql, &[arg(&word_prefix.as_bytes()), arg(&capped(limit))])?;
+        rows.iter().map(|row| line(&self.rows, row)).collect()
     }
 
     fn has_prefix(&self, prefix: &str) -> Result<bool, LogError> {

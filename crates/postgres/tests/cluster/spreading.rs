@@ -9,7 +9,7 @@ use handfast_storage::{LogName, Moved, Storage, Target as _};
 use handfast_testkit::{Fault, Flow, Relay};
 
 use super::{
-    Bed, assert_refused, get, member, put,
+    ADMIT_OLDER_NODES, Bed, assert_refused, get, member, put,
     refusals::Role,
     shares::{end_in_turn, holding, join, open_streams, spread, write},
     turn, until,
@@ -67,6 +67,7 @@ fn a_living_node_of_format_1_holds_the_store_back() {
     let bed = Bed::new();
     let a = bed.node("a");
     let owned = a.take_now().unwrap();
+    bed.sql(ADMIT_OLDER_NODES);
     bed.sql("INSERT INTO {s}.node VALUES ('old', '', '', 1, now() + interval '1 hour')");
     assert_refused(a.spread(), &["`old`", "Upgrade"]);
     let error = bed.try_sql(&spread_sql(&bed.settings.schema)).unwrap_err();
@@ -124,6 +125,7 @@ fn the_sample_of_format_2_opens() {
     let node = bed.node("b");
     bed.sql(include_str!("../../src/tests/format-1.sql"));
     node.spread().unwrap();
+    bed.sql(ADMIT_OLDER_NODES);
     bed.sql(include_str!("../../src/tests/format-2.sql"));
     let holders = node.watch().unwrap().holders.unwrap();
     assert_eq!((holders.map.version, holders.map.last_epoch), (40, 9));

@@ -3,7 +3,7 @@
 use handfast_postgres::{FORMAT, NodeRole, Store};
 use handfast_storage::Storage as _;
 
-use super::{Bed, member, until};
+use super::{ADMIT_OLDER_NODES, Bed, member, until};
 
 fn roles(store: &Store) -> Vec<(String, NodeRole)> {
     store.status().unwrap().nodes.into_iter().map(|it| (it.member.name, it.role)).collect()
@@ -33,6 +33,7 @@ fn a_dead_node_is_shown_holds_no_format_back_and_is_removed() {
     let bed = Bed::new();
     let a = bed.node("a");
     let set = |change: &str| bed.sql(&format!("UPDATE {{s}}.node SET {change} WHERE name = 'old'"));
+    bed.sql(ADMIT_OLDER_NODES);
     bed.sql("INSERT INTO {s}.node VALUES ('old', '', '', 0, now() + interval '1 hour')");
     assert_eq!(a.status().unwrap().format_readable, 0);
     set("seen_at = now() - interval '1 minute'");

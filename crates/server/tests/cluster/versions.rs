@@ -11,6 +11,9 @@ async fn a_cluster_with_a_node_from_before_the_leases_gives_none() {
     let node = store.node("new", &[]).await;
     let (mut database, nodes) =
         (Connection::to(&store.url).await, format!("{}.node", store.schema));
+    // A store that this program has made would refuse the row.
+    let admit = format!("DROP FUNCTION {}.refuse_unmigrated_node CASCADE", store.schema);
+    database.send(&[admit]).await.unwrap();
     let add = format!(
         "INSERT INTO {nodes} (name, address, version, format_max, seen_at) \
          VALUES ('old', 'http://{}', '0.3.0', 2, now() + interval '1 hour')",

@@ -30,7 +30,7 @@ use crate::{
 const SPREAD_WITHIN: Duration = Duration::from_secs(600);
 
 /// Whether our role may add tables, and replace the functions.
-const MAY_ALTER: &str = "SELECT FROM pg_catalog.pg_class WHERE oid = \
+pub(in crate::cluster) const MAY_ALTER: &str = "SELECT FROM pg_catalog.pg_class WHERE oid = \
     (SELECT tableoid FROM {s}.meta) AND pg_has_role(relowner, 'USAGE') \
     AND has_schema_privilege(relnamespace, 'CREATE')";
 
@@ -154,12 +154,15 @@ impl Store {
         let accept = arg(&settings.accept_unreplicated);
         let args =
             [accept, arg(&self.0.id), arg(&name), arg(&address), arg(&version), arg(&lease_ms)];
-        let sql = "SELECT epoch, id, number FROM {s}.join_share($1, $2, $3, $4, $5, $6, $7, $8)";
+        let sql = format!(
+            "SELECT epoch, id, number FROM {{s}}.join_share({}, $2, $3, $4, $5, $6, $7, $8)",
+            schema::declaring_format("$1")
+        );
         let rows = database.pooled(|link| {
             let wait = Wait::up_to(ANSWER_WITHIN);
             link.query("SELECT {s}.end_stuck($1)", &[arg(&STUCK_AFTER_MS)], wait)?;
             let (id, earlier) = attempts.add();
-            link.query(sql, &[&args[..], &[arg(&id), arg(&earlier)]].concat(), wait)
+            link.query(&sql, &[&args[..], &[arg(&id), arg(&earlier)]].concat(), wait)
         });
         let rows = rows.map_err(|trouble| passing(database, &trouble))?;
         let Some(row) = rows.first() else { return Ok(None) };
