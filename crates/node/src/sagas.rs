@@ -5,7 +5,9 @@ mod compare;
 mod copies;
 mod counts;
 mod delete;
+mod failing_steps;
 mod messages;
+mod restart;
 mod run;
 #[doc(hidden)]
 pub mod saga_test;
@@ -13,11 +15,12 @@ mod scoped;
 mod store;
 mod window;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
+pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
 use self::run::RunRequest;
 pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredSaga, StoredSaga as Kept};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
@@ -47,6 +50,8 @@ pub struct Definitions {
     marked_route: Option<String>,
     users: Arc<delete::Users>,
     freshness: Arc<copies::Freshness>,
+    /// The sagas whose restarts all nodes are known to look for.
+    announced_restarts: Arc<tokio::sync::Mutex<BTreeSet<String>>>,
 }
 
 impl Definitions {
@@ -61,6 +66,7 @@ impl Definitions {
             counts: Arc::default(),
             users: Arc::default(),
             freshness: Arc::default(),
+            announced_restarts: Arc::default(),
             scope: Scope::ALL,
             marked_route: None,
         }
@@ -176,7 +182,24 @@ impl Definitions {
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
-        self.scope.hidden(self.run_caused(name, wanted, &Caused::default(), trace, permit).await)
+        self.run_labelled(name, wanted, wire::Labels::new(), trace, permit).await
+    }
+
+    /// As [`Definitions::run`]. Each label replaces the definition's of that name.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    #[doc(hidden)]
+    pub async fn run_labelled(
+        &self,
+        name: &str,
+        wanted: wire::RunSaga,
+        labels: wire::Labels,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        let caused = Caused::default();
+        self.scope.hidden(self.run_caused(name, wanted, &labels, &caused, trace, permit).await)
     }
 
     /// As [`Definitions::run`]. The run's messages say what has caused it. That is no part of what
@@ -185,6 +208,7 @@ impl Definitions {
         &self,
         name: &str,
         wanted: wire::RunSaga,
+        labels: &wire::Labels,
         caused: &Caused,
         trace: &Trace,
         permit: &dyn Permit,
@@ -194,13 +218,24 @@ impl Definitions {
             let holder = To::holder_of(wanted.gid.get_or_insert_with(|| self.scope.new_gid()));
             let (caused, trace, scope) = (caused.clone(), trace.clone(), self.scope.clone());
             let marked_route = self.marked_route.clone();
-            (holder, RunSaga { name: name.into(), wanted, caused, trace, scope, marked_route })
+            let name = name.into();
+            let labels = labels.clone();
+            (holder, RunSaga { name, wanted, caused, trace, scope, marked_route, labels })
         };
         let here = |wanted: wire::RunSaga| async move {
             self.scope.check_saga("name", name)?;
             wanted.gid.iter().try_for_each(|gid| self.scope.check_name("gid", gid))?;
             self.refresh().await?;
-            RunRequest { definitions: self, name, caused, trace, permit }.run(wanted).await
+            let request = RunRequest {
+                definitions: self,
+                name,
+                caused,
+                labels: Some(labels),
+                restarted_fingerprint: None,
+                trace,
+                permit,
+            };
+            request.run(wanted).await
         };
         self.transactions.coordinator().role().run_or_forward(wanted, forwarded, here).await
     }

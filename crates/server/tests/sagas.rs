@@ -2,6 +2,7 @@
 
 mod marks;
 mod outages;
+mod restarts;
 mod runs;
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};

@@ -5,15 +5,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_core::{id::BranchId, share::Blocks};
+use handfast_core::{id::BranchId, share::Blocks, transaction::Saved};
 use handfast_log::{LogError, LogReader};
 use handfast_runtime::NotTaken;
 use handfast_wire as wire;
 use prometheus_client::registry::Registry;
 
 use super::{
-    Coordinator, Rejected, api::Api, resources::Resources, role::Role, runs::Loss,
-    telemetry::Telemetry,
+    Coordinator, Rejected, api::Api, brief_failures, model::view::details::live_after_restart,
+    resources::Resources, role::Role, runs::Loss, telemetry::Telemetry,
 };
 use crate::{events::Events, platform::cluster::node_calls::Members, problem::Problem};
 
@@ -24,6 +24,11 @@ impl Coordinator {
 
     pub(crate) fn role(&self) -> &Role {
         self.0.role()
+    }
+
+    /// The time that transactions see, in ms since 1970. It follows the test clock.
+    pub(crate) fn transaction_time_ms(&self) -> u64 {
+        self.0.runs().now_ms()
     }
 
     pub(crate) fn telemetry(&self) -> &Telemetry {
@@ -39,6 +44,12 @@ impl Coordinator {
 impl Coordinator {
     pub(crate) fn open_and_stuck(&self) -> (u64, u64) {
         self.0.runs().open_and_stuck()
+    }
+
+    /// The last failures of a run that was read from the log, without their stacks.
+    pub(crate) fn recorded_failures(saved: &Saved) -> Vec<wire::StepFailure> {
+        let failures = |known| brief_failures(known, &live_after_restart(saved));
+        saved.known.as_ref().map(failures).unwrap_or_default()
     }
 
     /// The gids of some damaged transactions.

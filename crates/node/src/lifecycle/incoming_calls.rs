@@ -6,7 +6,7 @@ use crate::{
     operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
     platform::cluster::node_calls::{Call as _, serve},
     problem::Problem,
-    sagas::{CountRuns, RunSaga, SagasChanged},
+    sagas::{BeginTry, CountRuns, MarkRestarted, RestartRun, RunSaga, SagasChanged},
 };
 
 impl Node {
@@ -20,6 +20,7 @@ impl Node {
             TakeLocks::NAME => serve(body, |it: TakeLocks| it.at(self.locks())).await,
             ReleaseLocks::NAME => serve(body, |it: ReleaseLocks| it.at(self.locks())).await,
             ListLocks::NAME => serve(body, |it: ListLocks| it.at(self.locks())).await,
+            MarkRestarted::NAME => serve(body, |it: MarkRestarted| it.at(self.sagas())).await,
             _ => self.transactions().answer_at_owner(name, body).await,
         }
     }
@@ -35,6 +36,8 @@ impl Share {
         match name {
             SagasChanged::NAME => serve(body, |it: SagasChanged| it.at(self.sagas())).await,
             RunSaga::NAME => serve(body, |it: RunSaga| it.at(self.sagas())).await,
+            RestartRun::NAME => serve(body, |it: RestartRun| it.at(self.sagas())).await,
+            BeginTry::NAME => serve(body, |it: BeginTry| it.at(self.sagas())).await,
             CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
             Resume::NAME => {
                 serve(body, |_: Resume| std::future::ready(Resume::at(coordinator, self.keys())))

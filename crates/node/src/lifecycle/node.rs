@@ -302,9 +302,28 @@ impl Node {
     /// # Errors
     /// The text is empty or too long, or the node must not act.
     pub async fn search_within(&self, text: &str, scope: &Scope) -> Result<Searched, Problem> {
-        let (transactions, sagas) = (self.transactions(), self.sagas());
-        let (locks, keys, events, groups) =
-            (self.locks(), self.keys(), self.events(), self.groups());
-        Search { transactions, locks, keys, events, groups, sagas, scope }.all(text).await
+        self.search_of(scope, false).all(text).await
+    }
+
+    /// As [`Node::search_within`], and also finds transactions by their labels.
+    ///
+    /// # Errors
+    /// The text is empty or too long, or the node must not act.
+    #[doc(hidden)]
+    pub async fn search_with_labels(&self, text: &str, scope: &Scope) -> Result<Searched, Problem> {
+        self.search_of(scope, true).all(text).await
+    }
+
+    fn search_of<'a>(&'a self, scope: &'a Scope, finds_labels: bool) -> Search<'a> {
+        Search {
+            transactions: self.transactions(),
+            locks: self.locks(),
+            keys: self.keys(),
+            events: self.events(),
+            groups: self.groups(),
+            sagas: self.sagas(),
+            scope,
+            finds_labels,
+        }
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct RunSaga {
     pub(super) scope: Scope,
     #[serde(default)]
     pub(super) marked_route: Option<String>,
+    #[serde(default, skip_serializing_if = "wire::Labels::is_empty")]
+    pub(super) labels: wire::Labels,
 }
 
 impl Call for RunSaga {
@@ -32,8 +34,8 @@ impl Call for RunSaga {
 impl RunSaga {
     /// Carries it out at a share.
     pub(crate) async fn at(self, sagas: &Definitions) -> Result<HolderResponse, Problem> {
-        let Self { name, wanted, caused, trace, scope, marked_route } = self;
+        let Self { name, wanted, caused, trace, scope, marked_route, labels } = self;
         let sagas = sagas.within(&scope).with_marked_route(marked_route);
-        encode_response(sagas.run_caused(&name, wanted, &caused, &trace, &Unlimited).await)
+        encode_response(sagas.run_caused(&name, wanted, &labels, &caused, &trace, &Unlimited).await)
     }
 }

@@ -11,7 +11,10 @@ use handfast_wire as wire;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::window::{How, Window};
+use super::{
+    failing_steps::RunFailures,
+    window::{How, Window},
+};
 use crate::{
     coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns},
     platform::{
@@ -33,9 +36,12 @@ const GIDS_MAX: usize = 5;
 #[derive(Default)]
 pub(super) struct Counts {
     open: Shared<Open>,
-    /// By saga. Only sagas that exist get here.
-    windows: Mutex<HashMap<String, Arc<Shared<Window>>>>,
+    windows: BySaga<Window>,
+    pub(super) failures: BySaga<Vec<RunFailures>>,
 }
+
+/// Only sagas that exist get here.
+type BySaga<T> = Mutex<HashMap<String, Arc<Shared<T>>>>;
 
 /// The open runs of all sagas.
 #[derive(Default)]
@@ -85,10 +91,10 @@ impl CountRuns {
 
 /// A value that one caller renews while the others wait for it.
 #[derive(Default)]
-struct Shared<T>(tokio::sync::Mutex<(Option<Instant>, Arc<T>)>);
+pub(super) struct Shared<T>(tokio::sync::Mutex<(Option<Instant>, Arc<T>)>);
 
 impl<T> Shared<T> {
-    async fn get<F>(&self, renew: impl FnOnce(Arc<T>) -> F) -> Result<Arc<T>, Rejected>
+    pub(super) async fn get<F>(&self, renew: impl FnOnce(Arc<T>) -> F) -> Result<Arc<T>, Rejected>
     where
         F: Future<Output = Result<T, Rejected>>,
     {

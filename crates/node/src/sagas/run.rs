@@ -8,7 +8,7 @@ use std::sync::Arc;
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
 
-use super::{Caused, Definitions, StoredSaga, found};
+use super::{Caused, Definitions, StoredSaga, found, restart::WantedResponse};
 use crate::{
     coordinator::{Begin, checks::Trace, next_try, require_marks},
     platform::{
@@ -27,12 +27,41 @@ pub(super) struct RunRequest<'a> {
     pub(super) definitions: &'a Definitions,
     pub(super) name: &'a str,
     pub(super) caused: &'a Caused,
+    /// The labels of the start. `None` for a restart, which gets not even the definition's.
+    pub(super) labels: Option<&'a wire::Labels>,
+    /// That of the gid's run, if a later try is a restart. The request can only repeat it.
+    pub(super) restarted_fingerprint: Option<&'a str>,
     pub(super) trace: &'a Trace,
     pub(super) permit: &'a dyn Permit,
 }
 
 impl RunRequest<'_> {
     pub(super) async fn run(&self, wanted: wire::RunSaga) -> Result<wire::Transaction, Problem> {
+        let Self { definitions, name, .. } = *self;
+        let may_follow = wanted.gid.is_some() && self.caused.causationid.is_none();
+        // Boxed, because every start holds this future, and few come there.
+        if may_follow
+            && definitions.sagas.has_restarts(name)
+            && let Some(newest) = Box::pin(self.repeat_of_restarted(&wanted)).await?
+        {
+            return Ok(newest);
+        }
+        let response = WantedResponse::of(&wanted);
+        let run = self.run_or_repeat(wanted).await?;
+        if may_follow && run.outcome == wire::Outcome::Aborted {
+            // The saga's first restart may have come while this request has waited.
+            definitions.refresh().await.map_err(|problem| self.unknown(&run.gid, problem))?;
+            if definitions.sagas.has_restarts(name) {
+                return Box::pin(self.unless_restarted(run, response)).await;
+            }
+        }
+        Ok(run)
+    }
+
+    pub(super) async fn run_or_repeat(
+        &self,
+        wanted: wire::RunSaga,
+    ) -> Result<wire::Transaction, Problem> {
         let Self { definitions, name, .. } = *self;
         let versions = definitions.sagas.line(name).map(|line| line.versions).unwrap_or_default();
         let version = wanted.version.or(versions.last().copied());
@@ -73,9 +102,24 @@ impl RunRequest<'_> {
 
     async fn begin(
         &self,
-        wire::RunSaga { mut gid, input, version, wait, ack }: wire::RunSaga,
+        wanted: wire::RunSaga,
         is_older: bool,
     ) -> Result<wire::Transaction, Problem> {
+        let response = WantedResponse::of(&wanted);
+        let begin = self.checked(wanted, is_older).await?;
+        if let Some(first) = self.restarted_fingerprint {
+            let is_same = first == begin.fingerprint;
+            return Box::pin(self.follow_if(is_same, &begin.gid, response)).await;
+        }
+        self.definitions.transactions.coordinator().api().check_and_begin(begin, self.trace).await
+    }
+
+    /// Checks the request, and turns it into the transaction that runs its version.
+    pub(super) async fn checked(
+        &self,
+        wire::RunSaga { mut gid, input, version, wait, ack }: wire::RunSaga,
+        is_older: bool,
+    ) -> Result<Begin, Problem> {
         let Self { definitions, name, trace, permit, .. } = *self;
         let saga = match definitions.find(name, version) {
             Ok(saga) => saga,
@@ -112,6 +156,7 @@ impl RunRequest<'_> {
         };
         let (wanted, as_sent) = checked?;
         definitions.check_names(&saga.saga.definition, &wanted)?;
+        let labels = self.labels_of(&saga.saga.definition, &wanted)?;
         let wanted = wire::BeginTransaction { wait, ack, ..wanted };
         let mut begin = definitions.transactions.unscoped().checked_begin(wanted, trace, permit)?;
         begin.is_new = is_new;
@@ -124,7 +169,24 @@ impl RunRequest<'_> {
             begin.fingerprint += OLDER_VERSION;
         }
         self.add_context(&saga, &mut begin);
-        definitions.transactions.coordinator().api().check_and_begin(begin, trace).await
+        if let Some(labels) = labels {
+            definitions.transactions.coordinator().api().add_labels(&mut begin, labels)?;
+        }
+        Ok(begin)
+    }
+
+    /// The checked labels of a run; `None` if neither its definition nor its start has any.
+    fn labels_of(
+        &self,
+        definition: &wire::SagaDefinition,
+        run: &wire::BeginTransaction,
+    ) -> Result<Option<wire::Labels>, Problem> {
+        let given = self.labels.filter(|it| !it.is_empty() || !definition.labels().is_empty());
+        let (Some(given), Some(input), Some(gid)) = (given, &run.input, &run.gid) else {
+            return Ok(None);
+        };
+        let labels = handfast_saga::labels::of_run(definition, input, gid, given.clone());
+        labels.map(Some).map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))
     }
 
     /// Adds what is no part of the fingerprint, so that a repeat finds the run whoever sends it.
@@ -132,6 +194,7 @@ impl RunRequest<'_> {
         let wire::SagaDefinition { name, version, defaults, .. } = &saga.saga.definition;
         if let Some(terms) = &mut begin.terms {
             terms.saga = Some(format!("{name}@{version}"));
+            terms.has_starter = self.caused.causationid.is_some();
             terms.pausing_steps = pausing_steps(&saga.saga.definition);
             let release = defaults.as_ref().and_then(|defaults| defaults.release_locks);
             terms.releases_locks_early = release == Some(wire::ReleaseLocks::BeforeDeliveries);

@@ -5,9 +5,11 @@
 //! A saga is deleted by one more document, its tombstone, which has its highest version. The
 //! versions up to that one exist no more, even if a crash left their documents, and their numbers
 //! are not used again: `order@1` in a run always means the same definition.
+//!
+//! A saga of which a run was ever restarted has an empty document that says so, and stays.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
     sync::{Arc, OnceLock},
@@ -18,7 +20,7 @@ use handfast_core::id::Cluster;
 use handfast_log::{Documents, LogError};
 use handfast_saga::Schema;
 use handfast_storage::{Collection, Directory, Part, Storage as _};
-use handfast_wire::{BeginTransaction, Saga, SagaDefinition, SagaFinding, SagaLine};
+use handfast_wire::{BeginTransaction, Labels, Saga, SagaDefinition, SagaFinding, SagaLine};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
@@ -36,6 +38,8 @@ const PARTS_OF_ALL_MAX: usize = 250_000;
 const TOMBSTONES_MAX: usize = 10_000;
 /// The end of a tombstone's name. That of a version has digits there.
 const TOMBSTONE: &str = ".deleted.json";
+/// The end of the name of the document that marks a saga with restarts.
+const RESTARTED: &str = ".restarted.json";
 /// The maximum wait for a turn in [`Sagas::aside`].
 const TURN: Duration = Duration::from_secs(5);
 
@@ -110,11 +114,15 @@ struct VersionDocument {
     applied_at_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     marked_route: Option<String>,
+    /// Those of the definition, in which an earlier release would refuse them.
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    labels: Labels,
 }
 
 impl VersionDocument {
     fn into_kept(self, bytes: usize) -> Arc<StoredSaga> {
-        let Self { definition, findings, applied_at_ms, marked_route } = self;
+        let Self { mut definition, findings, applied_at_ms, marked_route, labels } = self;
+        definition.set_labels(labels);
         StoredSaga::new(Saga { definition, findings, applied_at_ms }, marked_route, bytes)
     }
 }
@@ -131,6 +139,8 @@ pub struct Sagas {
     kept: Mutex<BTreeMap<String, Versions>>,
     /// The highest deleted version of each name.
     deleted: Mutex<BTreeMap<String, u32>>,
+    /// The names of the sagas that have had a restart.
+    restarted: Mutex<BTreeSet<String>>,
     /// Locked while a document is written, so that others need not wait for the disk.
     adding: Mutex<()>,
     heavy: Arc<Semaphore>,
@@ -184,8 +194,8 @@ impl Sagas {
 
     /// Has no saga before [`Sagas::read_again`].
     pub(super) fn unread(documents: Arc<dyn Documents>) -> Self {
-        let (kept, deleted, adding) = Default::default();
-        Self { documents, kept, deleted, adding, heavy: Arc::new(Semaphore::new(1)) }
+        let (kept, deleted, restarted, adding) = Default::default();
+        Self { documents, kept, deleted, restarted, adding, heavy: Arc::new(Semaphore::new(1)) }
     }
 
     /// Reads what another node has stored and deleted. Blocks.
@@ -209,6 +219,10 @@ impl Sagas {
             for name in names.iter().filter(|name| name.ends_with(".json")) {
                 if let Some(saga) = name.strip_suffix(TOMBSTONE) {
                     tombstones.push(saga.to_owned());
+                    continue;
+                }
+                if let Some(saga) = name.strip_suffix(RESTARTED) {
+                    self.restarted.lock().insert(saga.to_owned());
                     continue;
                 }
                 let one = before.get(name).cloned().map_or_else(|| read(documents, name), Ok)?;
@@ -291,8 +305,10 @@ impl Sagas {
             return Err(NotKept::VersionTaken);
         }
         let document = document_name(&saga);
-        let Saga { definition, findings, applied_at_ms } = saga;
-        let content = VersionDocument { definition, findings, applied_at_ms, marked_route };
+        let Saga { mut definition, findings, applied_at_ms } = saga;
+        let labels = definition.labels().clone();
+        definition.set_labels(Labels::new());
+        let content = VersionDocument { definition, findings, applied_at_ms, marked_route, labels };
         let text = serde_json::to_string_pretty(&content).expect("text keys only");
         let saga = content.into_kept(text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;
@@ -324,6 +340,20 @@ impl Sagas {
             }
         }
         Ok(line)
+    }
+
+    /// Stores durably that runs of a saga may have been restarted. Blocks.
+    pub(super) fn mark_restarted(&self, name: &str) -> Result<(), NotKept> {
+        let _adding = self.adding.lock();
+        if !self.has_restarts(name) {
+            self.documents.put(&format!("{name}{RESTARTED}"), b"{}").map_err(io_error)?;
+            self.restarted.lock().insert(name.into());
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_restarts(&self, name: &str) -> bool {
+        self.restarted.lock().contains(name)
     }
 
     /// The highest version of a saga that was deleted.

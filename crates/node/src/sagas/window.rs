@@ -138,7 +138,7 @@ impl Window {
 }
 
 /// The version in a label, if it is that of a run of `saga`.
-fn version_in(label: &str, saga: &str) -> Option<u32> {
+pub(super) fn version_in(label: &str, saga: &str) -> Option<u32> {
     let named = label.split(' ').find_map(|word| word.strip_prefix("!saga="))?;
     named.strip_prefix(saga)?.strip_prefix('@')?.parse().ok()
 }

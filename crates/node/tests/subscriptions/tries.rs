@@ -250,3 +250,14 @@ async fn a_paused_run_settles_its_message_and_announces_its_abort() {
     transactions.command("o-1", retry, "test").await.unwrap();
     assert_eq!(world.apologies(1).await, ["sorry-o-1"]);
 }
+
+#[tokio::test]
+async fn an_operator_cannot_restart_the_run_of_a_subscription() {
+    let world = World::new(ORDERS).await;
+    world.apply_with_missing_output().await;
+    world.append("a", "Placed", json!({ "o": 1, "n": "one" })).await;
+    assert_eq!(world.outcome("o-1").await, Outcome::Aborted);
+    let restarted = world.node.sagas().restart("o-1", Default::default(), false, "ann").await;
+    let refusal = restarted.unwrap_err().json();
+    assert!(refusal.contains("wrong_state") && refusal.contains("group retry"), "{refusal}");
+}

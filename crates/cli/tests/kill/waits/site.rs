@@ -79,7 +79,7 @@ impl Site {
         }
     }
 
-    async fn ask_once(&self, method: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
+    pub async fn ask_once(&self, method: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
         let (call, body) = (format!("{method} /v1/{path}"), json_body(body));
         let response =
             tokio::time::timeout(PATIENCE, exchange(self.node.owner_url(), &call, &[], &body));

@@ -163,7 +163,8 @@ impl Flows {
                 causationid: Some(action.causationid.clone()),
                 starter: TryStarter::Flow,
             };
-            self.0.sagas.run_caused(saga, wanted, &caused, &trace, &Unlimited).await
+            let labels = handfast_wire::Labels::new();
+            self.0.sagas.run_caused(saga, wanted, &labels, &caused, &trace, &Unlimited).await
         } else {
             input["causationid"] = action.causationid.as_str().into();
             let (input, branches) = (Some(input), Vec::from_iter(delivery(&action.on_overdue)));

@@ -90,6 +90,7 @@ impl Subscriber {
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
         let causationid = Some(message.id.clone());
         let caused = Caused { correlationid, causationid, starter: Subscription };
+        let labels = handfast_wire::Labels::new();
         // The answer does not come while the run waits for a reply.
         let rests = async {
             let mut backoff = Backoff::new();
@@ -100,8 +101,9 @@ impl Subscriber {
                 }
             }
         };
+        let run = self.sagas.run_caused(saga, wanted, &labels, &caused, &trace, &Unlimited);
         tokio::select! {
-            run = self.sagas.run_caused(saga, wanted, &caused, &trace, &Unlimited) => match run {
+            run = run => match run {
                 // Another message was first, and is compared with this one.
                 Err(problem) if is(&problem, &codes::OTHER_CONTENT) => Ok(()),
                 run => run.map(drop),

@@ -39,10 +39,18 @@ pub(crate) struct ChangeTransaction {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ForwardedCommand {
-    Begin { wanted: Box<wire::BeginTransaction>, trace: Trace },
+    Begin {
+        wanted: Box<wire::BeginTransaction>,
+        trace: Trace,
+        #[serde(default)]
+        labels: wire::Labels,
+    },
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
-    Bulk { command: Box<BulkCommand>, scope: Scope },
+    Bulk {
+        command: Box<BulkCommand>,
+        scope: Scope,
+    },
 }
 
 impl Call for ShowTransaction {
@@ -81,8 +89,8 @@ impl ChangeTransaction {
         let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;
         match command {
-            ForwardedCommand::Begin { wanted, trace } => {
-                encode_response(all.begin(*wanted, &trace, &Unlimited).await)
+            ForwardedCommand::Begin { wanted, trace, labels } => {
+                encode_response(all.begin_labelled(*wanted, labels, &trace, &Unlimited).await)
             }
             ForwardedCommand::Signal(signal) => {
                 encode_response(all.signal(&gid, signal, &by).await)

@@ -1,5 +1,6 @@
 //! Signals, replies and cancellations: what a transaction that waits is told from outside.
 
+mod restarted;
 mod same_json;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -37,7 +38,8 @@ const CANCEL_WAITS: Duration = Duration::from_secs(2);
 const CANCEL_ASKS_EVERY: Duration = Duration::from_millis(10);
 
 impl Scoped<'_> {
-    /// Sends a signal to the wait that has its name. `by` says who sent it, for the log.
+    /// Sends a signal to the wait that has its name. `by` says who sent it, for the log. After a
+    /// restart, the newest try gets it.
     ///
     /// # Errors
     /// It does not count. After `not_written` it may: send it again.
@@ -47,22 +49,30 @@ impl Scoped<'_> {
         signal: wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        self.check_transaction(gid).await?;
-        let forwarded = |signal| ForwardedCommand::Signal(signal).to(gid, by);
-        self.api
-            .role
-            .run_or_forward(signal, forwarded, |signal| self.signal_here(gid, signal, by))
-            .await
+        let sent = async {
+            self.check_transaction(gid).await?;
+            let forwarded = |()| ForwardedCommand::Signal(signal.clone()).to(gid, by);
+            let here = |()| self.signal_here(gid, &signal, by);
+            self.api.role.run_or_forward((), forwarded, here).await
+        };
+        match sent.await {
+            Err(refusal) => Box::pin(self.signal_newest_try(gid, &signal, by, refusal)).await,
+            receipt => receipt,
+        }
     }
 
     async fn signal_here(
         self,
         gid: &str,
-        signal: wire::SendSignal,
+        signal: &wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
         let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
         let known = self.api.runs.known(gid).await?;
+        // The machine would take it for a repeat of the signal that this try has got.
+        if known.as_ref().is_some_and(|known| known.next_try().is_some()) {
+            return Err(Problem::new(&codes::TOO_LATE, "the transaction has aborted"));
+        }
         if let Some(known) = &known
             && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
         {
@@ -74,7 +84,8 @@ impl Scoped<'_> {
         if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
             return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
         }
-        let command = Command::Signal { name: signal.name, data: Proof(data.clone()), now_ms };
+        let command =
+            Command::Signal { name: signal.name.clone(), data: Proof(data.clone()), now_ms };
         let receipt = self.tell(gid, command, ("", by)).await?;
         self.compare_repeat(receipt, &data, data_of_signal).await
     }
@@ -220,7 +231,7 @@ impl Scoped<'_> {
     }
 
     /// The machine's answer; `None` if it is not known whether it took the command.
-    async fn send_command(
+    pub(super) async fn send_command(
         self,
         gid: &str,
         command: Command,

@@ -3,6 +3,8 @@
 //! Only the log lets a try run, and never memory: other shares may hold the other tries, and only
 //! a stored end of an undo survives a crash.
 
+mod restart;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_core::{
@@ -109,12 +111,7 @@ impl Scoped<'_> {
                 *state = TryState::Undoing;
             }
             match verdict {
-                TryVerdict::Run if number > BLOCK_TRIES_MAX => {
-                    let last = key.gid(BLOCK_TRIES_MAX);
-                    let detail =
-                        format!("all {BLOCK_TRIES_MAX} tries have aborted, up to `{last}`");
-                    return Err(Problem::new(&codes::TRIES_USED_UP, detail));
-                }
+                TryVerdict::Run if number > BLOCK_TRIES_MAX => return Err(tries_used_up(&key)),
                 TryVerdict::Run => return Ok(None),
                 TryVerdict::Superseded(later) => return Ok(Some(key.gid(later))),
                 TryVerdict::Blocked(_, TryState::Undoing) if backoff.next() <= PAUSE_MAX => {
@@ -131,11 +128,10 @@ impl Scoped<'_> {
     /// Without the holder's response, the caller gets the refusal that it repeats.
     async fn is_repaired(self, gid: &str) -> Result<bool, Problem> {
         use wire::State::{Aborted, Aborting};
-        let (all, role) = (Scope::ALL, &self.api.role);
-        let call = ShowTransaction { gid: gid.into(), scope: all.clone(), with_values: false };
-        let here = Scoped::new(self.api, self.rules, &all).show(gid, false);
+        let all = Scope::ALL;
+        let shown = Scoped::new(self.api, self.rules, &all).show_at_holder(gid);
         let may_pass = |it: &wire::Problem| it.status == 503 || it.code == codes::UNKNOWN.name;
-        match timeout(SHOWN_WITHIN, role.run_at_holder(gid, call, here)).await {
+        match timeout(SHOWN_WITHIN, shown).await {
             Ok(Ok(shown)) => Ok(matches!(shown.state, Aborting | Aborted) && !shown.stuck),
             Ok(Err(problem)) if !may_pass(problem.wire()) => Ok(false),
             Ok(Err(_)) | Err(_) => Err(refusal(gid, TryState::Undoing)),
@@ -202,6 +198,15 @@ impl StoredTries {
             key = whole;
             lines = later_tries(reader, &key)?;
         }
+        Self::of_lines(reader, key, lines)
+    }
+
+    /// Reads the states of the first try and of these later ones.
+    fn of_lines(
+        reader: &dyn LogReader,
+        key: BusinessKey,
+        lines: BTreeMap<usize, Line>,
+    ) -> Result<Self, LogError> {
         let mut states = Vec::from_iter(state_of(reader, &key.gid(1))?.map(|state| (1, state)));
         for (other, line) in lines {
             let state = match line.state.as_str() {
@@ -257,6 +262,12 @@ fn state_of(reader: &dyn LogReader, gid: &str) -> Result<Option<TryState>, LogEr
     let entries = reader.stream(gid)?;
     let state = known_from(&entries).as_ref().map_or(TryState::Stuck, TryState::of);
     Ok((!entries.is_empty()).then_some(state))
+}
+
+fn tries_used_up(key: &BusinessKey) -> Problem {
+    let last = key.gid(BLOCK_TRIES_MAX);
+    let detail = format!("all {BLOCK_TRIES_MAX} tries have aborted, up to `{last}`");
+    Problem::new(&codes::TRIES_USED_UP, detail)
 }
 
 /// Why a try does not begin while an earlier one is in this state.

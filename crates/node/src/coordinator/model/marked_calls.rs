@@ -2,6 +2,7 @@
 
 use handfast_core::{
     plan::{Call, Responses},
+    transaction::Known,
     work::Work,
 };
 
@@ -42,6 +43,16 @@ pub(crate) fn require_marks(begin: &mut Begin, prefix: &str, saga: &str, version
             responses.get_or_insert_default().retry.push(UNMARKED.into());
         }
     }
+}
+
+/// The prefix for which a run requires marks.
+pub(crate) fn marked_route(known: &Known) -> Option<String> {
+    known.plan.as_ref()?.branches.iter().find_map(|branch| {
+        let Work::Calls(calls) = &branch.work else { return None };
+        let mut all = [&calls.act].into_iter().chain(&calls.undo);
+        let marked = all.find(|call| call.responses.as_deref().is_some_and(needs_mark))?;
+        Some(FunctionPath::of(marked)?.prefix.into())
+    })
 }
 
 /// Whether a call goes to a function of this saga, which is given as `NAME@VERSION`.

@@ -3,6 +3,8 @@
 //! The code that begins the tries and the check of a delivery with `when: aborted` must agree on
 //! this, or the delivery would be lost, or be followed by a commit.
 
+pub(crate) mod restart;
+
 use handfast_core::rules::Rules;
 use handfast_saga::{Expression, functions::is_function};
 use handfast_wire::{self as wire, AbortReason, BranchKind, BranchState, BranchView, When};

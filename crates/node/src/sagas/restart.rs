@@ -1,0 +1,232 @@
+//! Restarts aborted runs. A restart is the next try of the run's gid.
+//!
+//! Three steps are each durable before the next: the saga is marked, so that its starts look for
+//! later tries; the old run records its next try; that try begins. After a crash, a repeat of the
+//! command or of the start does the last one.
+
+mod begin_try;
+mod bulk;
+mod repeated_start;
+
+use std::sync::Arc;
+
+use handfast_core::transaction::{Known, NextTry};
+use handfast_runtime::stop_point;
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::begin_try::BeginTry;
+pub(super) use self::repeated_start::WantedResponse;
+use super::Definitions;
+use crate::{
+    coordinator::{
+        HolderResponse, Rejected, encode_response,
+        next_try::restart::{Objection, RestartCheck},
+    },
+    platform::{
+        cluster::node_calls::Call,
+        operator_commands,
+        partition_host::NotAsked,
+        scope::{Hide as _, Scope},
+    },
+    problem::{Problem, codes},
+};
+
+/// Restarts one run at its holder.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RestartRun {
+    gid: String,
+    version: Option<u32>,
+    reason: String,
+    by: String,
+    scope: Scope,
+    dry_run: bool,
+    /// A filter has selected the run, so any objection leaves it out.
+    is_bulk: bool,
+    /// The run may itself be a restart.
+    again: bool,
+}
+
+/// The holder's response. A run that is left out has only the word for that.
+#[derive(Default, Serialize, Deserialize)]
+struct RestartResult {
+    restarted: wire::Restarted,
+    left_out: Option<String>,
+}
+
+/// Lets the owner store that a saga has had a restart.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MarkRestarted {
+    saga: String,
+}
+
+impl Call for RestartRun {
+    const NAME: &'static str = "restart-run";
+    const MAY_REPEAT: bool = false;
+    type Response = HolderResponse;
+}
+
+impl Call for MarkRestarted {
+    const NAME: &'static str = "mark-restarted";
+    const MAY_REPEAT: bool = true;
+    type Response = ();
+}
+
+impl Definitions {
+    /// Starts the next try of an aborted run, with its input and labels. `by` is the operator.
+    ///
+    /// # Errors
+    /// The try has not begun. After `unknown`, it may have.
+    #[doc(hidden)]
+    pub async fn restart(
+        &self,
+        gid: &str,
+        wanted: wire::Restart,
+        dry_run: bool,
+        by: &str,
+    ) -> Result<wire::Restarted, Problem> {
+        let command = RestartRun {
+            gid: gid.into(),
+            version: wanted.version,
+            reason: operator_commands::reason(wanted.reason)?,
+            by: by.into(),
+            scope: self.scope.clone(),
+            dry_run,
+            is_bulk: false,
+            again: true,
+        };
+        Ok(Box::pin(command.send(self)).await?.restarted)
+    }
+
+    /// Returns when every later start of this saga looks for restarts, on all nodes.
+    async fn mark_restarted(&self, saga: &str) -> Result<(), Problem> {
+        // The document alone does not show that all shares have seen it.
+        let mut announced = self.announced_restarts.lock().await;
+        if !announced.contains(saga) {
+            let call = || MarkRestarted { saga: saga.into() };
+            self.transactions.coordinator().role().run_at_owner(call(), call().at(self)).await?;
+            announced.insert(saga.into());
+        }
+        Ok(())
+    }
+}
+
+impl MarkRestarted {
+    /// Carries it out at the owner.
+    pub(crate) async fn at(self, definitions: &Definitions) -> Result<(), Problem> {
+        definitions.ownership().check_confirmed().await?;
+        let sagas = Arc::clone(&definitions.sagas);
+        let name = self.saga.clone();
+        let marked = definitions.transactions.tasks().blocking(move || sagas.mark_restarted(&name));
+        let marked = definitions.ownership().unless_down(marked).await.ok_or(NotAsked::Unknown)?;
+        marked.ok_or(Rejected::Stopping)?.map_err(|why| definitions.not_kept(&self.saga, why))?;
+        definitions.until_seen().await;
+        Ok(())
+    }
+}
+
+impl RestartRun {
+    /// Carries it out at a share.
+    pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
+        definitions.transactions.coordinator().role().check_holds([&*self.gid])?;
+        encode_response(Box::pin(self.run_here(&definitions.within(&self.scope))).await)
+    }
+
+    async fn send(&self, definitions: &Definitions) -> Result<RestartResult, Problem> {
+        let role = definitions.transactions.coordinator().role();
+        let here = Box::pin(self.run_here(definitions));
+        role.run_at_holder(&self.gid, self.clone(), here).await.map_err(|mut problem| {
+            problem.hide(&self.scope);
+            problem
+        })
+    }
+
+    async fn run_here(&self, definitions: &Definitions) -> Result<RestartResult, Problem> {
+        definitions.transactions.check_active().await?;
+        let transactions = definitions.transactions.within(&self.scope);
+        let mut check = Box::pin(transactions.check_restart(&self.gid)).await?;
+        if let Some(next) = check.known.next_try() {
+            if !self.dry_run {
+                // The machine's response shows that the record is durable, which a look does not.
+                let reason = (&*self.reason, &*self.by);
+                let known = transactions.record_restart(&self.gid, next, reason).await?;
+                Box::pin(definitions.complete_restart(&self.gid, &known)).await?;
+            }
+            let mut restarted = self.response(saga_of(&check.known)?.0, next);
+            restarted.already = true;
+            return Ok(RestartResult { restarted, left_out: None });
+        }
+        check.objections.retain(|it| !self.again || *it != Objection::RestartedBefore);
+        if let Some(gravest) = check.objections.first() {
+            if self.is_bulk {
+                let left_out = Some(gravest.word().into());
+                return Ok(RestartResult { left_out, ..RestartResult::default() });
+            }
+            gravest.check(&self.gid)?;
+        }
+        let restarted = Box::pin(self.restart(definitions, check)).await?;
+        Ok(RestartResult { restarted, left_out: None })
+    }
+
+    /// Restarts a run that had no next try when it was checked.
+    async fn restart(
+        &self,
+        definitions: &Definitions,
+        check: RestartCheck,
+    ) -> Result<wire::Restarted, Problem> {
+        let RestartCheck { known, mut objections, refusal, cancelled, next_gid } = check;
+        refusal.map_or(Ok(()), Err)?;
+        self.scope.check_name("gid", &next_gid)?;
+        let coordinator = definitions.transactions.coordinator();
+        let (saga, version) = saga_of(&known)?;
+        let version = self.version.unwrap_or(version);
+        let wanted = NextTry { gid: next_gid, version, at_ms: coordinator.transaction_time_ms() };
+        definitions.refresh().await?;
+        let gid_uses =
+            handfast_saga::gid_uses(&definitions.find(saga, Some(version))?.saga.definition);
+        let begin = Box::pin(definitions.next_begin(&self.gid, &known, &wanted)).await?;
+        coordinator.api().check_next_try(begin).await?;
+        let mut restarted = self.response(saga, &wanted);
+        if !self.dry_run {
+            definitions.mark_restarted(saga).await?;
+            let transactions = definitions.transactions.within(&self.scope);
+            let reason = (&*self.reason, &*self.by);
+            let stored = transactions.record_restart(&self.gid, &wanted, reason).await?;
+            stop_point::reach("restart_recorded");
+            // Another command may have been first, and then its version counts.
+            let next = stored.next_try().unwrap_or(&wanted);
+            Box::pin(definitions.begin_try(&self.gid, next)).await?;
+            restarted = self.response(saga, next);
+            restarted.already = *next != wanted;
+            if !cancelled.is_empty() && !objections.contains(&Objection::Announced) {
+                objections.extend(transactions.late_objection(&self.gid).await);
+            }
+        }
+        restarted.cancelled = cancelled;
+        restarted.gid_uses = gid_uses;
+        restarted.cautions = objections.iter().map(|it| it.word().into()).collect();
+        Ok(restarted)
+    }
+
+    fn response(&self, saga: &str, next: &NextTry) -> wire::Restarted {
+        let mut restarted = wire::Restarted::default();
+        restarted.gid = self.gid.clone();
+        restarted.restarted_as = next.gid.clone();
+        restarted.saga = format!("{saga}@{}", next.version);
+        restarted.dry_run = self.dry_run;
+        restarted
+    }
+}
+
+/// The name and the version of a run's saga.
+fn saga_of(known: &Known) -> Result<(&str, u32), Problem> {
+    let named = known.saga().and_then(|saga| saga.rsplit_once('@'));
+    let parsed = named.and_then(|(name, version)| Some((name, version.parse().ok()?)));
+    parsed.ok_or_else(|| Problem::new(&codes::BUG_HERE, "the run names no version of a saga"))
+}
+
+/// The input of a run, with its defaults.
+fn input_of(known: &Known) -> Result<serde_json::Value, Rejected> {
+    let input = known.plan.as_ref().and_then(|plan| serde_json::from_str(&plan.terms.input).ok());
+    input.ok_or(Rejected::Damaged)
+}

@@ -1,0 +1,158 @@
+//! Begins the try that a restart has recorded.
+
+use std::time::Duration;
+
+use handfast_core::{
+    plan::RestartOf,
+    transaction::{Known, NextTry},
+};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{input_of, saga_of};
+use crate::{
+    coordinator::{
+        Begin, HolderResponse, Rejected,
+        checks::Trace,
+        encode_response,
+        next_try::restart::{Objection, marked_route, restart_of},
+    },
+    platform::{
+        backoff::Backoff, cluster::node_calls::Call, context::Unlimited, retry_gids::without_try,
+        scope::Scope,
+    },
+    problem::{Problem, codes},
+    sagas::{Caused, Definitions, run::RunRequest},
+};
+
+/// How long the first record of a try may take to reach the log.
+const STORED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Begins the next try of a run at the holder of that try, which reads all else from the log.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BeginTry {
+    restart_of: String,
+}
+
+impl Call for BeginTry {
+    const NAME: &'static str = "begin-try";
+    const MAY_REPEAT: bool = false;
+    type Response = HolderResponse;
+}
+
+impl BeginTry {
+    /// Carries it out at a share.
+    pub(crate) async fn at(self, definitions: &Definitions) -> Result<HolderResponse, Problem> {
+        encode_response(Box::pin(definitions.begin_try_here(&self.restart_of)).await)
+    }
+}
+
+impl Definitions {
+    /// Begins the next try of a run that was restarted earlier, unless that try has begun.
+    pub(super) async fn complete_restart(&self, gid: &str, known: &Known) -> Result<(), Problem> {
+        let Some(next) = known.next_try() else { return Ok(()) };
+        let coordinator = self.transactions.coordinator();
+        if let Some(stored) = coordinator.api().stored_run(&next.gid).await? {
+            return check_is_restart(&stored, gid);
+        }
+        let age_ms = coordinator.transaction_time_ms().saturating_sub(next.at_ms);
+        if age_ms > coordinator.api().retention_ms() / 2 {
+            let detail = format!(
+                "`{gid}` was restarted as `{}` more than half the retention period ago, and the \
+                 log lacks that try: it may have committed, and be forgotten",
+                next.gid
+            );
+            let cure =
+                "Look at its participants. If the work is not done, start it under a new gid.";
+            return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
+        }
+        self.begin_try(gid, next).await
+    }
+
+    /// Returns when the log has the next try of `gid`.
+    pub(super) async fn begin_try(&self, gid: &str, next: &NextTry) -> Result<(), Problem> {
+        // The operator's scope was checked before the restart was recorded.
+        let unscoped = self.within(&Scope::ALL);
+        let call = BeginTry { restart_of: gid.into() };
+        let here = Box::pin(unscoped.begin_try_here(gid));
+        let begun = self.transactions.coordinator().role().run_at_holder(&next.gid, call, here);
+        let Err(mut problem) = begun.await else { return Ok(()) };
+        if problem.wire().code == codes::OTHER_CONTENT.name {
+            return Objection::Superseded.check(gid);
+        }
+        problem.wire_mut().detail += "; the restart is recorded, and a repeat completes it";
+        Err(problem.cure("Repeat the command when the cause has passed: it starts only one try."))
+    }
+
+    async fn begin_try_here(&self, gid: &str) -> Result<(), Problem> {
+        self.transactions.check_active().await?;
+        self.refresh().await?;
+        let api = self.transactions.coordinator().api();
+        let known = api.stored_run(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+        let next = known.next_try().ok_or(Rejected::NoSuchTransaction)?;
+        let begin = Box::pin(self.next_begin(gid, &known, next)).await?;
+        Box::pin(api.check_and_begin(begin, &Trace::default())).await?;
+        let end = Instant::now() + STORED_WITHIN;
+        let mut backoff = Backoff::new();
+        loop {
+            match api.stored_run(&next.gid).await {
+                Ok(Some(stored)) if check_is_restart(&stored, gid).is_ok() => return Ok(()),
+                Ok(Some(_)) => return Err(Rejected::OtherContent.into()),
+                Ok(None) if Instant::now() < end => backoff.wait().await,
+                Ok(None) | Err(_) => {
+                    let detail = format!("it is not known whether `{}` has begun", next.gid);
+                    return Err(Problem::new(&codes::UNKNOWN, detail));
+                }
+            }
+        }
+    }
+
+    /// The checked request for the try that follows the run `gid`.
+    pub(super) async fn next_begin(
+        &self,
+        gid: &str,
+        known: &Known,
+        next: &NextTry,
+    ) -> Result<Begin, Problem> {
+        let request = RunRequest {
+            definitions: &self.clone().with_marked_route(marked_route(known)),
+            name: saga_of(known)?.0,
+            caused: &Caused::default(),
+            labels: None,
+            restarted_fingerprint: None,
+            trace: &Trace::default(),
+            permit: &Unlimited,
+        };
+        let input = input_of(known)?;
+        let unchanged_input = input.to_string();
+        let wanted = wire::RunSaga {
+            gid: Some(next.gid.clone()),
+            input: Some(input),
+            version: Some(next.version),
+            wait: Some(wire::Wait::None),
+            ack: None,
+        };
+        let mut begin = request.checked(wanted, false).await?;
+        begin.fingerprint = format!("restart of {gid}");
+        let first_gid = restart_of(known).map_or(without_try(gid), |it| &it.first_gid).into();
+        let no_plan = || Problem::new(&codes::BUG_HERE, "the run of a saga has no plan");
+        let terms = begin.terms.as_mut().ok_or_else(no_plan)?;
+        terms.restart = Some(Box::new(RestartOf { gid: gid.into(), first_gid }));
+        // Reading and writing the input again could change the last digit of a long fraction.
+        if let Some(plan) = &known.plan
+            && terms.input == unchanged_input
+        {
+            terms.input.clone_from(&plan.terms.input);
+        }
+        terms.labels = known.labels().to_vec();
+        Ok(begin)
+    }
+}
+
+fn check_is_restart(stored: &Known, gid: &str) -> Result<(), Problem> {
+    match restart_of(stored) {
+        Some(restart) if restart.gid == gid => Ok(()),
+        _ => Objection::Superseded.check(gid),
+    }
+}
