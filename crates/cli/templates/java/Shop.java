@@ -5,6 +5,7 @@ import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Handfast;
 import dev.handfast.Message;
+import dev.handfast.OnExhausted;
 import dev.handfast.Outbox;
 import dev.handfast.ProblemException;
 import dev.handfast.Request;
@@ -47,7 +48,8 @@ public class Shop {
   record Response(int status, String text) {}
 
   static Saga<Order> checkout(Database database) {
-    var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofMinutes(10));
+    var checkout = Saga.of("checkout", 1, Order.class).deadline(Duration.ofDays(1));
+    checkout.onExhausted(OnExhausted.PAUSE);
     var payment =
         Map.of("card", Template.of("{{input.card}}"), "amount", Template.of("{{input.amount}}"));
     checkout.add(

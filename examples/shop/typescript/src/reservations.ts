@@ -29,7 +29,14 @@ const confirmed = { signal: "confirmed", within: "1d" };
 /** Version 1 charges the card after the confirmation, and version 2 before it. */
 export function reservation(version: number) {
   const saga = step
-    .saga("reservation", { version, resource: "shop", input, deadline: "2d", timeout: "30s" })
+    .saga("reservation", {
+      version,
+      resource: "shop",
+      input,
+      deadline: "2d",
+      timeout: "30s",
+      onExhausted: "pause",
+    })
     .transaction("hold", {
       async do({ input: { item, count } }) {
         const [held] = await db

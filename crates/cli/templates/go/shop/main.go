@@ -49,7 +49,7 @@ var (
 
 func newCheckout() *handfast.Saga[Order] {
 	saga := handfast.NewSaga[Order](handfast.SagaConfig{
-		Name: "checkout", Version: 1, Deadline: 10 * time.Minute,
+		Name: "checkout", Version: 1, Deadline: 24 * time.Hour, OnExhausted: "pause",
 	})
 	payment := map[string]handfast.Template{"card": "{{input.card}}", "amount": "{{input.amount}}"}
 	handfast.AddBranch[any](saga, handfast.Branch{
