@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
@@ -16,6 +17,8 @@ from ._blocks.outbox import OpenOutbox
 from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
+from ._client.run_list import RunList
+from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
@@ -74,6 +77,7 @@ class Handfast(BlockingClient):
         locks: Sequence[str] | None = None,
         isolation: Literal["serializable"] | None = None,
         sessions: Sessions | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Transaction:
@@ -85,7 +89,7 @@ class Handfast(BlockingClient):
         `sessions` names the resources that the block will join, or the resource for each name.
         That saves a request for each, and the block must join them all.
         """
-        fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
+        fields = {"deadline": deadline, "input": input, "locks": locks, "labels": labels, **fields}
         fields["isolation"] = isolation
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return Transaction(run)
@@ -127,6 +131,7 @@ class Handfast(BlockingClient):
         *,
         ask: tuple[str, AnyCall],
         deadline: Time = 30,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Outbox:
@@ -138,6 +143,7 @@ class Handfast(BlockingClient):
         fields = {
             "deadline": deadline,
             "ask": asked,
+            "labels": labels,
             "traceparent": traceparent,
             **fields,
         }
@@ -150,6 +156,7 @@ class Handfast(BlockingClient):
         *,
         input: Any = None,
         isolation: wire.TransactionIsolation | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
@@ -158,7 +165,7 @@ class Handfast(BlockingClient):
         With `isolation="snapshot"` it only reads, is not recorded, and reads anew when repeated.
         Further keywords are fields of the request, such as `ack`, `locks` and `deadline`.
         """
-        fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, "isolation": isolation, **fields}
         flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, block_until_cancelled(flow))
 
@@ -186,6 +193,7 @@ class Handfast(BlockingClient):
         gid: str | None = None,
         *,
         within: float | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
@@ -194,7 +202,7 @@ class Handfast(BlockingClient):
         A `Saga` runs with its own version, and a name with the last one. `within` is 60, but a
         `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
         """
-        fields = {"gid": gid, "input": input, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields}
         return block_until_cancelled(
             outcome.run_to_commit(self._link, name, within, traceparent, **fields)
         )
@@ -205,11 +213,12 @@ class Handfast(BlockingClient):
         gid: str | None = None,
         *,
         input: Any = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Run:
         """As `submit`, but returns as soon as the node has the run."""
-        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = block(outcome.submit(self._link, branches, traceparent, **fields))
         return Run(self._link, outcome.unless_aborted(seen))
 
@@ -219,17 +228,37 @@ class Handfast(BlockingClient):
         input: Any = None,
         gid: str | None = None,
         *,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Run:
         """As `run_saga`, but returns as soon as the node has the run."""
-        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = block(outcome.run_saga(self._link, name, 0, traceparent, **fields))
         return Run(self._link, outcome.unless_aborted(seen))
 
     def get_run(self, gid: str) -> Run:
         """The run with this gid, whoever has started it. Raises `NotFound`."""
         return Run(self._link, self.get(gid))
+
+    def list_runs(
+        self,
+        *,
+        saga: str | None = None,
+        state: str | None = None,
+        prefix: str | None = None,
+        resource: str | None = None,
+        labels: Mapping[str, str] | None = None,
+        since: datetime | None = None,
+        until: datetime | None = None,
+    ) -> Iterator[wire.TransactionLine]:
+        """The transactions that match all filters, the newest first, read as you iterate.
+
+        `since` (inclusive) and `until` (exclusive) limit the time of the last change. The iterator
+        raises `Unreachable` at its end if it may lack runs, because a node of the cluster is away.
+        """
+        filters = {"saga": saga, "state": state, "prefix": prefix, "resource": resource}
+        return iter(RunList(self._link, labels, since, until, **filters))
 
     def worker(self, *sagas: Saga, **options: Unpack[Options]) -> Worker:
         """A worker for the functions of these sagas. Use it in `with`, or call its `run`.
@@ -270,7 +299,7 @@ class Handfast(BlockingClient):
         return cast(wire.Transaction, block(self._link.json("GET", outcome.path_of(gid))))
 
     def wait(self, gid: str, timeout: float = 60) -> Committed:
-        """Waits for an outcome. Raises `NotFound` if the node does not know the gid."""
+        """Waits for the outcome, and follows restarts. Raises `NotFound` for an unknown gid."""
         return block_until_cancelled(outcome.wait(self._link, gid, timeout))
 
     def lock(

@@ -13,6 +13,7 @@ from typing import Any, TypeVar, cast, overload
 
 from . import json, wire
 from ._fields.durations import seconds_of
+from ._fields.labels import with_label_texts
 from ._fields.templates import DefinitionStrings, Strings
 from ._frozen import nothing
 from ._io import Backoff, ReceivedResponse
@@ -21,7 +22,17 @@ from ._sagas import values
 from ._waiting import own_steps
 from .audit import because
 from .branches import exact, refuse_rounded
-from .errors import Aborted, BadRequest, Busy, NotHandfast, Paused, Unknown, Unreachable
+from .errors import (
+    Aborted,
+    BadRequest,
+    Busy,
+    NotFound,
+    NotHandfast,
+    Paused,
+    ProblemError,
+    Unknown,
+    Unreachable,
+)
 from .saga import Saga, Step
 
 T = TypeVar("T")
@@ -36,6 +47,7 @@ SHORT_WAIT_MS = 5_000
 # How long the request that starts a saga waits for its outcome, unless the caller says otherwise.
 _RUN_SECONDS = 60
 
+_LATER_TRY = re.compile(r".+:try[0-9]+")
 _TRACEPARENT = re.compile(r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}")
 
 
@@ -209,13 +221,23 @@ def started(seen: wire.Transaction) -> Started:
 async def wait(
     link: Link, gid: str, within: float, seen: wire.Transaction | None = None
 ) -> Committed:
-    """Asks until the outcome is known, the run is paused, or the time is over."""
+    """Asks until the newest try is decided or paused, or the time is over."""
     backoff, why = Backoff(0.02, 1, within), "it was not decided in time"
+    newest_try = gid
     while seen is None or seen["outcome"] == "unknown":
         try:
-            seen = await link.json("GET", path_of(gid), patience=backoff.left())
+            seen = await link.json("GET", path_of(newest_try), patience=backoff.left())
         except (Unreachable, Busy, NotHandfast) as error:
             why = str(error)
+        except ProblemError as error:
+            if newest_try == gid:
+                raise
+            # The next try may begin later, or have committed, so this is no failure.
+            raise unknown(link, gid, f"it was restarted as `{newest_try}`: {error}") from error
+        if seen and "restarted_as" in seen:
+            newest_try = seen["restarted_as"]
+            seen = None
+            continue
         if seen and seen["outcome"] == "unknown":
             if _paused_branch(seen):
                 break
@@ -296,17 +318,29 @@ def _is_refused(call: Call) -> bool:
     return last.status < 500 and last.status not in (408, 429)
 
 
+def _running_try(call: Call) -> str | None:
+    """After a restart, a repeated start shows the undecided try under that try's own gid."""
+    if isinstance(call.last, ReceivedResponse) and call.last.status == 202:
+        with contextlib.suppress(ValueError):
+            seen = json.loads(call.last.body)
+            gid = seen.get("gid") if isinstance(seen, dict) else None
+            if isinstance(gid, str) and _LATER_TRY.fullmatch(gid):
+                return gid
+    return None
+
+
 async def _run_stored(
     link: Link, name: str, fields: dict[str, Any], repeats: Backoff | None = None, **options: Any
 ) -> wire.Transaction:
     """With `repeats`, a request that may have arrived is sent until the node responds to it."""
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
-    body, path = {**present(**fields), "gid": gid}, f"/v1/sagas/{escape(name)}:run"
+    body = {**with_label_texts(present(**fields)), "gid": gid}
+    path = f"/v1/sagas/{escape(name)}:run"
     gid, call = await begin(link, path, body, is_made, **options)
     while True:
         try:
-            return seen_in(link, gid, call)
+            return seen_in(link, _running_try(call) or gid, call)
         except Unknown:
             # Polling cannot replace the response: the gid may belong to other work.
             if repeats is None or _is_refused(call) or not await repeats.wait(link.io):
@@ -336,7 +370,11 @@ async def _run_own_version(
         if error.code != "other_content" or fields["gid"] is None:
             raise
         # A caller's retry has new defaults, and may reach other code. It must still get its run.
-        run = await link.json("GET", path_of(fields["gid"]))
+        try:
+            run = await link.json("GET", path_of(fields["gid"]))
+        except NotFound:
+            # Only a later try is left, and the gid is still taken.
+            raise error from None
         name, _, version = run.get("saga", "").partition("@")
         if name != saga.name:
             raise

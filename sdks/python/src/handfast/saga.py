@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
 
@@ -178,6 +178,7 @@ class Saga(Adds[None]):
         prefix: str = _DEFAULT_PREFIX,
         on_exhausted: wire.OnExhausted | None = None,
         release_locks: wire.ReleaseLocks | None = None,
+        labels: Mapping[str, str | Template] | None = None,
         **fields: Any,
     ) -> None:
         """The functions run in workers, at the resource `workers` unless that names another.
@@ -187,6 +188,7 @@ class Saga(Adds[None]):
 
         With `on_exhausted="pause"`, a step that has used up its retries waits for an operator.
         With `release_locks="before_deliveries"`, a failing delivery keeps no lock.
+        `labels` let you find runs; a `Template` there can read `input` and `gid`.
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
@@ -207,6 +209,8 @@ class Saga(Adds[None]):
         self.resource = (workers or "workers") if resource is None else resource
         self._input = Any if input is None else input
         self._fields = present(input=values.node_schema(schema), deadline=deadline, **fields)
+        if labels:
+            self._fields["labels"] = dict(labels)
         check_choice(on_exhausted, wire.OnExhausted, "`on_exhausted`")
         check_choice(release_locks, wire.ReleaseLocks, "`release_locks`")
         if defaults := present(on_exhausted=on_exhausted, release_locks=release_locks):

@@ -236,6 +236,7 @@ class BeginTransaction(TypedDict, total=False):
     input: Any
     isolation: TransactionIsolation
     joinable: bool
+    labels: dict[str, str]
     lock_wait: str
     lock_wait_ms: int
     locks: list[str]
@@ -465,6 +466,22 @@ class TimelineEntry(_TimelineEntry, total=False):
 Ticket = str
 
 
+class _StepFailure(TypedDict):
+    at_ms: int
+    branch: str
+    failed_attempts: int
+    message: str
+    resource: str
+    verb: str
+
+
+class StepFailure(_StepFailure, total=False):
+    function: str
+    is_current: bool
+    stack: str
+    worker: str
+
+
 class _Transaction(TypedDict):
     gid: str
     outcome: Outcome
@@ -480,16 +497,64 @@ class Transaction(_Transaction, total=False):
     input: Any
     join: Ticket
     joinable: bool
+    labels: dict[str, str]
     locks: list[str]
     past_no_return: bool
     reason: AbortReason
+    restart_of: str
+    restarted_as: str
     results: dict[str, list[ResultSet]]
     saga: str
     sessions: dict[str, Session]
+    step_failures: list[StepFailure]
     stuck: bool
     timeline: list[TimelineEntry]
     trace_id: str
     waiting: list[Waiting]
+
+
+class _CurrentStep(TypedDict):
+    branch: str
+    verb: str
+
+
+class CurrentStep(_CurrentStep, total=False):
+    failure: StepFailure
+
+
+class _StuckAt(TypedDict):
+    last_answer: str
+    resource: str
+
+
+class StuckAt(_StuckAt, total=False):
+    branch: str
+
+
+class _TransactionLine(TypedDict):
+    changed_at_ms: int
+    gid: str
+    resources: list[str]
+    state: State
+
+
+class TransactionLine(_TransactionLine, total=False):
+    labels: dict[str, str]
+    restarted: bool
+    saga: str
+    steps: list[CurrentStep]
+    stuck: bool
+    stuck_at: list[StuckAt]
+    waiting: list[Waiting]
+
+
+class _TransactionPage(TypedDict):
+    transactions: list[TransactionLine]
+
+
+class TransactionPage(_TransactionPage, total=False):
+    next: str
+    unchecked: list[str]
 
 
 ReceiptStatus = Literal["taken", "kept", "repeated", "ignored"]
@@ -606,6 +671,7 @@ class SagaDefinition(_SagaDefinition, total=False):
     description: str
     input: Any
     isolation: TransactionIsolation
+    labels: dict[str, str]
     lock_wait: str
     lock_wait_ms: int
     locks: list[str]
@@ -640,5 +706,6 @@ class RunSaga(TypedDict, total=False):
     ack: AckWhen
     gid: str
     input: Any
+    labels: dict[str, str]
     version: int
     wait: Wait

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
@@ -14,6 +15,7 @@ from .._blocks.leased_transaction import Leasable
 from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.retry import retry
+from .._fields.labels import Labels
 from .._io import AsyncIo
 from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
@@ -32,6 +34,7 @@ from ..saga import Saga
 from ..transaction import AsyncOutbox, AsyncTransaction
 from ..worker import AsyncWorker, Options
 from . import waiting_runs
+from .run_list import RunList
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -63,11 +66,12 @@ class AsyncHandfast(AsyncClient):
         locks: Sequence[str] | None = None,
         isolation: Literal["serializable"] | None = None,
         sessions: Sessions | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncTransaction:
         """As `Handfast.transaction`."""
-        fields = {"deadline": deadline, "input": input, "locks": locks, **fields}
+        fields = {"deadline": deadline, "input": input, "locks": locks, "labels": labels, **fields}
         fields["isolation"] = isolation
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return AsyncTransaction(run)
@@ -98,6 +102,7 @@ class AsyncHandfast(AsyncClient):
         *,
         ask: tuple[str, AnyCall],
         deadline: Time = 30,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncOutbox:
@@ -106,6 +111,7 @@ class AsyncHandfast(AsyncClient):
         fields = {
             "deadline": deadline,
             "ask": asked,
+            "labels": labels,
             "traceparent": traceparent,
             **fields,
         }
@@ -118,11 +124,12 @@ class AsyncHandfast(AsyncClient):
         *,
         input: Any = None,
         isolation: wire.TransactionIsolation | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """As `Handfast.submit`."""
-        fields = {"gid": gid, "input": input, "isolation": isolation, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, "isolation": isolation, **fields}
         flow = outcome.submit(self._link, branches, traceparent, **fields)
         return outcome.committed(self._link, await flow)
 
@@ -147,11 +154,12 @@ class AsyncHandfast(AsyncClient):
         gid: str | None = None,
         *,
         within: float | None = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> Committed:
         """As `Handfast.run_saga`."""
-        fields = {"gid": gid, "input": input, **fields}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields}
         return await outcome.run_to_commit(self._link, name, within, traceparent, **fields)
 
     async def start(
@@ -160,11 +168,12 @@ class AsyncHandfast(AsyncClient):
         gid: str | None = None,
         *,
         input: Any = None,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncRun:
         """As `Handfast.start`."""
-        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = await outcome.submit(self._link, branches, traceparent, **fields)
         return AsyncRun(self._link, outcome.unless_aborted(seen))
 
@@ -174,17 +183,33 @@ class AsyncHandfast(AsyncClient):
         input: Any = None,
         gid: str | None = None,
         *,
+        labels: Labels | None = None,
         traceparent: str | None = None,
         **fields: Any,
     ) -> AsyncRun:
         """As `Handfast.start_saga`."""
-        fields = {"gid": gid, "input": input, **fields, "wait": "none"}
+        fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = await outcome.run_saga(self._link, name, 0, traceparent, **fields)
         return AsyncRun(self._link, outcome.unless_aborted(seen))
 
     async def get_run(self, gid: str) -> AsyncRun:
         """As `Handfast.get_run`."""
         return AsyncRun(self._link, await self.get(gid))
+
+    def list_runs(
+        self,
+        *,
+        saga: str | None = None,
+        state: str | None = None,
+        prefix: str | None = None,
+        resource: str | None = None,
+        labels: Mapping[str, str] | None = None,
+        since: datetime | None = None,
+        until: datetime | None = None,
+    ) -> AsyncIterator[wire.TransactionLine]:
+        """As `Handfast.list_runs`."""
+        filters = {"saga": saga, "state": state, "prefix": prefix, "resource": resource}
+        return aiter(RunList(self._link, labels, since, until, **filters))
 
     def worker(self, *sagas: Saga, **options: Unpack[Options]) -> AsyncWorker:
         """As `Handfast.worker`."""

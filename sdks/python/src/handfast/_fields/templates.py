@@ -14,6 +14,7 @@ from .. import wire
 from .._warnings import warn
 from ..template import LiteralText, Template, TemplateWarning, escape, map_strings
 from . import durations
+from .labels import with_label_texts
 
 Encode = Callable[[str], str]
 
@@ -51,7 +52,7 @@ class Strings:
 
     def request(self, fields: dict[str, Any]) -> dict[str, Any]:
         """The fields of a request that begins a transaction."""
-        fields = self._with_durations(fields, durations.OF_REQUEST)
+        fields = self._with_durations(with_label_texts(fields), durations.OF_REQUEST)
         ask = fields.get("ask")
         if not isinstance(ask, Mapping) or "call" not in ask:
             return fields
@@ -147,6 +148,8 @@ class DefinitionStrings(Strings):
         sent["branches"] = [self.branch(branch) for branch in definition["branches"]]
         if "locks" in sent:
             sent["locks"] = self._texts(sent["locks"], "locks")
+        if labels := sent.pop("labels", None):
+            sent["labels"] = self._texts(labels, "labels")
         return sent
 
     def branch(self, branch: wire.Branch) -> wire.Branch:

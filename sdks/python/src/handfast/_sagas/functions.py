@@ -21,6 +21,7 @@ from ..template import Template
 from . import defaults, losses, outputs, returned, values
 
 OWN_PARAMETERS = ("input", "db", "key", "gid", "call", "item", "index", "output", "reason")
+_NAME_BYTES_MAX = 128
 _UNTYPED = ("db", "key", "gid", "call")
 _log = logging.getLogger("handfast")
 
@@ -72,6 +73,14 @@ class Function:
             source = sources[one.name]
             hint = self._hints[one.name] = self._parameter_hint(one, source)
             source.readers.append(values.Reader(hint, source.is_list))
+
+    @property
+    def reported_name(self) -> str | None:
+        """The name that operators see with a failure, unless it would tell them nothing."""
+        name = str(getattr(self.work, "__name__", ""))
+        if not name.isidentifier() or name in ("do", "undo", "_"):
+            return None
+        return name.encode()[:_NAME_BYTES_MAX].decode(errors="ignore")
 
     @property
     def takes_db(self) -> bool:

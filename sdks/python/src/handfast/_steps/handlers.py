@@ -207,7 +207,7 @@ class BaseSteps:
         except InProgress:
             return responses.in_progress()
         except Exception as error:
-            return responses.failed(call, path, error)
+            return responses.failed(call, path, error, step._functions[call.kind].reported_name)
 
     async def _run_external(self, call: Call, source: Any, step: Step[..., Any]) -> barrier.Settled:
         async def run(kind: Kind, output: bytes | None) -> bytes:

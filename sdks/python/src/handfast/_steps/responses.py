@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from urllib.parse import quote
 
 from .._call import Call
 from .._http import Response, problem
@@ -41,7 +42,7 @@ def rejected(status: int, code: str, title: str, detail: str, cure: str) -> Resp
     return _marked(problem(status, code, title, detail, cure), "rejected")
 
 
-def failed(call: Call, path: str, error: Exception) -> Response:
+def failed(call: Call, path: str, error: Exception, function: str | None = None) -> Response:
     """Logs the error. A web framework's response to it could pass for a refusal or a success."""
     text = "the %s of %s has failed (gid %s, branch %s, attempt %d)"
     _log.error(text, call.kind, path, call.gid, call.branch, call.attempt, exc_info=error)
@@ -52,6 +53,8 @@ def failed(call: Call, path: str, error: Exception) -> Response:
     response = problem(
         500, "handler_failed", "The function has failed.", detail, cure, retryable=True
     )
+    if function:
+        response.headers.append(("handfast-function", quote(function, safe="")))
     return _marked(response, "failed")
 
 

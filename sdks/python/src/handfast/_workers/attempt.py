@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from .._call import Call, Fence, _keep_ms, pairs
+from .._sagas.functions import Function
 from ..cancellation import Cancellation, Reason
 from .results import Result, failed, from_application
 
@@ -31,6 +32,7 @@ class Attempt:
         self.timeout_at = time.monotonic() + fields["timeout_ms"] / 1000
         self.cancellation = Cancellation()
         self.task: asyncio.Task[Any] | None = None
+        self.function: Function | None = None
         self.is_lost = self.is_logged_as_overdue = False
         self.has_external_effect = False
         """Whether it is the do of an external step, and has begun."""
@@ -59,6 +61,8 @@ class Attempt:
             if self.is_lost and result.get("needs_undo"):
                 result = failed(RuntimeError("the function has refused after losing its lease"))
             result = {"needs_undo": True, **result}
+        if result.get("outcome") == "failed" and self.function and self.function.reported_name:
+            result = {**result, "function": self.function.reported_name}
         return {"lease": self.lease, **result}
 
     def cancel(self, reason: Reason) -> None:

@@ -93,6 +93,7 @@ class Functions:
         try:
             async with contextlib.AsyncExitStack() as stack:
                 served = self._served[_key(attempt)]
+                attempt.function = served.function
                 stack.enter_context(_in_trace(attempt))
                 if served.function.is_async:
                     await stack.enter_async_context(_closing_broken_django_connections())

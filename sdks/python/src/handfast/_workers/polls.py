@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import math
 import os
@@ -42,6 +43,7 @@ class Polls:
         names = sorted({*map(str, sagas)})
         self._identity = {"worker": self._name, "sagas": names, "capacity": capacity}
         self.lease_ms = 10_000
+        self._takes_function_names = False
         self._renewed_at: float | None = None
         self._responded_at = -math.inf
         self._is_away, self._away_lock = False, threading.Lock()
@@ -111,7 +113,15 @@ class Polls:
         }
 
     def report(self, results: list[dict[str, Any]], *, is_stopping: bool) -> Any:
-        return self._send({"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping})
+        fields = {"results": results, "take": 0, "wait_ms": 0, "stopping": is_stopping}
+        if not any("function" in result for result in results):
+            return self._send(fields)
+        if self._takes_function_names:
+            # An older node, which refuses the names, may have taken over since the last response.
+            with contextlib.suppress(ReportRefused):
+                return self._send(fields)
+        unnamed = [{key: one[key] for key in one if key != "function"} for one in results]
+        return self._send({**fields, "results": unnamed})
 
     def note_failure(self, error: Exception) -> None:
         """Logs only the first failure of a series."""
@@ -142,6 +152,7 @@ class Polls:
                 raise
             self.note_failure(error)
             return None
+        self._takes_function_names = response.get("takes_function_names", False)
         with self._away_lock:
             if self._is_away:
                 _log.info("the worker %s has reached the node", self._name)
