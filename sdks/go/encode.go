@@ -53,6 +53,10 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 		if value.Field(at).IsZero() {
 			continue
 		}
+		// An older node refuses the field even if it is empty.
+		if labels, ok := reflect.TypeAssert[*Labels](value.Field(at)); ok && labels.isEmpty() {
+			continue
+		}
 		name, option, _ := strings.Cut(value.Type().Field(at).Tag.Get("api"), ",")
 		if place, ok := onlyFor[option]; ok {
 			return nil, fmt.Errorf("%s is only for %s", value.Type().Field(at).Name, place)
@@ -82,6 +86,8 @@ func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 		return typed.source(), nil
 	case map[string]Template:
 		return exactTree(typed, true)
+	case *Labels:
+		return exactTree(typed, false)
 	case Statement:
 		return e.statement(typed)
 	case Call:

@@ -51,3 +51,14 @@ func TestBranchesAreWrittenAsTheAPIReadsThem(t *testing.T) {
 		t.Error("a template was sent where the node reads none")
 	}
 }
+
+func TestOnlyLabelsThatExistAreSentAndPreventALease(t *testing.T) {
+	for labels, exist := range map[*Labels]bool{nil: false, {}: false, {"a": "b"}: true} {
+		request := Request{Labels: labels}
+		body, err := encoder{}.encode(request)
+		_, areSent := body["labels"]
+		if err != nil || areSent != exist || request.mayBeLeased() == exist {
+			t.Error(labels, body, err)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -17,6 +18,7 @@ const (
 	exceptionBytesMax = 3000
 	typeBytesMax      = 200
 	messageBytesMax   = 1000
+	functionBytesMax  = 128
 	causesMax         = 32
 )
 
@@ -97,11 +99,30 @@ func (e *panicError) ownFrames() string {
 	return frames
 }
 
-func sourceOf(function any) string {
+// codeOf returns nil without a function.
+func codeOf(function any) *runtime.Func {
 	if function == nil {
+		return nil
+	}
+	return runtime.FuncForPC(reflect.ValueOf(function).Pointer())
+}
+
+// The compiler numbers anonymous functions, as in main.declare.func1 and main.declare.func1.2.
+var meaninglessName = regexp.MustCompile(`^(?i:(func)?\d+|do|undo)$`)
+
+// reportedName returns the name that operators see with a failure, unless it tells them nothing.
+func reportedName(function any) string {
+	// These are the suffixes of a method value, and of a generic function.
+	name := strings.TrimSuffix(strings.TrimSuffix(codeOf(function).Name(), "-fm"), "[...]")
+	name = name[strings.LastIndex(name, ".")+1:]
+	if meaninglessName.MatchString(name) {
 		return ""
 	}
-	code := runtime.FuncForPC(reflect.ValueOf(function).Pointer())
+	return cut(name, functionBytesMax)
+}
+
+func sourceOf(function any) string {
+	code := codeOf(function)
 	if code == nil {
 		return ""
 	}

@@ -96,7 +96,8 @@ func (l *sessionLease) drop() { l.isDropped.Store(true) }
 
 func (r *Request) mayBeLeased() bool {
 	hasOptions := r.GID != "" || len(r.Branches) > 0 || r.Input != nil || r.Timeout != 0 ||
-		len(r.Locks) > 0 || r.LockWait != 0 || r.Isolation != "" || r.Decide != ""
+		len(r.Locks) > 0 || r.LockWait != 0 || r.Isolation != "" || r.Decide != "" ||
+		!r.Labels.isEmpty()
 	return !hasOptions && (r.Ack == "" || r.Ack == "applied" || r.Ack == "decided") &&
 		r.deadline() >= leasedDeadlineMin && r.deadline() <= leasedDeadlineMax
 }

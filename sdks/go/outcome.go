@@ -2,6 +2,8 @@ package handfast
 
 import (
 	"context"
+	"regexp"
+	"strings"
 	"time"
 
 	"handfast/internal/transport"
@@ -120,6 +122,21 @@ func outcomeOf(gid string, response transport.Response) (outcome, error) {
 	return seen, nil
 }
 
+var laterTry = regexp.MustCompile(`.:try\d+$`)
+
+// outcomeOfStart is outcomeOf for a request to this path. After a restart, the repeated start of a
+// saga shows the undecided try under that try's own gid.
+func outcomeOfStart(path, gid string, response transport.Response) (outcome, error) {
+	seen, err := outcomeOf(gid, response)
+	if seen.view == nil && response.Status == 202 && strings.HasSuffix(path, ":run") {
+		var view wire.Transaction
+		if wire.Decode(response.Body, &view) == nil && laterTry.MatchString(view.GID) {
+			return outcome{gid: view.GID, view: &view}, nil
+		}
+	}
+	return seen, err
+}
+
 // isRefusal reports whether the node has refused the last attempt, and would refuse another.
 func isRefusal(response transport.Response) bool {
 	status := response.Status
@@ -147,9 +164,22 @@ func (c *Client) poll(
 	}
 }
 
+// pollNewestTry is poll until an outcome or a pause, and follows restarts.
+func (c *Client) pollNewestTry(ctx context.Context, gid string, end time.Time) (outcome, error) {
+	seen, err := c.poll(ctx, gid, end, outcome.isKnownOrPaused)
+	for seen.view != nil && seen.view.RestartedAs != "" {
+		next := seen.view.RestartedAs
+		// The next try may begin later, or have committed, so a refusal to tell is no failure.
+		if seen, _ = c.poll(ctx, next, end, outcome.isKnownOrPaused); seen.view == nil {
+			return outcome{gid: gid, why: "it was restarted as " + next + ": " + seen.why}, nil
+		}
+	}
+	return seen, err
+}
+
 // await polls a transaction that has begun, so a refusal to tell says nothing about it.
 func (c *Client) await(ctx context.Context, gid string, nodeTime time.Duration) outcome {
 	end := time.Now().Add(nodeTime + c.transport.Timeout)
-	seen, _ := c.poll(ctx, gid, end, outcome.isKnownOrPaused)
+	seen, _ := c.pollNewestTry(ctx, gid, end)
 	return seen
 }

@@ -32,6 +32,8 @@ type Request struct {
 	Sessions []string `api:"-"`
 	// Ask is for [Database.Outbox].
 	Ask Ask `api:"ask"`
+	// Labels let [Client.ListRuns] find it. A block with labels uses no session lease.
+	Labels *Labels `api:"labels"`
 }
 
 // Ask is the call with which the node asks whether an outbox's local transaction has committed.

@@ -50,6 +50,8 @@ type SagaRun struct {
 	GID     string `api:"gid"`
 	Input   any    `api:"input"`
 	Ack     string `api:"ack"`
+	// Labels each replace the definition's label of the same name.
+	Labels *Labels `api:"labels"`
 }
 
 func (r SagaRun) path() string { return "/v1/sagas/" + url.PathEscape(r.Name) + ":run" }
@@ -75,21 +77,21 @@ func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) 
 		return Result{}, err
 	}
 	gid, response := c.postNamed(ctx, run.path(), body, nil, defaultStep)
-	seen, err := outcomeOf(gid, response)
+	seen, err := outcomeOfStart(run.path(), gid, response)
 	// Polling cannot replace the response: the gid may belong to other work.
 	backoff := transport.Backoff{Next: 50 * time.Millisecond}
 	for err == nil && seen.view == nil && !isRefusal(response) && backoff.Wait(ctx) {
 		// The body has kept the gid of the first request.
 		_, response = c.postNamed(ctx, run.path(), body, nil, defaultStep)
 		response.MayHaveArrived = true
-		seen, err = outcomeOf(gid, response)
+		seen, err = outcomeOfStart(run.path(), gid, response)
 	}
 	if err != nil {
 		return Result{}, err
 	}
 	if seen.isRunning() {
 		// The run has begun, so a refusal to tell says nothing about it.
-		seen, _ = c.poll(ctx, gid, time.Time{}, outcome.isKnownOrPaused)
+		seen, _ = c.pollNewestTry(ctx, seen.gid, time.Time{})
 	}
 	return seen.result()
 }
@@ -109,9 +111,10 @@ func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header)
 
 // Wait waits for a transaction's outcome, also while the node is away. When the context is done,
 // the outcome is unknown. If the node does not know the gid, the error matches [ErrNotFound].
-// A run that waits for an operator gives a [*PausedError].
+// A run that waits for an operator gives a [*PausedError]. After a restart, the outcome is that of
+// the newest try.
 func (c *Client) Wait(ctx context.Context, gid string) (Result, error) {
-	seen, err := c.poll(ctx, gid, time.Time{}, outcome.isKnownOrPaused)
+	seen, err := c.pollNewestTry(ctx, gid, time.Time{})
 	if err != nil {
 		return Result{GID: gid}, err
 	}
@@ -178,7 +181,7 @@ func (c *Client) run(
 ) (Result, error) {
 	began := time.Now()
 	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
-	seen, err := outcomeOf(gid, response)
+	seen, err := outcomeOfStart(path, gid, response)
 	// A snapshot read is not recorded: without its response it has failed, as a GET has.
 	if body["isolation"] == "snapshot" && seen.view == nil {
 		err = failureOf(response)
@@ -187,7 +190,7 @@ func (c *Client) run(
 		return Result{}, err
 	}
 	if seen.isRunning() {
-		seen = c.await(ctx, gid, nodeTime-time.Since(began))
+		seen = c.await(ctx, seen.gid, nodeTime-time.Since(began))
 	}
 	return seen.result()
 }
@@ -197,11 +200,11 @@ func (c *Client) start(
 ) (string, error) {
 	body["wait"] = "none"
 	gid, response := c.postNamed(ctx, path, body, header, nodeTime)
-	seen, err := outcomeOf(gid, response)
+	seen, err := outcomeOfStart(path, gid, response)
 	if err == nil && !seen.isRunning() {
 		_, err = seen.result()
 	}
-	return gid, err
+	return seen.gid, err
 }
 
 // postNamed sends a request that starts a transaction. Without a gid it gets one before the first

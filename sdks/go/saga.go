@@ -62,6 +62,8 @@ type SagaConfig struct {
 	OnExhausted string `api:"-"`
 	// ReleaseLocks is "at_end", which is the default, or "before_deliveries".
 	ReleaseLocks string `api:"-"`
+	// Labels give each run its [Labels], from templates over `input` and `gid`.
+	Labels map[string]Template `api:"labels"`
 }
 
 // Saga is one version of a saga whose steps are functions, and whose input has the type In.
@@ -70,7 +72,10 @@ type SagaConfig struct {
 // A mistake in them is reported when the saga is served, run or printed.
 //
 // If In has a method Validate() error, it is called before a run starts and before each function.
-type Saga[In any] struct{ *declaration }
+type Saga[In any] struct {
+	*declaration
+	startLabels *Labels
+}
 
 // AnySaga is a [Saga] with any input.
 type AnySaga interface{ declared() *declaration }
@@ -101,10 +106,22 @@ type function struct {
 	database interface{ installIfMissing(context.Context) error }
 }
 
+// given returns the application's function for a kind of call, "do" or "undo".
+func (f function) given(kind string) any {
+	if kind == "undo" {
+		return f.undo
+	}
+	return f.do
+}
+
 // NewSaga begins the declaration of a saga.
 func NewSaga[In any](config SagaConfig) *Saga[In] {
 	if config.InputSchema == nil {
 		config.InputSchema = schema.Of(reflect.TypeFor[In]())
+	}
+	if len(config.Labels) == 0 {
+		// The definition must stay the one that was stored without labels.
+		config.Labels = nil
 	}
 	d := &declaration{config: config, functions: map[string]function{}}
 	d.checkName(config.Name)
@@ -118,7 +135,7 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 		if d.config.Workers = cmp.Or(config.Workers, defaultWorkers); config.Prefix != "" {
 			d.mistake("Prefix is for a route: give the Resource of this service, or remove it")
 		}
-		return &Saga[In]{d}
+		return &Saga[In]{declaration: d}
 	}
 	if config.Workers != "" {
 		d.mistake("its functions run either at a Resource or in Workers: remove one of the two")
@@ -127,7 +144,7 @@ func NewSaga[In any](config SagaConfig) *Saga[In] {
 	if !prefixForm.MatchString(d.config.Prefix) {
 		d.mistake("Prefix must be a path such as %s", SagaPrefix)
 	}
-	return &Saga[In]{d}
+	return &Saga[In]{declaration: d}
 }
 
 func (d *declaration) isInWorkers() bool { return d.config.Resource == "" }
@@ -341,6 +358,12 @@ func (d *declaration) definition() (json.RawMessage, error) {
 	return json.Marshal(fields)
 }
 
+// WithLabels returns the same saga, whose [Saga.Run] and [Saga.Start] send these labels. Each
+// replaces the definition's label of its name.
+func (s *Saga[In]) WithLabels(labels Labels) *Saga[In] {
+	return &Saga[In]{declaration: s.declaration, startLabels: new(maps.Clone(labels))}
+}
+
 // Run is [Client.RunSaga] with the version that the saga has here. A repeated gid gets the run
 // that exists, whatever its version.
 //
@@ -374,6 +397,7 @@ func (s *Saga[In]) begin(
 		return err
 	}
 	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
+	run.Labels = s.startLabels
 	written, err := values.Write(&input, "input", s.lists())
 	if err = cmp.Or(err, written.Loss); err == nil {
 		run.Input, err = written.Tree, validate(&input)

@@ -89,6 +89,7 @@ func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 	label, step := parts[1]+"@"+parts[2], parts[3]
 	if served, ok := s.function(label, step, call.Kind); ok {
 		call.logger = s.logger()
+		call.function = served.given(call.Kind)
 		return served.answerOnRoute(call)
 	}
 	detail := fmt.Sprintf("it does not have the %s of `%s` in %s", call.Kind, step, label)

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
@@ -104,6 +105,8 @@ type ServiceCall struct {
 	attempt int
 	// It is set for the call of a saga's function.
 	logger *slog.Logger
+	// The route of sagas sets it to the application's function.
+	function any
 	// A worker sets it when it calls the do of a step whose effect no barrier guards.
 	hasBegunExternalStep bool
 }
@@ -174,6 +177,9 @@ func (s *Service) accept(answer func(*ServiceCall) (settled, error)) http.Handle
 		} else if err != nil {
 			// The node stores and shows the body, so the error's text stays here.
 			logFailure(s.logger(), call, err)
+			if name := reportedName(call.function); name != "" {
+				w.Header().Set("Handfast-Function", url.PathEscape(name))
+			}
 			reject(500, "handler_failed", "The handler has failed.", seeLog).writeMarked(w)
 		} else {
 			result.write(w)

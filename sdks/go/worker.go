@@ -80,6 +80,8 @@ type Worker struct {
 	calls      heldCalls
 	isStarted  atomic.Bool
 	isNodeAway atomic.Bool
+	// Whether the node's last response has allowed the names of functions in results.
+	sendsFunctionNames atomic.Bool
 	// When the last renewal that got a response was sent.
 	renewedAt atomic.Pointer[time.Time]
 	leaseMs   atomic.Int64

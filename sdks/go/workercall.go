@@ -47,6 +47,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 			result = answer.result()
 		} else {
 			result.Exception = w.describeFailure(ctx, call, served, failure)
+			result.Function = reportedName(served.given(call.Verb))
 		}
 		result.Lease = call.Lease
 		result.NeedsUndo = result.NeedsUndo || mayBeLost || isLost
@@ -83,10 +84,7 @@ func (w *Worker) describeFailure(
 		failure = fmt.Errorf("%v: %w", cause, failure)
 	}
 	w.logger().Error("handfast: a function has failed", withFailure(attributesOf(call), failure)...)
-	if call.Verb == "undo" {
-		return exceptionOf(failure, served.undo)
-	}
-	return exceptionOf(failure, served.do)
+	return exceptionOf(failure, served.given(call.Verb))
 }
 
 func (a workerAnswer) result() wire.WorkerResult {

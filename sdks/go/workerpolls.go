@@ -42,6 +42,7 @@ func (w *Worker) ordersIn(response transport.Response) *wire.WorkerOrders {
 	if response.IsSuccess() && wire.Decode(response.Body, &orders) == nil && orders.Lease > 0 {
 		// A function that ends now must not see the renewal without the loss of its lease.
 		w.noteLosses(&orders)
+		w.sendsFunctionNames.Store(orders.TakesFunctionNames)
 		return &orders
 	}
 	if problem := response.Problem; problem != nil && isLasting(problemOf(problem)) {
@@ -181,10 +182,32 @@ func (w *Worker) reportResults(tookLast <-chan struct{}) {
 	}
 }
 
-func (w *Worker) report(results []wire.WorkerResult) {
+func isReportRefused(response transport.Response) bool {
+	return slices.Contains([]int{400, 413, 422}, response.Status)
+}
+
+func (w *Worker) sendResults(results []wire.WorkerResult) transport.Response {
 	poll := wire.WorkerPoll{Results: results, Stopping: w.taking.Err() != nil}
-	response := w.poll(w.requests, poll, transport.OneAttempt)
-	if slices.Contains([]int{400, 413, 422}, response.Status) {
+	isNamed := func(result wire.WorkerResult) bool { return result.Function != "" }
+	if !slices.ContainsFunc(results, isNamed) {
+		return w.poll(w.requests, poll, transport.OneAttempt)
+	}
+	if w.sendsFunctionNames.Load() {
+		// An older node, which refuses the names, may have taken over since the last response.
+		if response := w.poll(w.requests, poll, transport.OneAttempt); !isReportRefused(response) {
+			return response
+		}
+	}
+	poll.Results = slices.Clone(results)
+	for at := range poll.Results {
+		poll.Results[at].Function = ""
+	}
+	return w.poll(w.requests, poll, transport.OneAttempt)
+}
+
+func (w *Worker) report(results []wire.WorkerResult) {
+	response := w.sendResults(results)
+	if isReportRefused(response) {
 		w.reportRefused(results, response.Why)
 		return
 	}

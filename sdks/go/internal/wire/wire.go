@@ -35,6 +35,8 @@ type Transaction struct {
 	Waiting  []Waiting              `json:"waiting"`
 	Sessions map[string]Session     `json:"sessions"`
 	Results  map[string][]ResultSet `json:"results"`
+	// Only the response to a GET has it.
+	RestartedAs string `json:"restarted_as"`
 }
 
 // Branch returns the branch of this name, or nil.
@@ -206,6 +208,26 @@ type TransactionPage struct {
 }
 
 type TransactionLine struct {
-	GID   string `json:"gid"`
-	Stuck bool   `json:"stuck"`
+	GID       string            `json:"gid"`
+	State     string            `json:"state"`
+	Saga      string            `json:"saga"`
+	Labels    map[string]string `json:"labels"`
+	ChangedAt int64             `json:"changed_at_ms"`
+	Stuck     bool              `json:"stuck"`
+	Restarted bool              `json:"restarted"`
+	Steps     []CurrentStep     `json:"steps"`
+}
+
+type CurrentStep struct {
+	Branch  string       `json:"branch"`
+	Verb    string       `json:"verb"`
+	Failure *StepFailure `json:"failure"`
+}
+
+type StepFailure struct {
+	FailedAttempts int    `json:"failed_attempts"`
+	At             int64  `json:"at_ms"`
+	Message        string `json:"message"`
+	Worker         string `json:"worker"`
+	Function       string `json:"function"`
 }

@@ -19,6 +19,7 @@ type WorkerResult struct {
 	Body      string           `json:"body,omitzero"`
 	NeedsUndo bool             `json:"needs_undo,omitzero"`
 	Exception *WorkerException `json:"exception,omitzero"`
+	Function  string           `json:"function,omitzero"`
 }
 
 type WorkerException struct {
@@ -28,10 +29,11 @@ type WorkerException struct {
 }
 
 type WorkerOrders struct {
-	Lease     int64        `json:"lease_ms"`
-	Calls     []WorkerCall `json:"calls"`
-	Stop      []WorkerStop `json:"stop"`
-	SendAgain []string     `json:"send_again"`
+	Lease              int64        `json:"lease_ms"`
+	Calls              []WorkerCall `json:"calls"`
+	Stop               []WorkerStop `json:"stop"`
+	SendAgain          []string     `json:"send_again"`
+	TakesFunctionNames bool         `json:"takes_function_names"`
 }
 
 type WorkerCall struct {
