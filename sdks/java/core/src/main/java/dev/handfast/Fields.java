@@ -36,6 +36,14 @@ abstract class Fields {
     return plus("headers", new WithTemplates(headers));
   }
 
+  /** Null becomes the empty text, for which the node leaves the label out. */
+  final Map<String, Object> plusLabel(String name, String text) {
+    Map<Object, Object> labels =
+        new LinkedHashMap<>((Map<?, ?>) fields.getOrDefault("labels", Map.of()));
+    labels.put(Objects.requireNonNull(name, "name"), Objects.requireNonNullElse(text, ""));
+    return plus("labels", labels);
+  }
+
   static WithTemplates text(CharSequence text) {
     return new WithTemplates(Objects.requireNonNull(text));
   }

@@ -238,14 +238,24 @@ public final class Handfast {
 
   /**
    * Waits for the outcome of a transaction, also while the node is away, and also in another
-   * process.
+   * process. After a restart, the outcome is that of the newest try.
    *
    * @throws PausedException if the run waits for an operator
    * @throws UnknownOutcomeException if the time is over first
    * @throws ProblemException with the status 404 if the node does not know the gid
    */
   public Result await(String gid, Duration within) {
-    return calls.poll(gid, within, Outcome::isKnownOrPaused).unlessRefused().result(false, codec);
+    return calls.pollNewestTry(gid, within).unlessRefused().result(false, codec);
+  }
+
+  /**
+   * The transactions that match, the newest first. Each iteration reads pages as it needs them. It
+   * throws an {@link UnreachableException} at its end if it may lack runs, because a node of the
+   * cluster is away.
+   */
+  public Iterable<RunSummary> listRuns(RunFilter filter) {
+    Objects.requireNonNull(filter, "filter");
+    return () -> new RunIterator(calls.transport, filter);
   }
 
   /**
@@ -312,14 +322,14 @@ public final class Handfast {
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     long began = System.nanoTime();
     Response response = calls.postNamed(path, headers, body, nodeTime);
-    Outcome seen = Outcome.of((String) body.get("gid"), response).unlessRefused();
+    Outcome seen = Outcome.ofStart(path, (String) body.get("gid"), response).unlessRefused();
     if (seen.view() == null && "snapshot".equals(body.get("isolation"))) {
       // A snapshot read is not recorded: without its response it has failed, as a GET has.
       throw Outcome.failureOf(response);
     } else if (seen.isRunning()) {
       Duration left =
           nodeTime.plus(calls.transport.timeout()).minusNanos(System.nanoTime() - began);
-      seen = calls.poll(seen.gid(), left, Outcome::isKnownOrPaused);
+      seen = calls.pollNewestTry(seen.gid(), left);
     }
     return seen.result(false, codec);
   }
@@ -328,7 +338,7 @@ public final class Handfast {
       String path, Map<String, String> headers, Map<String, Object> body, Duration nodeTime) {
     body.put("wait", "none");
     Response response = calls.postNamed(path, headers, body, nodeTime);
-    Outcome seen = Outcome.of((String) body.get("gid"), response).unlessRefused();
+    Outcome seen = Outcome.ofStart(path, (String) body.get("gid"), response).unlessRefused();
     return seen.isRunning() ? seen.gid() : seen.result(false, codec).gid();
   }
 

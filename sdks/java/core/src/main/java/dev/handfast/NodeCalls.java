@@ -149,6 +149,21 @@ final class NodeCalls {
     }
   }
 
+  /** Is {@link #poll} until an outcome or a pause, and follows restarts. */
+  Outcome pollNewestTry(String gid, Duration within) {
+    long began = System.nanoTime();
+    Outcome seen = poll(gid, within, Outcome::isKnownOrPaused);
+    while (seen.view() != null && !seen.view().text("restarted_as").isEmpty()) {
+      String next = seen.view().text("restarted_as");
+      seen = poll(next, within.minusNanos(System.nanoTime() - began), Outcome::isKnownOrPaused);
+      if (seen.view() == null) {
+        // The next try may begin later, or have committed, so a refusal to tell is no failure.
+        return new Outcome(gid, null, "it was restarted as " + next + ": " + seen.why(), null);
+      }
+    }
+    return seen;
+  }
+
   /** Waits for a transaction that has begun, so a refusal to tell says nothing about it. */
   Outcome await(String gid, Duration nodeTime) {
     return poll(gid, nodeTime.plus(transport.timeout()), Outcome::isKnown);

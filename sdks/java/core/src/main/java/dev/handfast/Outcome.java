@@ -31,6 +31,21 @@ record Outcome(String gid, JsonObject view, String why, HandfastException refusa
     return new Outcome(gid, null, response.why(), isRefused ? failureOf(response) : null);
   }
 
+  /**
+   * Is {@link #of} for a request to this path. After a restart, the repeated start of a saga shows
+   * the undecided try under that try's own gid.
+   */
+  static Outcome ofStart(String path, String gid, Response response) {
+    Outcome seen = of(gid, response);
+    if (seen.view == null && response.status() == 202 && path.endsWith(":run")) {
+      JsonObject view = JsonObject.parse(response.body());
+      if (view != null && view.text("gid").matches(".+:try[0-9]+")) {
+        return new Outcome(view.text("gid"), view, response.why(), null);
+      }
+    }
+    return seen;
+  }
+
   /** The exception for a request that has certainly changed nothing. */
   static HandfastException failureOf(Response response) {
     return response.problem() == null || response.code().equals("unknown")

@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.NullMarked;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Describes a transaction, with the fields of the HTTP API. It is immutable: each method returns a
@@ -43,6 +44,14 @@ public final class Request extends Fields {
   /** The values that templates can use as <code>{{input.field}}</code>. */
   public Request input(Object input) {
     return new Request(plus("input", input));
+  }
+
+  /**
+   * Adds a label, by which {@link Handfast#listRuns} finds the transaction. A null or empty text
+   * leaves it out. A block with labels uses no session lease.
+   */
+  public Request label(String name, @Nullable String text) {
+    return new Request(plusLabel(name, text));
   }
 
   /** The time until the decision. For a block, the default is 60 s. */

@@ -37,6 +37,11 @@ public final class SagaRun extends Fields {
     return new SagaRun(name, headers, plus("input", input));
   }
 
+  /** As {@link Request#label}. It replaces the definition's label of that name. */
+  public SagaRun label(String name, String text) {
+    return new SagaRun(this.name, headers, plusLabel(name, text));
+  }
+
   /** See {@link Request#ack}. */
   public SagaRun ack(String ack) {
     return new SagaRun(name, headers, plus("ack", ack));

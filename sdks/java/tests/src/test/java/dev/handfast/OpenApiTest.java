@@ -93,6 +93,9 @@ class OpenApiTest {
         Stream.of(
                 "Transaction",
                 "TransactionPage",
+                "TransactionLine",
+                "CurrentStep",
+                "StepFailure",
                 "BranchView",
                 "ItemsView",
                 "AbortReason",
@@ -110,7 +113,7 @@ class OpenApiTest {
         Pattern.compile("\\.(" + String.join("|", READ_AS.keySet()) + ")\\(\"(\\w+)\"\\)");
     for (String file :
         ("AbortedException Callee Handfast Member NodeCalls Opener Outcome ProblemException "
-                + "Result SessionLease SessionStatements SessionTemplate")
+                + "Result RunIterator RunSummary SessionLease SessionStatements SessionTemplate")
             .split(" ")) {
       String code = Files.readString(Path.of("../core/src/main/java/dev/handfast", file + ".java"));
       read.matcher(code)

@@ -293,6 +293,9 @@ final class Definition {
     tree.put("name", saga.name());
     tree.put("version", (long) saga.version());
     tree.putAll(saga.settings);
+    if (!saga.labels.isEmpty()) {
+      tree.put("labels", saga.labels);
+    }
     Map<String, Object> defaults = new LinkedHashMap<>(saga.defaults);
     if (!stepOptions.isEmpty()) {
       defaults.put("steps", stepOptions);

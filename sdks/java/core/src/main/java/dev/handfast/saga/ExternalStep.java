@@ -45,6 +45,7 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   public ExternalStep<I, O> undo(Undo<I, O> undo) {
     checkHasNoUndo();
     this.undo = DroppedResult.check(undo, name);
+    undoName = FunctionNames.of(undo);
     undoTakesOutput = true;
     return this;
   }
@@ -53,7 +54,24 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   public ExternalStep<I, O> undo(Effect<I> undo) {
     DroppedResult.check(undo, name);
     undo((call, output) -> undo.run(call));
+    undoName = FunctionNames.of(undo);
     undoTakesOutput = false;
+    return this;
+  }
+
+  /** As {@link #undo(Undo)}, with the name that operators see when it fails. */
+  public ExternalStep<I, O> undo(String name, Undo<I, O> undo) {
+    FunctionNames.check(name);
+    undo(undo);
+    undoName = name;
+    return this;
+  }
+
+  /** As {@link #undo(Effect)}, with the name that operators see when it fails. */
+  public ExternalStep<I, O> undo(String name, Effect<I> undo) {
+    FunctionNames.check(name);
+    undo(undo);
+    undoName = name;
     return this;
   }
 

@@ -50,6 +50,7 @@ public final class Saga<I> {
   final List<Output<?>> branches = new ArrayList<>();
   final Map<String, Object> settings = new LinkedHashMap<>();
   final Map<String, Object> defaults = new LinkedHashMap<>();
+  final Map<String, String> labels = new LinkedHashMap<>();
   String prefix = DEFAULT_PREFIX;
   String resource;
 
@@ -191,6 +192,16 @@ public final class Saga<I> {
       throw new IllegalArgumentException("only a Template can have braces in a lock's name");
     }
     return lock.toString();
+  }
+
+  /**
+   * Gives each run a label. A {@link Template} can read {@code input} and {@code gid}, and any
+   * other text stays as it is.
+   */
+  public Saga<I> label(String name, CharSequence text) {
+    checkNotServed();
+    labels.put(Objects.requireNonNull(name, "name"), Template.of("").plus(text).toString());
+    return this;
   }
 
   public Saga<I> lockWait(Duration time) {
@@ -354,17 +365,40 @@ public final class Saga<I> {
    * exists, whatever its version.
    */
   public Result run(Handfast client, String gid, I input) {
-    return begin(client, gid, input, client::runSaga);
+    return run(client, gid, input, Map.of());
+  }
+
+  /** As {@link #run(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
+  public Result run(Handfast client, String gid, I input, Map<String, String> labels) {
+    return begin(client, gid, input, run -> client.runSaga(withLabels(run, labels)));
   }
 
   /** As {@link #run}, but returns the gid as soon as the node has the run. */
   public String start(Handfast client, String gid, I input) {
-    return begin(client, gid, input, client::startSaga);
+    return start(client, gid, input, Map.of());
+  }
+
+  /** As {@link #start(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
+  public String start(Handfast client, String gid, I input, Map<String, String> labels) {
+    return begin(client, gid, input, run -> client.startSaga(withLabels(run, labels)));
   }
 
   /** As {@link #start}, but returns the run, to wait for without a limit, signal or cancel. */
   public Run submit(Handfast client, String gid, I input) {
-    return Run.of(client, start(client, gid, input));
+    return submit(client, gid, input, Map.of());
+  }
+
+  /** As {@link #submit(Handfast, String, Object)}, with labels as in {@link SagaRun#label}. */
+  public Run submit(Handfast client, String gid, I input, Map<String, String> labels) {
+    return Run.of(client, start(client, gid, input, labels));
+  }
+
+  private static SagaRun withLabels(SagaRun run, Map<String, String> labels) {
+    SagaRun labelled = run;
+    for (Map.Entry<String, String> label : labels.entrySet()) {
+      labelled = labelled.label(label.getKey(), label.getValue());
+    }
+    return labelled;
   }
 
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {

@@ -45,6 +45,9 @@ abstract sealed class SagaFunction<I, O> extends Output<O>
   /** The limit of its dos in a worker, or 0. */
   int concurrency;
 
+  /** The name that is reported with a failure of its undo, or null. */
+  String undoName;
+
   private Branch branch;
 
   SagaFunction(Saga<I> saga, String name, Branch plain, Class<O> type, Database database) {

@@ -1,11 +1,15 @@
 package dev.handfast.saga;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import dev.handfast.Handfast;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.service.Handler;
 import dev.handfast.service.Service;
 import dev.handfast.service.ServiceCall;
+import java.net.URLEncoder;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Matcher;
@@ -63,7 +67,25 @@ public final class SagaHandler implements Handler {
 
   @Override
   public Response handle(Request request) {
-    return checked.handle(request);
+    Response response = checked.handle(request);
+    String name = response.status() == 500 ? undoNameOf(request) : null;
+    if (name == null) {
+      return response;
+    }
+    Map<String, String> headers = new HashMap<>(response.headers());
+    headers.put("Handfast-Function", URLEncoder.encode(name, UTF_8).replace("+", "%20"));
+    return new Response(response.status(), headers, response.body());
+  }
+
+  /** Returns null unless the request is for an undo that has a name. */
+  private String undoNameOf(Request request) {
+    Matcher path = PATH.matcher(request.target().split("\\?", 2)[0]);
+    if (!path.find() || !"undo".equals(request.headers().apply("Handfast-Call"))) {
+      return null;
+    }
+    Definition definition = definitions.get(path.group(1) + "@" + path.group(2));
+    SagaFunction<?, ?> function = definition == null ? null : definition.function(path.group(3));
+    return function == null ? null : function.undoName;
   }
 
   private Response respond(ServiceCall call) throws Exception {

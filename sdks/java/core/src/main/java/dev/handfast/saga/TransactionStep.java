@@ -41,6 +41,15 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
   public TransactionStep<I, O> undo(Undo<I, O> undo) {
     checkHasNoUndo();
     this.undo = DroppedResult.check(undo, name);
+    undoName = FunctionNames.of(undo);
+    return this;
+  }
+
+  /** As {@link #undo(Undo)}, with the name that operators see when it fails. */
+  public TransactionStep<I, O> undo(String name, Undo<I, O> undo) {
+    FunctionNames.check(name);
+    undo(undo);
+    undoName = name;
     return this;
   }
 

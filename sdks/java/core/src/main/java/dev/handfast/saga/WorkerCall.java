@@ -97,7 +97,8 @@ final class WorkerCall {
     } else {
       LOG.log(Level.WARNING, this + " was stopped, because " + reason.explanation, thrown);
     }
-    return WorkerResult.failed(lease(), thrown, reason);
+    String name = function != null && isUndo() ? function.undoName : null;
+    return WorkerResult.failed(lease(), thrown, reason).withFunction(name);
   }
 
   private Handler.Request toRequest() {

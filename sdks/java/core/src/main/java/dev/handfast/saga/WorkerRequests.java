@@ -39,6 +39,7 @@ final class WorkerRequests {
   private final int capacity;
   private final AtomicBoolean isNodeAway = new AtomicBoolean();
   private volatile boolean isStopping;
+  private volatile boolean takesFunctionNames;
   private volatile long leaseMs;
   private volatile long renewedAtNanos;
 
@@ -113,6 +114,20 @@ final class WorkerRequests {
   }
 
   Response report(List<WorkerResult> results) {
+    if (results.stream().noneMatch(WorkerResult::hasFunction)) {
+      return sendResults(results);
+    }
+    if (takesFunctionNames) {
+      Response response = sendResults(results);
+      // An older node, which refuses the names, may have taken over since the last response.
+      if (response.status() != 400 && response.status() != 422) {
+        return response;
+      }
+    }
+    return sendResults(results.stream().map(result -> result.withFunction(null)).toList());
+  }
+
+  private Response sendResults(List<WorkerResult> results) {
     return send(Map.of("results", results.stream().map(WorkerResult::fields).toList()));
   }
 
@@ -124,6 +139,7 @@ final class WorkerRequests {
   JsonObject read(Response response) throws InterruptedException {
     JsonObject body = response.isSuccess() ? JsonObject.parse(response.body()) : null;
     if (body != null && body.number("lease_ms") > 0) {
+      takesFunctionNames = body.flag("takes_function_names");
       if (isNodeAway.compareAndSet(true, false)) {
         LOG.log(Level.INFO, "worker " + name + " works with the node again");
       }

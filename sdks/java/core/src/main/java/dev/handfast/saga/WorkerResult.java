@@ -66,6 +66,17 @@ record WorkerResult(Map<String, Object> fields) {
     return with("needs_undo", true);
   }
 
+  boolean hasFunction() {
+    return fields.containsKey("function");
+  }
+
+  /** Null removes the name of the function. */
+  WorkerResult withFunction(String name) {
+    Map<String, Object> changed = new HashMap<>(fields);
+    changed.compute("function", (field, earlier) -> name);
+    return new WorkerResult(changed);
+  }
+
   private WorkerResult with(String field, Object value) {
     Map<String, Object> changed = new HashMap<>(fields);
     changed.put(field, value);

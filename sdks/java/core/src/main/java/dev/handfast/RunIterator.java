@@ -1,0 +1,48 @@
+package dev.handfast;
+
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.NodeRequest;
+import dev.handfast.internal.Transport;
+import java.util.Collections;
+import java.util.Iterator;
+import java.util.NoSuchElementException;
+import java.util.Set;
+import java.util.TreeSet;
+
+/** One pass over the pages of a list. A page may be empty although others follow. */
+final class RunIterator implements Iterator<RunSummary> {
+  private final Transport transport;
+  private final Set<String> unchecked = new TreeSet<>();
+  private Iterator<JsonObject> lines = Collections.emptyIterator();
+  // It is null after the last page.
+  private RunFilter nextPage;
+
+  RunIterator(Transport transport, RunFilter filter) {
+    this.transport = transport;
+    this.nextPage = filter;
+  }
+
+  @Override
+  public boolean hasNext() {
+    while (!lines.hasNext() && nextPage != null) {
+      NodeRequest request = NodeRequest.of("GET", nextPage.path(), null);
+      JsonObject page = NodeCalls.decode(transport.send(request), "GET");
+      lines = page.objects("transactions").iterator();
+      unchecked.addAll(page.texts("unchecked"));
+      nextPage = page.text("next").isEmpty() ? null : nextPage.after(page.text("next"));
+    }
+    if (!lines.hasNext() && !unchecked.isEmpty()) {
+      throw new UnreachableException(
+          "the list may lack runs (" + String.join("; ", unchecked) + "): read it again later");
+    }
+    return lines.hasNext();
+  }
+
+  @Override
+  public RunSummary next() {
+    if (!hasNext()) {
+      throw new NoSuchElementException();
+    }
+    return new RunSummary(lines.next());
+  }
+}

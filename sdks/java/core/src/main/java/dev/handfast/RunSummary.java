@@ -1,0 +1,131 @@
+package dev.handfast;
+
+import dev.handfast.internal.JsonObject;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.NullMarked;
+
+/** A transaction in a list. */
+@NullMarked
+public final class RunSummary {
+  private final JsonObject line;
+
+  RunSummary(JsonObject line) {
+    this.line = line;
+  }
+
+  /** The name of the transaction. */
+  public String gid() {
+    return line.text("gid");
+  }
+
+  /** What it waits for, or how it has ended, such as {@code committed}. */
+  public String state() {
+    return line.text("state");
+  }
+
+  /** Its saga with the version, such as {@code order@3}. */
+  public Optional<String> saga() {
+    return nonEmpty(line.text("saga"));
+  }
+
+  /** The texts of its labels, by name. */
+  public Map<String, String> labels() {
+    JsonObject labels = line.object("labels");
+    if (labels == null) {
+      return Map.of();
+    }
+    return labels.map().keySet().stream()
+        .collect(Collectors.toUnmodifiableMap(name -> name, labels::text));
+  }
+
+  /** The time of its last change. */
+  public Instant changedAt() {
+    return Instant.ofEpochMilli(line.number("changed_at_ms"));
+  }
+
+  /** Whether it needs an operator. */
+  public boolean stuck() {
+    return line.flag("stuck");
+  }
+
+  /** Whether an operator has begun a next try. */
+  public boolean restarted() {
+    return line.flag("restarted");
+  }
+
+  /** Up to four branches that an open run is at, the failing ones first. */
+  public List<Step> steps() {
+    return line.objects("steps").stream().map(Step::new).toList();
+  }
+
+  @Override
+  public String toString() {
+    return "transaction " + gid() + " (" + state() + ")";
+  }
+
+  private static Optional<String> nonEmpty(String text) {
+    return text.isEmpty() ? Optional.empty() : Optional.of(text);
+  }
+
+  /** A branch that is being called, waits, or is stuck. */
+  public static final class Step {
+    private final JsonObject step;
+
+    private Step(JsonObject step) {
+      this.step = step;
+    }
+
+    /** The name of the branch. */
+    public String branch() {
+      return step.text("branch");
+    }
+
+    /** The call that is due, such as {@code do} or {@code undo}, or else {@code wait}. */
+    public String verb() {
+      return step.text("verb");
+    }
+
+    /** It is empty unless that call is failing. */
+    public Optional<Failure> failure() {
+      return Optional.ofNullable(step.object("failure")).map(Failure::new);
+    }
+  }
+
+  /** The last failure of a call. */
+  public static final class Failure {
+    private final JsonObject failure;
+
+    private Failure(JsonObject failure) {
+      this.failure = failure;
+    }
+
+    /** How often the call has failed. */
+    public long failedAttempts() {
+      return failure.number("failed_attempts");
+    }
+
+    /** When it has last failed. */
+    public Instant at() {
+      return Instant.ofEpochMilli(failure.number("at_ms"));
+    }
+
+    /** Describes the failure, for people. */
+    public String message() {
+      return failure.text("message");
+    }
+
+    /** The worker that ran the function. */
+    public Optional<String> worker() {
+      return nonEmpty(failure.text("worker"));
+    }
+
+    /** The name of the function, if it has one. */
+    public Optional<String> function() {
+      return nonEmpty(failure.text("function"));
+    }
+  }
+}
