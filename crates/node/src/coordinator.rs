@@ -51,8 +51,9 @@ pub(crate) use self::{
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
         functions::{quote_without_stack, runs_function},
-        messages_of, next_try, other_values, reply_input, require_marks, unfilled, verdict,
-        view::{abort_reason, reason_in_brief, value as param_value},
+        known_from, messages_of, next_try, other_values, reply_input, require_marks, unfilled,
+        verdict,
+        view::{abort_reason, details::brief_failures, reason_in_brief, value as param_value},
     },
     role::holder_response::{HolderResponse, encode_response},
     telemetry::{

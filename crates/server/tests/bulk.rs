@@ -1,5 +1,7 @@
 //! One word to many transactions, and where those that wait for a word are found.
 
+mod labels;
+
 use serde_json::{Value as Json, json};
 
 use crate::{

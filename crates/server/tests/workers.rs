@@ -1,5 +1,6 @@
 //! Workers, as their protocol shows them to the node.
 
+mod failures;
 mod leases;
 mod locks;
 mod refusals;

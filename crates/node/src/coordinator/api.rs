@@ -5,6 +5,7 @@ mod begin;
 pub(super) mod bulk;
 mod commands;
 mod cuts;
+mod details;
 mod dry_run;
 pub(super) mod joins;
 mod known;
@@ -22,7 +23,10 @@ mod tries;
 mod troubles;
 mod workers;
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use handfast_core::transaction::{Live, Saved};
 use handfast_wire as wire;
@@ -60,6 +64,8 @@ pub(crate) struct Api {
     isolation: Arc<Isolation>,
     execution: Arc<Execution>,
     recovery: Arc<Recovery>,
+    retention: Duration,
+    dropped_labels_warning: Once,
 }
 
 impl Api {
@@ -68,6 +74,7 @@ impl Api {
         isolation: &Arc<Isolation>,
         execution: &Arc<Execution>,
         recovery: &Arc<Recovery>,
+        retention: Duration,
     ) -> Self {
         let runs = resources.runs();
         Self {
@@ -79,7 +86,19 @@ impl Api {
             isolation: Arc::clone(isolation),
             execution: Arc::clone(execution),
             recovery: Arc::clone(recovery),
+            retention,
+            dropped_labels_warning: Once::new(),
         }
+    }
+
+    /// Whether the store can keep labels, failures and restarts.
+    pub(crate) fn is_migrated(&self) -> bool {
+        self.runs.is_migrated()
+    }
+
+    /// How long the log keeps a finished transaction.
+    pub(crate) fn retention_ms(&self) -> u64 {
+        u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Prometheus text, with the metrics of other features.

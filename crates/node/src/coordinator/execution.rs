@@ -207,6 +207,8 @@ pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) 
             | Input::Responded { .. }
             | Input::Queued { .. }
             | Input::LateResult { .. }
+            | Input::Failed { .. }
+            | Input::SaveFailures
             | Input::Seen { .. }
             | Input::Fired(_)
             | Input::Received { .. } => continue,

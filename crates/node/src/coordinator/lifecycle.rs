@@ -17,6 +17,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use handfast_core::share::Blocks;
 use parking_lot::Mutex;
 
 pub(crate) use self::adding::ResourceChange;
@@ -116,6 +117,7 @@ impl Lifecycle {
             true => drop(tokio::time::timeout(grace, hand_over::drain(self)).await),
             false => drop(tokio::time::timeout(grace, self.runs.callers().emptied()).await),
         }
+        self.runs.save_failures(Blocks::ALL);
         self.runs.close().await;
         self.telemetry.spans().stop();
         self.runs.callers().leave_all();

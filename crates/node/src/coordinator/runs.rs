@@ -95,6 +95,8 @@ pub(crate) struct LoadedTransactionLog {
 
 /// Most reads of the log at once. Each has a thread, and a backlog would start hundreds.
 const READS_MAX: usize = 16;
+/// Most runs that save their failures before a stop or a move. Each may have to be read first.
+const SAVED_RUNS_MAX: usize = 4_096;
 
 impl Runs {
     /// Loads the open transactions that do not sleep, and adds the runs of all. One with damaged
@@ -125,7 +127,7 @@ impl Runs {
         }
         recovered.begin_without_blocks(role.ownership())?;
         telemetry.troubles().watch(&mut recovered.partition);
-        open.date(Blocks::ALL, &table, telemetry.troubles());
+        open.date(Blocks::ALL, &mut **recovered.partition.log(), &table, telemetry.troubles())?;
         let runs = Arc::new(Self {
             role: Arc::clone(role),
             telemetry: Arc::clone(telemetry),
@@ -157,6 +159,24 @@ impl Runs {
     pub(crate) async fn close(&self) {
         self.reader.close();
         self.driver.stop().await;
+    }
+
+    /// Whether the store can keep labels, failures and restarts. Older nodes cannot read these.
+    pub(crate) fn is_migrated(&self) -> bool {
+        self.reader.is_migrated()
+    }
+
+    /// Lets the failing runs of these blocks record the failures that only memory has.
+    pub(crate) fn save_failures(&self, blocks: Blocks) {
+        let ownership = self.role.ownership();
+        let can_write =
+            ownership.why_inactive_now().is_none() && ownership.check_available().is_ok();
+        if blocks.is_empty() || !can_write || !self.is_migrated() {
+            return;
+        }
+        for gid in self.telemetry.troubles().gids(blocks, SAVED_RUNS_MAX) {
+            self.send(&gid, Input::SaveFailures);
+        }
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {

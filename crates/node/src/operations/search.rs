@@ -1,6 +1,6 @@
 //! The search for an id from a log, in all features of a node.
 
-use futures_util::future::{join, join5};
+use futures_util::future::{join, join3, join5};
 use handfast_core::id::{BranchId, check_name};
 use handfast_wire::{self as wire, Found, Searched};
 
@@ -21,6 +21,8 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// Most results of each kind that begin with the text, and most transactions of a trace.
 const FOUND_MAX: usize = 10;
 const TRACED_MAX: usize = 100;
+/// Most transactions that are found by a label.
+const LABELLED_MAX: usize = 20;
 /// Most keys that are read for a token with prefixes.
 const KEYS_MAX: usize = 500;
 
@@ -36,6 +38,8 @@ pub(crate) struct Search<'a> {
     pub groups: &'a Groups,
     pub sagas: &'a Definitions,
     pub scope: &'a Scope,
+    /// A token that may not read labels must not find by them either.
+    pub finds_labels: bool,
 }
 
 impl Search<'_> {
@@ -47,7 +51,7 @@ impl Search<'_> {
             return Err(Problem::new(&BAD_QUERY, detail).cure("Give one id or name."));
         }
         self.transactions.check_active().await?;
-        let ids = join(self.by_id(text), self.by_trace(text));
+        let ids = join3(self.by_id(text), self.by_trace(text), self.by_label(text));
         let named = join5(
             self.gids(text),
             self.lock_names(text),
@@ -55,10 +59,12 @@ impl Search<'_> {
             self.stream_names(text),
             self.group_names(text),
         );
-        let ((by_id, by_trace), (gids, locks, keys, streams, groups)) = join(ids, named).await;
+        let ((by_id, by_trace, by_label), (gids, locks, keys, streams, groups)) =
+            join(ids, named).await;
         Ok(together([
             ("Transactions", by_id),
             ("Traces", by_trace),
+            ("Labels", by_label),
             ("Gids", gids),
             ("Locks", locks),
             ("Keys", keys),
@@ -115,6 +121,21 @@ impl Search<'_> {
         let gids = traced.gids.iter().take(TRACED_MAX);
         part.found =
             self.own(gids.map(|gid| found("transaction", gid, "trace id")).collect()).await?;
+        Ok(part)
+    }
+
+    async fn by_label(&self, text: &str) -> Part {
+        let mut part = Searched::default();
+        if !self.finds_labels {
+            return Ok(part);
+        }
+        let api = self.transactions.coordinator().api();
+        let gids = api.labelled(text, LABELLED_MAX + 1, self.scope).await?;
+        if gids.len() > LABELLED_MAX {
+            part.incomplete.push(format!("More than {LABELLED_MAX} transactions have this label."));
+        }
+        let newest = gids.iter().take(LABELLED_MAX);
+        part.found.extend(newest.map(|gid| found("transaction", gid, "label")));
         Ok(part)
     }
 

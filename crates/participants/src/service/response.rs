@@ -7,7 +7,7 @@ use hyper::{
     Uri,
     header::{CONTENT_TYPE, LOCATION},
 };
-use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
 use super::{
     OMITTED, Service,
@@ -15,7 +15,7 @@ use super::{
     marks,
     request::check_path,
 };
-use crate::http::Answer;
+use crate::http::{Answer, credentials::TextKind};
 
 /// The header with the address of a job's state, in Azure's services and their like.
 const OPERATION_LOCATION: &str = "operation-location";
@@ -80,6 +80,13 @@ impl ServiceResponse<'_> {
     /// Whether the handler itself has made it, as its `Handfast-Answer` shows.
     pub fn is_marked(&self) -> bool {
         marks::is_marked(self.answer.status, &self.answer.headers)
+    }
+
+    /// The function that has failed, as its `Handfast-Function` names it.
+    pub fn function(&self) -> Option<String> {
+        let encoded = self.answer.headers.get("handfast-function")?;
+        let name = percent_decode(encoded.as_bytes()).decode_utf8_lossy();
+        Some(self.answer.credentials.hide(&name, TextKind::Error).into_owned())
     }
 
     /// Its `Retry-After`.

@@ -5,7 +5,11 @@ use handfast_core::transaction::Command;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{at_holder::ForwardedCommand, scoped::Scoped};
+use super::{
+    at_holder::ForwardedCommand,
+    lists::{lines::without_details, options::ListOptions},
+    scoped::Scoped,
+};
 use crate::{
     coordinator::model::{check_outcome, checks, view},
     platform::operator_commands::{self, needed_reason},
@@ -46,11 +50,50 @@ impl Scoped<'_> {
     /// # Errors
     /// Nothing has happened.
     pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
+        self.bulk_selected(command, wire::Selection::default(), by).await
+    }
+
+    /// As [`Scoped::bulk`], for the transactions that also have these labels and times.
+    #[doc(hidden)]
+    pub async fn bulk_selected(
+        self,
+        command: BulkCommand,
+        selection: wire::Selection,
+        by: &str,
+    ) -> Result<wire::BulkDone, Problem> {
         if let BulkCommand::Edit(edit) = &command {
             self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
         }
         self.api.role.ownership().check().await?;
-        run(self, by, &command).await
+        run(self, by, &command, &selection).await
+    }
+
+    /// One page of the aborting and aborted transactions that a bulk command selects.
+    #[doc(hidden)]
+    pub async fn list_aborted(
+        self,
+        filter: wire::ListFilter,
+        selection: wire::Selection,
+    ) -> Result<wire::TransactionPage, Problem> {
+        let options = ListOptions { only_aborted: true, ..self.bulk_options(&filter, &selection)? };
+        self.list_with(filter, options).await.map(without_details)
+    }
+
+    /// Checks the filters of a bulk command.
+    fn bulk_options(
+        self,
+        filter: &wire::ListFilter,
+        selection: &wire::Selection,
+    ) -> Result<ListOptions, Problem> {
+        self.check_limit(filter.limit)?;
+        let wire::ListFilter { state, resource, saga, prefix, error, .. } = filter;
+        let texts = [state, resource, saga, prefix, error];
+        let has_no_text = texts.into_iter().flatten().all(String::is_empty);
+        if has_no_text && filter.waiting != Some(true) && selection.is_empty() {
+            let detail = "the filter is empty, and means all of them";
+            return Err(Problem::new(&codes::NO_FILTER, detail));
+        }
+        ListOptions::new(selection, self.api.is_migrated())
     }
 }
 
@@ -160,15 +203,15 @@ impl Bulk {
     }
 }
 
-async fn run(to: Scoped<'_>, by: &str, command: &BulkCommand) -> Result<wire::BulkDone, Problem> {
+async fn run(
+    to: Scoped<'_>,
+    by: &str,
+    command: &BulkCommand,
+    selection: &wire::Selection,
+) -> Result<wire::BulkDone, Problem> {
     let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
-    to.check_limit(filter.limit)?;
-    let wire::ListFilter { state, resource, saga, prefix, error, .. } = &filter;
-    let texts = [state, resource, saga, prefix, error];
-    if texts.into_iter().flatten().all(String::is_empty) && filter.waiting != Some(true) {
-        return Err(Problem::new(&codes::NO_FILTER, "the filter is empty, and means all of them"));
-    }
-    let page = to.list(filter).await?;
+    let options = to.bulk_options(&filter, selection)?;
+    let page = without_details(to.list_with(filter, options).await?);
     let (bulk, why) = (&bulk, (reason.as_str(), by));
     let (next, unchecked) = (page.next, page.unchecked);
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };

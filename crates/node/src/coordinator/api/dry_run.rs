@@ -127,7 +127,8 @@ impl DryRunResult {
             view::add_calls(&mut after, plan);
         }
         steps.extend(view::later(&after, &branches));
-        let records = records.into_iter().map(|record| view::dry_record(&after, record));
+        let records = records.into_iter().filter(|it| !matches!(it, Record::Failed { .. }));
+        let records = records.map(|record| view::dry_record(&after, record));
         DryRun::new(warning, Some(after.state), records.collect(), steps)
     }
 }

@@ -1,20 +1,33 @@
 //! Finds transactions by the ids that other systems write into their logs.
 
-use std::{iter, ops::ControlFlow, sync::Arc};
+use std::{cmp::Reverse, iter, ops::ControlFlow, sync::Arc};
 
 use handfast_core::{
     id::{BranchId, check_name},
+    labels,
     machine::Summary,
     transaction::Known,
 };
 use handfast_log::ListQuery;
+use handfast_wire as wire;
 
-use super::{Api, scoped::Scoped, survey::Survey};
+use super::{
+    Api,
+    lists::{
+        lines::is_in_scope,
+        options::{ListOptions, label_word},
+    },
+    scoped::Scoped,
+    survey::Survey,
+};
 use crate::{
     coordinator::model::{Rejected, is_made_for, marked_run},
-    platform::cluster::scatter_gather::PATIENCE,
+    platform::{cluster::scatter_gather::PATIENCE, scope::Scope},
     problem::{Problem, codes},
 };
+
+/// Most transactions that are read for a label's text without its name.
+const LABELLED_READ_MAX: usize = 500;
 
 /// The transactions of a trace.
 pub(crate) struct TraceMatches {
@@ -65,6 +78,38 @@ impl Api {
             (None, Some(unchecked)) => Err(Problem::new(&codes::NO_OWNER, unchecked)),
             (recorded, _) => Ok(recorded),
         }
+    }
+
+    /// The gids of the newest transactions in scope that have the label `NAME=TEXT`, and then of
+    /// those with a label whose whole text this is. A gid may come twice.
+    pub(crate) async fn labelled(
+        self: &Arc<Self>,
+        text: &str,
+        limit: usize,
+        scope: &Scope,
+    ) -> Result<Vec<String>, Rejected> {
+        let mut gids = Vec::new();
+        if !self.is_migrated() {
+            return Ok(gids);
+        }
+        if let Ok(word) = label_word(text) {
+            let mut options = ListOptions::default();
+            options.selection.words.push(word);
+            let filter = wire::ListFilter { limit: limit.try_into().ok(), ..Default::default() };
+            let page = self.list_with(filter, options, scope).await?;
+            gids.extend(page.transactions.into_iter().map(|line| line.base.gid));
+        }
+        let prefix = labels::prefix(text);
+        let found = self.runs.read_unless_store_is_down(move |reader| {
+            reader.find_labelled(&prefix, LABELLED_READ_MAX)
+        });
+        let mut lines = found.await?;
+        lines.retain(|line| is_in_scope(line, scope));
+        lines.sort_unstable_by_key(|line| Reverse(line.last_position));
+        // Two labels of one transaction may have the same text.
+        lines.dedup_by_key(|line| line.last_position);
+        gids.extend(lines.into_iter().take(limit).map(|line| line.name));
+        Ok(gids)
     }
 
     /// Up to `limit` transactions whose callers sent this trace id, and the one for which it was

@@ -42,6 +42,7 @@ impl Scoped<'_> {
     pub(super) async fn open(
         self,
         (mut wanted, is_new): (wire::BeginTransaction, bool),
+        labels: &wire::Labels,
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
@@ -57,6 +58,7 @@ impl Scoped<'_> {
         let (is_try, asks) = (wanted.owner.is_some(), wanted.ask.is_some());
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
+        self.api.add_labels(&mut begin, labels.clone())?;
         let gid = begin.gid.clone();
         let mut opened = match is_try {
             true => match self.open_try(begin, trace).await {

@@ -10,12 +10,14 @@ use handfast_wire as wire;
 
 use super::{
     at_holder::{ForwardedCommand, ShowTransaction},
+    details::checked_labels,
     leases::caller_abort,
+    lists::{lines::without_details, options::ListOptions},
     scoped::Scoped,
 };
 use crate::{
     coordinator::model::{
-        Begin, Present, Rejected, bad_query,
+        Begin, Present, Rejected,
         checks::{self, trace::Trace},
         is_keyless, is_wanted, publishes, view,
     },
@@ -66,12 +68,25 @@ impl Scoped<'_> {
     /// Runs a transaction. A gid that the node makes begins with the first prefix.
     pub async fn begin(
         self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        self.begin_labelled(wanted, wire::Labels::new(), trace, permit).await
+    }
+
+    /// As [`Scoped::begin`], with labels.
+    #[doc(hidden)]
+    pub async fn begin_labelled(
+        self,
         mut wanted: wire::BeginTransaction,
+        labels: wire::Labels,
         trace: &Trace,
         permit: &dyn Permit,
     ) -> Result<wire::Transaction, Problem> {
         let begun = async {
             self.scope.check_begin(&wanted)?;
+            let labels = &checked_labels(&wanted, labels)?;
             self.api.role.ownership().check().await?;
             // Boxed, because every request holds this future.
             let is_new =
@@ -81,11 +96,16 @@ impl Scoped<'_> {
             }
             let forwarded = |mut wanted: wire::BeginTransaction| {
                 let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
-                ForwardedCommand::Begin { wanted: wanted.into(), trace: trace.clone() }.to(&gid, "")
+                let command = ForwardedCommand::Begin {
+                    wanted: wanted.into(),
+                    trace: trace.clone(),
+                    labels: labels.clone(),
+                };
+                command.to(&gid, "")
             };
             let here = |wanted: wire::BeginTransaction| async move {
                 if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
-                    return Box::pin(self.open((wanted, is_new), trace, permit)).await;
+                    return Box::pin(self.open((wanted, is_new), labels, trace, permit)).await;
                 }
                 let gid = wanted.gid.clone();
                 let mut begin = match self.checked_begin(wanted, trace, permit) {
@@ -96,6 +116,7 @@ impl Scoped<'_> {
                     }
                 };
                 begin.is_new |= is_new;
+                self.api.add_labels(&mut begin, labels.clone())?;
                 self.api.check_and_begin(begin, trace).await
             };
             self.api.role.run_or_forward(wanted, forwarded, here).await
@@ -128,9 +149,7 @@ impl Scoped<'_> {
 
     /// A page of transactions, the newest first.
     pub async fn list(self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
-        self.api.role.ownership().check().await?;
-        self.check_limit(filter.limit)?;
-        self.scope.hidden(self.api.list_within(filter, self.scope).await.map_err(bad_query))
+        self.list_with(filter, ListOptions::default()).await.map(without_details)
     }
 
     /// The current state of a transaction; for an operator `with_values`.

@@ -7,7 +7,15 @@ use handfast_core::transaction::{Known, Live, Saved, Transaction};
 use handfast_log::{LogError, LogReader};
 use handfast_wire as wire;
 
-use super::{Api, lists::page::List, survey::Survey};
+use super::{
+    Api,
+    lists::{
+        lines::{DetailedLine, page_of},
+        options::ListOptions,
+        page::List,
+    },
+    survey::Survey,
+};
 use crate::coordinator::{
     model::{Rejected, view},
     telemetry::{
@@ -102,8 +110,9 @@ impl Api {
     pub(super) async fn list_troubled(
         self: &Arc<Self>,
         filter: wire::ListFilter,
+        options: ListOptions,
         scope: Scope,
-    ) -> Result<wire::TransactionPage, Rejected> {
+    ) -> Result<wire::DetailedPage, Rejected> {
         let (wanted, is_spread) =
             (TroubleFilter::new(filter.clone())?, self.runs.scans().has_many_writers());
         let state = filter.state.clone().filter(|state| state != "retrying");
@@ -118,15 +127,18 @@ impl Api {
             let has_more = found.len() > wanted.limit;
             found.truncate(wanted.limit);
             let next = found.last().filter(|_| has_more).map(|(run, _)| run.to_string());
-            let lines = found.iter().filter_map(|(_, gid)| line(reader, gid, &scope).transpose());
+            let lines =
+                found.iter().filter_map(|(_, gid)| line(reader, gid, &options, &scope).transpose());
             let mut transactions: Vec<_> = lines.collect::<Result<_, _>>()?;
+            transactions.retain(|line| options.selects(line));
             if is_spread {
                 // The runs of different shares say nothing about time.
-                transactions.sort_by_key(|line| Reverse(line.changed_at_ms));
+                transactions.sort_by_key(|line| Reverse(line.base.changed_at_ms));
             }
-            Ok(wire::TransactionPage { transactions, next, unchecked: Vec::from_iter(unchecked) })
+            Ok(page_of(transactions, next))
         });
         let (mut page, all) = (page.await?, List::new(wire::ListFilter::default())?);
+        page.unchecked.extend(unchecked);
         self.tell_live(&all, &mut page, away).await?;
         Ok(page)
     }
@@ -172,8 +184,9 @@ impl Api {
 fn line(
     reader: &dyn LogReader,
     gid: &str,
+    options: &ListOptions,
     scope: &Scope,
-) -> Result<Option<wire::TransactionLine>, LogError> {
+) -> Result<Option<DetailedLine>, LogError> {
     let (entries, mut saved) = (reader.stream(gid)?, Saved::default());
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
         saved.apply(&record);
@@ -197,5 +210,6 @@ fn line(
         }
     };
     let is_in = |known: &Known| scope.has_transaction(gid, known.saga(), known.own_resources());
-    Ok(saved.known.filter(is_in).map(line))
+    let extra = options.details(&saved);
+    Ok(saved.known.filter(is_in).map(|known| DetailedLine { base: line(known), extra }))
 }

@@ -7,12 +7,13 @@ mod leases;
 pub(super) mod shares;
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use handfast_core::id::check_name;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -26,11 +27,14 @@ use crate::{
     coordinator::{
         model::{Rejected, functions::function_of},
         resources::workers::{
-            CallLease, HeardPoll, PollContext, TakeLimits, Workers,
+            CallLease, HeardPoll, PollContext, RECENT_FAILURES_MAX, TakeLimits, Workers,
             protocol::{WorkerLine, WorkerList, WorkerOrders, WorkerPoll, WorkerQueue},
         },
     },
-    platform::{context::Permit, scope::Scope},
+    platform::{
+        context::Permit,
+        scope::{Hide as _, Scope},
+    },
     problem::{Problem, codes},
 };
 
@@ -41,6 +45,8 @@ const CAPACITY_MAX: usize = 4_096;
 const ROUNDS_MAX: u32 = 100;
 /// The longest `NAME@VERSION`.
 const SAGA_BYTES_MAX: usize = 75;
+/// Most runs that are looked up to show the failures of workers to a token with resources.
+const CHECKED_RUNS_MAX: usize = 100;
 
 /// What one node, or all shares together, have for a worker.
 #[derive(Default, Serialize, Deserialize)]
@@ -77,6 +83,7 @@ impl Scoped<'_> {
                 Some(members) => shares::exchange(members, at, &mut poll, (share, lease / 4)).await,
             };
             orders.lease_ms = lease.as_millis() as u64;
+            orders.takes_function_names = api.is_migrated();
             let has_orders = has_news || !orders.calls.is_empty() || !orders.send_again.is_empty();
             if has_orders || Instant::now() >= over_at || rounds.next().is_none() {
                 return Ok(orders);
@@ -110,7 +117,29 @@ impl Scoped<'_> {
         let here = async { Ok::<_, Problem>(api.own_workers(self.scope)) };
         let gathered = api.role.gather(call, here).await?;
         let unchecked = gathered.unchecked("the calls of workers");
-        Ok(WorkerList { unchecked, ..joined(gathered.found()) })
+        let mut list = WorkerList { unchecked, ..joined(gathered.found()) };
+        if !self.scope.is_all() {
+            Box::pin(self.hide_foreign_failures(&mut list.workers)).await;
+        }
+        Ok(list)
+    }
+
+    /// A token may see a worker without seeing all runs that it works for.
+    async fn hide_foreign_failures(self, workers: &mut [WorkerLine]) {
+        let most = if self.scope.resources().is_some() { CHECKED_RUNS_MAX } else { usize::MAX };
+        let mut gids = BTreeSet::new();
+        for worker in &*workers {
+            gids.extend(worker.recent_failures.iter().map(|failure| failure.gid.clone()));
+        }
+        let mut checks = Vec::new();
+        for gid in gids.into_iter().take(most) {
+            checks.push(async move { self.has(&gid).await.unwrap_or(false).then_some(gid) });
+        }
+        let in_scope = BTreeSet::from_iter(join_all(checks).await.into_iter().flatten());
+        for WorkerLine { recent_failures, .. } in workers {
+            recent_failures.retain(|failure| in_scope.contains(&failure.gid));
+            recent_failures.iter_mut().for_each(|failure| failure.message.hide(self.scope));
+        }
     }
 }
 
@@ -281,11 +310,21 @@ fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
     for list in lists {
         for worker in list.workers {
             let key = (worker.resource.clone(), worker.name.clone());
-            let idle = WorkerLine { running: 0, overdue: 0, ..worker.clone() };
+            let idle = WorkerLine {
+                running: 0,
+                overdue: 0,
+                failures: 0,
+                recent_failures: Vec::new(),
+                ..worker.clone()
+            };
             let all = workers.entry(key).or_insert(idle);
             all.running += worker.running;
             all.overdue += worker.overdue;
             all.stopping |= worker.stopping;
+            all.failures += worker.failures;
+            all.recent_failures.extend(worker.recent_failures);
+            all.recent_failures.sort_by_key(|failure| Reverse(failure.at_ms));
+            all.recent_failures.truncate(RECENT_FAILURES_MAX);
         }
         for part in list.queues {
             let (key, empty) = queue_of(&part.resource, &part.saga);

@@ -33,7 +33,7 @@ pub(super) const WINDOW_MAX: usize = 256;
 
 /// The calls at a resource that share a queue. One saga's backlog must not delay another saga.
 #[derive(Clone, Copy)]
-struct Target<'a> {
+struct CallTarget<'a> {
     /// The path of a worker's function, or else the saga. Empty for a transaction without a saga.
     name: &'a str,
     /// 0 unless `name` is a saga.
@@ -41,7 +41,7 @@ struct Target<'a> {
     is_undo: bool,
 }
 
-impl<'a> Target<'a> {
+impl<'a> CallTarget<'a> {
     /// The target of a branch's action.
     fn new(resource: &Resource, terms: &'a Terms, branch: Index, calls: &'a Calls) -> Self {
         let (name, branch) = match terms.saga.as_deref() {
@@ -62,7 +62,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The queues of one [`Target::name`], each with the other two fields of its target.
+/// The queues of one [`CallTarget::name`], each with the other two fields of its target.
 type QueuesOfName = Vec<((Index, bool), Arc<TargetQueue>)>;
 
 /// The queues of one resource.
@@ -70,7 +70,7 @@ type QueuesOfName = Vec<((Index, bool), Arc<TargetQueue>)>;
 pub(super) struct TargetQueues(Mutex<HashMap<Box<str>, QueuesOfName, RandomState>>);
 
 impl TargetQueues {
-    fn find(&self, target: Target<'_>) -> Option<Arc<TargetQueue>> {
+    fn find(&self, target: CallTarget<'_>) -> Option<Arc<TargetQueue>> {
         let by_name = self.0.lock();
         let mut queues = by_name.get(target.name)?.iter();
         let (_, queue) = queues.find(|(of, _)| *of == (target.branch, target.is_undo))?;
@@ -78,7 +78,7 @@ impl TargetQueues {
     }
 
     /// Only the partition's thread calls this, so no queue is added twice.
-    fn find_or_add(&self, target: Target<'_>, window: usize) -> Arc<TargetQueue> {
+    fn find_or_add(&self, target: CallTarget<'_>, window: usize) -> Arc<TargetQueue> {
         /// With fewer names than these, idle queues are not worth a search.
         const NAMES_KEPT: usize = 1_024;
         if let Some(queue) = self.find(target) {
@@ -141,7 +141,7 @@ impl Execution {
         if request.verb == Verb::Do && (known.decision.is_some() || !known.may_sleep(live)) {
             return None;
         }
-        let target = Target::of_run(resource, known, request.branch)?;
+        let target = CallTarget::of_run(resource, known, request.branch)?;
         Some(self.queues(resource).targets.find_or_add(target, self.window))
     }
 
@@ -169,11 +169,11 @@ impl Execution {
     fn follow_branch(self: &Arc<Self>, gid: &Arc<str>, known: &Known, at: Index, is_queued: bool) {
         let name = &known.branches[usize::from(at)].resource;
         let Some(resource) = self.resources.get(name) else { return };
-        let Some(target) = Target::of_run(resource, known, at) else { return };
+        let Some(target) = CallTarget::of_run(resource, known, at) else { return };
         let queues = &self.queues(resource).targets;
         let call = (known.run, at);
         if target.is_undo
-            && let Some(actions) = queues.find(Target { is_undo: false, ..target })
+            && let Some(actions) = queues.find(CallTarget { is_undo: false, ..target })
         {
             actions.remove(call);
         }

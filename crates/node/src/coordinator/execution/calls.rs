@@ -3,6 +3,7 @@
 //!
 //! The machine gets exactly one answer for each call, even if its task panics or is stopped.
 
+mod failures;
 mod workers;
 
 use std::{
@@ -23,6 +24,7 @@ use handfast_participants::{
 use handfast_runtime::stop_point;
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::failures::is_failure;
 use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
 use crate::coordinator::{
     model::{
@@ -82,8 +84,9 @@ pub(crate) fn leave(
         None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
         Some(fault) => {
             let since = Instant::now();
-            ReplyOnce { execution, resource: Some(resource), request, since, answered: false }
-                .answer(Reply::Unsent(fault));
+            let mut asked =
+                ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
+            asked.answer(asked.reported(Reply::Unsent(fault), None));
         }
     }
 }
@@ -205,6 +208,22 @@ impl QueuedCall {
     }
 }
 
+/// The result of sending a call.
+struct SentCall {
+    /// `None` if the service has accepted the call, and replies later.
+    reply: Option<Reply>,
+    /// The status of a service's response.
+    status: Option<u16>,
+    /// The function that a failed response names.
+    function: Option<String>,
+}
+
+impl From<Reply> for SentCall {
+    fn from(reply: Reply) -> Self {
+        Self { reply: Some(reply), status: None, function: None }
+    }
+}
+
 /// A request that must be answered. If it is dropped first, its result is not known.
 struct ReplyOnce<'a> {
     execution: &'a Arc<Execution>,
@@ -226,7 +245,7 @@ impl ReplyOnce<'_> {
             waited = self.since.elapsed();
         }
         if let Some(fault) = resource.down() {
-            return Some(Reply::Unsent(fault));
+            return Some(self.reported(Reply::Unsent(fault), None));
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
         // Before the look at the decision, so that an abort either stops the call or sees it.
@@ -254,7 +273,7 @@ impl ReplyOnce<'_> {
         stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
         let mut span =
             self.execution.telemetry.spans().attempt((*run, *branch), kind, resource.for_span());
-        let (reply, status) = self.send(resource, call, left, &mut span).await;
+        let SentCall { reply, status, function } = self.send(resource, call, left, &mut span).await;
         span.replied(reply.as_ref(), status);
         stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
         if let Some(item) = filling.item() {
@@ -274,17 +293,16 @@ impl ReplyOnce<'_> {
             let (of, output) = ((gid, *run, *branch), filling.output(*branch, answer.clone()));
             Box::pin(self.execution.check_output(of, &output)).await;
         }
-        reply
+        reply.map(|reply| self.reported(reply, function.as_deref()))
     }
 
-    /// The reply, and the status of the response, if there is one.
     async fn send(
         &self,
         resource: &Resource,
         call: plan::Call,
         within: Duration,
         span: &mut AttemptSpan,
-    ) -> (Option<Reply>, Option<u16>) {
+    ) -> SentCall {
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
         let (id, terms) = (
             self.execution.runs.branch_id(*run, *branch),
@@ -292,7 +310,7 @@ impl ReplyOnce<'_> {
         );
         if let Some(sql) = call.sql {
             let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
-            return (Some(span.observe(resource.participant.run_step(step)).await), None);
+            return span.observe(resource.participant.run_step(step)).await.into();
         }
         let mut call = filling.service_call(gid, id, *verb, call, terms);
         span.pass_on(&mut call, filling.template(*verb, *branch));
@@ -311,8 +329,11 @@ impl ReplyOnce<'_> {
                 let options = CallOptions { later, is_poll, has_rules, needs_mark, uses_refusal };
                 self.request_to(service, resource, call, options).await
             }
-            (None, None) => (Some(resource.participant.call(call).await), None),
-            (None, Some(later)) => (resource.participant.call_or_accept(call, later).await, None),
+            (None, None) => resource.participant.call(call).await.into(),
+            (None, Some(later)) => {
+                let reply = resource.participant.call_or_accept(call, later).await;
+                SentCall { reply, status: None, function: None }
+            }
         }
     }
 
@@ -322,7 +343,7 @@ impl ReplyOnce<'_> {
         resource: &Resource,
         call: ServiceCall,
         options: CallOptions,
-    ) -> (Option<Reply>, Option<u16>) {
+    ) -> SentCall {
         let CallRequest { ref gid, run, branch, ref filling, .. } = self.request;
         let sent_at = tokio::time::Instant::now();
         let sent = match options.is_poll {
@@ -332,9 +353,9 @@ impl ReplyOnce<'_> {
         let response = match sent {
             Ok(response) => response,
             Err(Reply::Refused(unsendable)) if options.is_poll => {
-                return (Some(unfilled(Verb::Do, true, unsendable)), None);
+                return unfilled(Verb::Do, true, unsendable).into();
             }
-            Err(reply) => return (Some(reply), None),
+            Err(reply) => return reply.into(),
         };
         let (status, now) = (response.status(), tokio::time::Instant::now());
         match status {
@@ -365,7 +386,9 @@ impl ReplyOnce<'_> {
         if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
             self.execution.runs.send(gid, Input::Responded { run, branch, response });
         }
-        (meant.reply, Some(status))
+        let failure = meant.reply.as_ref().filter(|reply| is_failure(reply));
+        let function = failure.and_then(|_| response.function());
+        SentCall { reply: meant.reply, status: Some(status), function }
     }
 
     /// Sends a poll, and follows its redirections. All of them share the time of one call.

@@ -48,6 +48,13 @@ impl Execution {
         }
     }
 
+    /// For a text that is about to be recorded, and that nothing computes with.
+    pub(super) fn hide_all_credentials(&self, text: &mut String) {
+        for service in self.resources.keys().filter_map(|it| self.service_with_credentials(it)) {
+            hide_in_text(service, text);
+        }
+    }
+
     fn services_with_credentials(&self, view: &wire::Transaction) -> Vec<&Service> {
         let mut services: Vec<&Service> = Vec::new();
         for branch in &view.branches {

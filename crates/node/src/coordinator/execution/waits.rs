@@ -19,7 +19,6 @@ impl Execution {
         let Some(run) = view::run(saved, live) else { return };
         for (at, branch) in (0..).zip(&mut view.branches) {
             if known.is_some_and(|known| known.is_paused(at)) {
-                branch.waits_for = Some(wire::BranchView::OPERATOR.into());
                 continue;
             }
             if branch.waiting.is_none()

@@ -190,7 +190,7 @@ impl Lifecycle {
             roles::isolation_and_execution((&resources, &Arc::new(leases)), locks, protocols);
         let recovery =
             Arc::new(Recovery::new(&resources, &isolation, &execution, settings.recovery_interval));
-        let api = Arc::new(Api::new(&resources, &isolation, &execution, &recovery));
+        let api = Api::new(&resources, &isolation, &execution, &recovery, settings.retention);
         let lifecycle = Arc::new(Self {
             reads_replies: roles::reads_replies(role.ownership()),
             role,
@@ -200,7 +200,7 @@ impl Lifecycle {
             isolation,
             execution,
             recovery,
-            api,
+            api: Arc::new(api),
             adding,
             moves: Mutex::default(),
             owns_tasks: settings.owns_tasks,

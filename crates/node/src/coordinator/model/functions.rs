@@ -1,5 +1,7 @@
 //! Calls of functions in workers: `RUN /SAGA/VERSION/STEP`.
 
+use std::sync::Arc;
+
 use handfast_core::{
     id::check_name,
     plan::{Kind, Plan},
@@ -15,6 +17,26 @@ use handfast_wire as wire;
 pub(crate) const UNDO_BEFORE_FALLBACK: &str = r#"{"needs_undo":true}"#;
 /// The longest text of an exception, with its stack.
 pub(crate) const EXCEPTION_BYTES_MAX: usize = 4_000;
+/// The longest name of a function in the application's code.
+const NAME_BYTES_MAX: usize = 128;
+
+/// Where an attempt has run, as far as that is known.
+#[derive(Clone, Default)]
+pub(crate) struct AttemptOrigin {
+    pub(crate) worker: Option<Arc<str>>,
+    /// The function's name in the application's code, which may differ from that of its step.
+    pub(crate) function: Option<String>,
+}
+
+impl AttemptOrigin {
+    /// The function's name is the application's text, so it is cut, and loses control characters.
+    pub(crate) fn new(worker: Option<&Arc<str>>, function: Option<&str>) -> Self {
+        let plain = |name: &str| {
+            name[..name.floor_char_boundary(NAME_BYTES_MAX)].replace(char::is_control, "")
+        };
+        Self { worker: worker.cloned(), function: function.map(plain).filter(|it| !it.is_empty()) }
+    }
+}
 
 /// The function that a call names.
 pub(crate) struct Function<'a> {

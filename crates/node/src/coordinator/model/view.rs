@@ -1,6 +1,7 @@
 //! Converts the states and records of machines into the types of the API.
 
 mod branch;
+pub(crate) mod details;
 mod items;
 mod later;
 pub(crate) mod rules;

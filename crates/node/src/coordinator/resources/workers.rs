@@ -27,18 +27,26 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::table::{CallEnding, CallLease, FunctionCall, Purpose, TakeLimits};
 use self::{
-    protocol::{WorkerCall, WorkerOrders, WorkerPoll, WorkerResult, WorkerStop, WorkerStopReason},
+    protocol::{
+        WorkerCall, WorkerFailure, WorkerOrders, WorkerPoll, WorkerResult, WorkerStop,
+        WorkerStopReason,
+    },
     table::{CallTable, LeaseHolder, ReadyCall, Renewal, StopReason},
 };
 use crate::{
     config::Scope,
-    coordinator::{model::Filling, role::Role},
+    coordinator::{
+        model::{Filling, functions::AttemptOrigin},
+        role::Role,
+    },
     platform::cluster::ownership::Ownership,
     problem::{Problem, codes},
 };
 
 /// Most workers of one resource.
 const WORKERS_MAX: usize = 10_000;
+/// How many failures of one worker are shown.
+pub(crate) const RECENT_FAILURES_MAX: usize = 5;
 /// A response takes no further call once their bodies are this long.
 const BODIES_BYTES_MAX: usize = 2 << 20;
 /// The table's clock advances so often in one lease.
@@ -49,6 +57,14 @@ pub(crate) struct Returned {
     pub(crate) reply: Reply,
     /// Whether a refusal may have left an effect.
     pub(crate) needs_undo: bool,
+    pub(crate) origin: AttemptOrigin,
+}
+
+impl Returned {
+    /// A result for which no function has run.
+    pub(crate) fn by_node(reply: Reply) -> Self {
+        Self { reply, needs_undo: false, origin: AttemptOrigin::default() }
+    }
 }
 
 /// Never sends. Whoever has made it waits until all its clones are dropped, which is when the
@@ -99,6 +115,9 @@ struct Worker {
     /// Whether these have happened since its last request that may wait.
     has_function_to_stop: bool,
     has_reported: bool,
+    failure_count: usize,
+    /// The newest first.
+    recent_failures: Vec<WorkerFailure>,
 }
 
 /// A request that waits.
@@ -200,7 +219,7 @@ impl Workers {
 
     /// Gives the next do of a branch this reply, without asking a worker.
     pub(crate) fn keep(&self, gid: &Arc<str>, branch: Arc<str>, reply: Reply) {
-        let returned = Returned { reply, needs_undo: false };
+        let returned = Returned::by_node(reply);
         self.change(None, |state| state.table.keep(gid, branch, returned));
     }
 
@@ -253,7 +272,7 @@ impl Workers {
             Some((lease, LeaseHolder { worker: &worker, is_taken_over, was_silent }))
         };
         let results = results.into_iter().filter_map(|it| {
-            Some((claimed(&it.lease)?, it.may_be_late(was_silent), it.returned()))
+            Some((claimed(&it.lease)?, it.may_be_late(was_silent), it.returned(&worker)))
         });
         let (results, running): (Vec<_>, Vec<_>) =
             (results.collect(), poll.running.iter().map(|text| (text, claimed(text))).collect());
@@ -399,6 +418,8 @@ impl CallsAndWorkers {
             is_stopping: false,
             has_function_to_stop: false,
             has_reported: false,
+            failure_count: 0,
+            recent_failures: Vec::new(),
         });
         // A report may leave these out.
         if !poll.sagas.is_empty() {

@@ -65,11 +65,12 @@ impl Backlog {
                     streams.push(stream.clone());
                     continue;
                 };
+                let since_ms = progress_at_ms(stream, &entries);
                 if known.branches.iter().any(|branch| matches!(branch.fate, Fate::Stuck(_))) {
                     troubles.note(gid, &saved, &live, true);
-                    troubles.date(gid, stream.changed_at_ms);
+                    troubles.date(gid, since_ms);
                 }
-                asleep.push((known.run, Arc::clone(gid), Some(stream.changed_at_ms)));
+                asleep.push((known.run, Arc::clone(gid), Some(since_ms)));
                 backlog.gids.push(Arc::clone(gid));
             }
         }
@@ -135,5 +136,31 @@ pub(crate) fn entry_of(entries: &[Entry], delayed: Option<Index>) -> Option<Posi
         _ => false,
     };
     // The search begins at the end, because the first record has the payloads.
-    Some(entries.iter().rfind(is_it).or(entries.last())?.position)
+    Some(entries.iter().rfind(is_it).or_else(|| last_progress(entries))?.position)
+}
+
+/// The last record that is no failure. A failure changes neither a run's place in a queue, nor the
+/// time since which it waits.
+fn last_progress(entries: &[Entry]) -> Option<&Entry> {
+    let is_failure = |body: &str| matches!(serde_json::from_str(body), Ok(Record::Failed { .. }));
+    entries.iter().rfind(|entry| !is_failure(&entry.body))
+}
+
+/// When each of these streams made its last progress, in ms since 1970.
+pub(super) fn read_progress_times(
+    log: &mut dyn NodeLog,
+    streams: &[OpenStream],
+) -> Result<Vec<u64>, LogError> {
+    let mut times = Vec::new();
+    for chunk in streams.chunks(READ_AT_ONCE) {
+        for (stream, entries) in chunk.iter().zip(read(log, chunk)?) {
+            times.push(progress_at_ms(stream, &entries));
+        }
+    }
+    Ok(times)
+}
+
+fn progress_at_ms(stream: &OpenStream, entries: &[Entry]) -> u64 {
+    let last = if stream.has_failed { last_progress(entries) } else { None };
+    last.map_or(stream.changed_at_ms, |entry| entry.at_ms)
 }

@@ -16,10 +16,10 @@ use handfast_core::{
     share::Blocks,
     transaction::{Activity, Input, Known, Live, Timer, Transaction},
 };
-use handfast_log::{Line, LogError, Position};
+use handfast_log::{Line, LogError, NodeLog, Position};
 use handfast_runtime::{Armed, NotTaken};
 
-use super::{Runs, loss::Loss, table::RunTable};
+use super::{Runs, backlog::read_progress_times, loss::Loss, table::RunTable};
 use crate::coordinator::{
     model::{Rejected, marked_run},
     telemetry::Troubles,
@@ -43,6 +43,7 @@ pub(super) struct OpenStream {
     pub(super) gid: Arc<str>,
     pub(super) last_position: Position,
     pub(super) changed_at_ms: u64,
+    pub(super) has_failed: bool,
     decided_run: Option<RunId>,
 }
 
@@ -51,6 +52,7 @@ impl From<Line> for OpenStream {
         let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
         Self {
             decided_run: marked_run(&line.label).filter(|_| is_decided),
+            has_failed: line.label.split(' ').any(|word| word == Known::FAILED),
             gid: line.name.into(),
             last_position: line.last_position,
             changed_at_ms: line.changed_at_ms,
@@ -93,14 +95,26 @@ impl UnfinishedTransactions {
         self.first.iter().map(|stream| Arc::clone(&stream.gid)).chain(soonest).collect()
     }
 
-    /// Restores since when transactions of an earlier process fail, and are in doubt.
-    pub(crate) fn date(&self, of: Blocks, table: &RunTable, troubles: &Troubles) {
-        for stream in self.first.iter().filter(|stream| of.holds(&stream.gid)) {
-            troubles.date(&stream.gid, stream.changed_at_ms);
+    /// Restores since when transactions of an earlier process fail, and are in doubt. Those with
+    /// failures are read, or each recorded failure would make its run seem new.
+    pub(crate) fn date(
+        &self,
+        of: Blocks,
+        log: &mut dyn NodeLog,
+        table: &RunTable,
+        troubles: &Troubles,
+    ) -> Result<(), LogError> {
+        let streams = || self.first.iter().filter(|stream| of.holds(&stream.gid));
+        let failed = Vec::from_iter(streams().filter(|stream| stream.has_failed).cloned());
+        let times = read_progress_times(log, &failed)?;
+        let others = streams().filter(|it| !it.has_failed).map(|it| (it, it.changed_at_ms));
+        for (stream, since_ms) in failed.iter().zip(times).chain(others) {
+            troubles.date(&stream.gid, since_ms);
             if let Some(run) = stream.decided_run {
-                table.began(run, stream.changed_at_ms);
+                table.began(run, since_ms);
             }
         }
+        Ok(())
     }
 }
 

@@ -22,6 +22,7 @@ use std::{
 use foldhash::fast::RandomState;
 use handfast_core::{
     id::RunId,
+    share::Blocks,
     transaction::{Activity, Fate, Index, Known, Live, Saved, Transaction},
 };
 use handfast_runtime::Clock;
@@ -173,6 +174,12 @@ impl Troubles {
                 return all;
             }
         }
+    }
+
+    /// The first runs of these blocks that have a trouble.
+    pub(crate) fn gids(&self, blocks: Blocks, limit: usize) -> Vec<Arc<str>> {
+        let table = self.table.lock();
+        table.entries.keys().filter(|gid| blocks.holds(gid)).take(limit).cloned().collect()
     }
 
     /// Tells since when a transaction from before this process waits.

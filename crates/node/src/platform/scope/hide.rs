@@ -90,6 +90,28 @@ impl Hide for wire::TransactionPage {
     }
 }
 
+impl Hide for wire::DetailedPage {
+    fn hide(&mut self, scope: &Scope) {
+        for line in &mut self.transactions {
+            line.base.stuck_at.iter_mut().for_each(|at| at.last_answer.hide(scope));
+            line.extra.steps.iter_mut().for_each(|step| step.failure.hide(scope));
+        }
+    }
+}
+
+impl Hide for wire::TransactionDetails {
+    fn hide(&mut self, scope: &Scope) {
+        self.step_failures.iter_mut().for_each(|failure| failure.hide(scope));
+    }
+}
+
+impl Hide for wire::StepFailure {
+    fn hide(&mut self, scope: &Scope) {
+        self.message.hide(scope);
+        self.stack.hide(scope);
+    }
+}
+
 impl Hide for wire::DryRun {
     fn hide(&mut self, scope: &Scope) {
         let Self { warning, state, mut recorded, mut steps, .. } = self.clone();

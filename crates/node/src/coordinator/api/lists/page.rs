@@ -10,17 +10,23 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use handfast_core::{
     id::RunId,
-    transaction::{Known, Live, Transaction, Voting},
+    labels,
+    transaction::{Transaction, Voting},
 };
 use handfast_log::{ListQuery, LogError, LogReader, Page, Position};
-use handfast_runtime::now_ms;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
+use super::{
+    lines::{
+        DetailedLine, SAGA, is_in_scope, page_of, recorded_line, saga_in, saga_of, voting_line,
+    },
+    options::ListOptions,
+};
 use crate::coordinator::{
     model::{
         Rejected, parse_run,
-        view::{WAITING, rules, state, stuck, voting_state},
+        view::{WAITING, details::current_steps, rules, stuck, voting_state},
     },
     runs::RunTable,
 };
@@ -42,6 +48,7 @@ pub(crate) struct List {
     log: Option<ListQuery>,
     scope: Scope,
     is_spread: bool,
+    pub(super) options: ListOptions,
 }
 
 /// Lines of transactions that wait for votes, each with its run.
@@ -53,6 +60,8 @@ pub(crate) struct LiveLineDetails {
     is_held: bool,
     waiting: Vec<wire::Waiting>,
     stuck_at: Vec<wire::StuckAt>,
+    #[serde(default)]
+    steps: Vec<wire::CurrentStep>,
 }
 
 impl LiveLineDetails {
@@ -64,6 +73,7 @@ impl LiveLineDetails {
             is_held: live.voting.as_ref().is_some_and(|voting| voting.is_held()),
             waiting: known.map(rules::waiting).unwrap_or_default(),
             stuck_at: known.map(|known| stuck::stuck_at(known, live)).unwrap_or_default(),
+            steps: known.map(|known| current_steps(known, live)).unwrap_or_default(),
         })
     }
 }
@@ -101,7 +111,20 @@ impl List {
             },
             ..query
         });
-        Ok(Self { filter, after, limit, log, scope: Scope::ALL, is_spread: false })
+        let options = ListOptions::default();
+        Ok(Self { filter, after, limit, log, scope: Scope::ALL, is_spread: false, options })
+    }
+
+    pub(crate) fn with(mut self, options: ListOptions) -> Self {
+        if let Some(query) = self.log.as_mut().filter(|_| options.only_aborted) {
+            let mut states =
+                vec!["aborted".into(), "aborting".into(), format!("aborting{WAITING}")];
+            states.retain(|state| query.states.is_empty() || query.states.contains(state));
+            query.states = states;
+            // A query without states would find all.
+            self.log.take_if(|query| query.states.is_empty());
+        }
+        Self { options, ..self }
     }
 
     /// Says whether the transactions are spread over nodes.
@@ -135,20 +158,15 @@ impl List {
         // The log finds `order@31` for `order@3`, too.
         let version = self.filter.saga.as_deref().filter(|saga| saga.contains('@'));
         if self.scope.is_all() && version.is_none() {
-            return scans.page(reader, &query);
+            return scans.selected_page(reader, &query, &self.options.selection);
         }
         let (limit, mut lines) = (query.limit, Vec::new());
         for _ in 0..SIFTED_MAX {
-            let page = scans.page(reader, &query)?;
+            let page = scans.selected_page(reader, &query, &self.options.selection)?;
             let is_short = page.lines.len() < query.limit;
             lines.extend(page.lines.into_iter().filter(|line| {
-                let words = || line.label.split(' ');
-                let saga = words().find_map(|word| word.strip_prefix(SAGA));
-                let is_joined =
-                    |it| words().any(|word| word.strip_prefix(Known::JOINED) == Some(it));
-                let resources = words().filter(|word| !word.starts_with('!') && !is_joined(*word));
-                version.is_none_or(|version| saga == Some(version))
-                    && self.scope.has_transaction(&line.name, saga, resources)
+                version.is_none_or(|version| saga_in(line) == Some(version))
+                    && is_in_scope(line, &self.scope)
             }));
             if lines.len() > limit {
                 lines.truncate(limit);
@@ -164,7 +182,11 @@ impl List {
 
     /// Whether the page may contain lines that only memory knows.
     pub(super) fn begins_in_memory(&self) -> bool {
+        // Of the lines from memory, only held ones can have records, and so labels.
+        let may_have_labels = self.options.selection.words.is_empty() || self.wants("held");
         matches!(self.filter.state.as_deref(), None | Some("preparing" | "held" | "open"))
+            && may_have_labels
+            && !self.options.only_aborted
             && self.filter.waiting != Some(true)
             && !matches!(self.after, Some(After::Position(_)))
     }
@@ -239,18 +261,24 @@ impl List {
         reader: &dyn LogReader,
         scans: &Scans,
         mut voting: VotingLines,
-    ) -> Result<wire::TransactionPage, LogError> {
+    ) -> Result<wire::DetailedPage, LogError> {
         let has_more = voting.len() > self.limit;
         voting.truncate(self.limit);
         let is_full = voting.len() == self.limit;
         let last = self.after(&voting);
-        let mut transactions: Vec<_> = voting.into_iter().map(|(_, line)| line).collect();
-        // Some held transactions have records already.
-        for line in transactions.iter_mut().filter(|line| line.state == wire::State::Held) {
-            if let Some(last) = reader.stream(&line.gid)?.last() {
-                line.changed_at_ms = last.at_ms;
+        let mut transactions = Vec::new();
+        for (_, mut base) in voting {
+            let mut extra = wire::LineDetails::default();
+            // Some held transactions have records already.
+            if base.state == wire::State::Held {
+                let entries = reader.stream(&base.gid)?;
+                base.changed_at_ms = entries.last().map_or(base.changed_at_ms, |last| last.at_ms);
+                // A held transaction has no current step.
+                extra = ListOptions::default().details(&stuck::saved(&entries));
             }
+            transactions.push(DetailedLine { base, extra });
         }
+        transactions.retain(|line| self.options.selects(line));
         let next = match &self.log {
             // The lines from the log begin on a later page.
             Some(_) if is_full => last,
@@ -258,12 +286,13 @@ impl List {
                 let limit = self.limit - transactions.len();
                 let recorded = self.sift(reader, scans, ListQuery { limit, ..query.clone() })?;
                 let lines = recorded.lines.into_iter();
-                transactions.extend(lines.map(|line| recorded_line(reader, line)));
+                let has_steps = self.options.has_steps;
+                transactions.extend(lines.map(|line| recorded_line(reader, line, has_steps)));
                 recorded.next.map(|position| position.to_string())
             }
             None => last.filter(|_| has_more),
         };
-        Ok(wire::TransactionPage { transactions, next, unchecked: Vec::new() })
+        Ok(page_of(transactions, next))
     }
 
     /// Whether memory may know more about a line than the log.
@@ -278,20 +307,22 @@ impl List {
     pub(crate) fn tell_live(
         &self,
         mut latest: BTreeMap<String, LiveLineDetails>,
-        page: &mut wire::TransactionPage,
+        page: &mut wire::DetailedPage,
     ) {
-        for line in page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(line)) {
+        let lines = page.transactions.iter_mut().filter(|line| Self::is_more_in_memory(&line.base));
+        for DetailedLine { base: line, extra } in lines {
             let Some(latest) = latest.remove(&line.gid) else { continue };
             if line.state == wire::State::Running && latest.is_held {
                 line.state = wire::State::Held;
             }
             line.waiting = latest.waiting;
+            extra.steps = latest.steps;
             if line.stuck && !latest.stuck_at.is_empty() {
                 line.stuck_at = latest.stuck_at;
             }
         }
         if self.wants("running") {
-            page.transactions.retain(|line| line.state == wire::State::Running);
+            page.transactions.retain(|line| line.base.state == wire::State::Running);
         }
     }
 
@@ -354,6 +385,11 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
             )));
         }
     }
+    // These filters match words of the log, and must not find the words of labels.
+    let is_no_name = |name: &String| name.contains(' ') || name.contains(labels::MARK);
+    if filter.resource.iter().chain(&filter.saga).any(is_no_name) {
+        return Ok(None);
+    }
     let Some(is_wanted) = filter.waiting else { return Ok(Some(query)) };
     if query.states.is_empty() {
         let others = ["deciding", "committed", "aborted", "mixed"];
@@ -368,51 +404,3 @@ fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
 
 /// The states in which a run can do nothing but wait.
 const MAY_WAIT: [&str; 3] = ["running", "committing", "aborting"];
-
-/// The beginning of the saga's part of a label.
-const SAGA: &str = "!saga=";
-
-fn saga_of(voting: &Voting) -> Option<&String> {
-    voting.plan.as_ref()?.terms.saga.as_ref()
-}
-
-fn voting_line(gid: &str, voting: &Voting, since_ms: Option<u64>) -> wire::TransactionLine {
-    let there = voting.branches.iter().map(|voter| voter.resource.clone());
-    let mut resources: Vec<String> = there.collect();
-    resources.sort_unstable();
-    resources.dedup();
-    wire::TransactionLine {
-        gid: gid.into(),
-        state: voting_state(voting),
-        stuck: false,
-        stuck_at: Vec::new(),
-        waiting: Vec::new(),
-        resources,
-        saga: saga_of(voting).cloned(),
-        changed_at_ms: since_ms.unwrap_or_else(now_ms),
-    }
-}
-
-fn recorded_line(reader: &dyn LogReader, line: handfast_log::Line) -> wire::TransactionLine {
-    let words: Vec<&str> = line.label.split(' ').collect();
-    let resources = words.iter().filter(|word| !word.starts_with('!'));
-    let is_stuck = words.contains(&"!stuck");
-    let has_more = is_stuck || line.state.ends_with(WAITING);
-    let known = has_more.then(|| recorded(reader, &line.name)).flatten();
-    wire::TransactionLine {
-        stuck: is_stuck,
-        stuck_at: known.iter().flat_map(|it| stuck::stuck_at(it, &Live::default())).collect(),
-        waiting: known.as_ref().map(rules::waiting).unwrap_or_default(),
-        gid: line.name,
-        state: state(&line.state),
-        resources: resources.map(|word| (*word).into()).collect(),
-        saga: words.iter().find_map(|word| word.strip_prefix(SAGA)).map(String::from),
-        changed_at_ms: line.changed_at_ms,
-    }
-}
-
-/// A transaction by the log. `None` if its records cannot be read: the list then still shows the
-/// other transactions.
-fn recorded(reader: &dyn LogReader, gid: &str) -> Option<Known> {
-    stuck::saved(&reader.stream(gid).ok()?).known
-}

@@ -36,11 +36,11 @@ pub(crate) struct TargetQueue {
     window: usize,
     permits: Arc<Semaphore>,
     recovered: Notify,
-    state: Mutex<State>,
+    state: Mutex<SleepersAndProbes>,
 }
 
 #[derive(Default)]
-struct State {
+struct SleepersAndProbes {
     sleepers: BTreeSet<CallId>,
     /// The calls that their machines are about to ask for again, and since when.
     woken: BTreeMap<CallId, (OwnedSemaphorePermit, Instant)>,
@@ -53,7 +53,7 @@ struct State {
     probe_cursor: Option<CallId>,
 }
 
-impl State {
+impl SleepersAndProbes {
     fn is_failing(&self) -> bool {
         self.failing_until.is_some_and(|until| Instant::now() < until)
     }

@@ -12,7 +12,7 @@ use handfast_core::{
     work::Work,
 };
 
-use super::{Execution, Target};
+use super::{CallTarget, Execution};
 use crate::coordinator::{
     model::{Begin, is_wanted},
     resources::Resource,
@@ -46,7 +46,7 @@ impl Execution {
         let Work::Calls(calls) = &planned.work else { return Ok(()) };
         let Some(called) = self.resources.get(resource) else { return Ok(()) };
         let would_wait = || match planned.kind == Kind::Deliver || called.workers.is_some() {
-            true => self.would_sleep(called, Target::new(called, terms, at, calls), calls),
+            true => self.would_sleep(called, CallTarget::new(called, terms, at, calls), calls),
             false => self.is_behind(called),
         };
         let table = self.runs.table();
@@ -67,7 +67,7 @@ impl Execution {
         Err(Problem::new(&codes::BUSY, detail).cure(cure).branch(name))
     }
 
-    fn would_sleep(&self, resource: &Resource, target: Target<'_>, calls: &Calls) -> bool {
+    fn would_sleep(&self, resource: &Resource, target: CallTarget<'_>, calls: &Calls) -> bool {
         self.queues(resource).targets.find(target).is_some_and(|queue| queue.has_backlog())
             || calls.order_key.as_deref().is_some_and(|key| self.is_order_full(resource, key))
     }

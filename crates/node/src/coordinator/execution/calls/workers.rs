@@ -54,16 +54,18 @@ impl ReplyOnce<'_> {
         let ended = self.attempt((resource, workers), self.request.verb, pin, permit).await;
         let Some(ended) = ended else { return };
         let EndedCall { mut ending, took, mut receipt } = ended;
-        if let CallEnding::Lost { was_suspect, .. } = &mut ending {
+        if let CallEnding::Lost { costs_attempt, .. } = &mut ending {
             // The function may have had its effect, and `attempts: 1` asks for no repeat.
-            *was_suspect |= self.request.filling.has_single_attempt(self.request.branch);
+            *costs_attempt |= self.request.filling.has_single_attempt(self.request.branch);
         }
         let is_blocked = matches!(ending, CallEnding::Blocked { .. });
-        let is_free_loss = matches!(ending, CallEnding::Lost { was_suspect: false, .. });
+        let is_free_loss = matches!(ending, CallEnding::Lost { costs_attempt: false, .. });
         let reply = match ending {
-            CallEnding::Returned(Returned { reply: Reply::Refused(refusal), needs_undo: true }) => {
-                self.refused_with_effect((resource, workers), refusal, &mut receipt).await
-            }
+            CallEnding::Returned(Returned {
+                reply: Reply::Refused(refusal),
+                needs_undo: true,
+                ..
+            }) => self.refused_with_effect((resource, workers), refusal, &mut receipt).await,
             ending @ CallEnding::Returned(Returned { reply: Reply::Refused(_), .. }) => {
                 Some(reply_of(ending))
             }
@@ -157,7 +159,7 @@ impl ReplyOnce<'_> {
         let (mut call, end) = match self.prepare(verb, &mut span) {
             Ok(prepared) => prepared,
             Err(reply) => {
-                let ending = CallEnding::Returned(Returned { reply, needs_undo: false });
+                let ending = CallEnding::Returned(Returned::by_node(reply));
                 return Some(EndedCall { ending, took: Duration::ZERO, receipt: None });
             }
         };
@@ -185,6 +187,7 @@ impl ReplyOnce<'_> {
                 &described
             }
         };
+        self.report_attempt(workers, verb, &ended.ending, reply);
         span.replied(Some(reply), None);
         table.answered(run, branch, kind, ended.took, fault(reply).as_deref());
         resource.count_reply(reply);
@@ -265,11 +268,11 @@ fn reply_of(ending: CallEnding<Returned>) -> Reply {
 
 fn without_result(ending: &CallEnding<Returned>) -> Reply {
     match ending {
-        CallEnding::Lost { worker, was_suspect } => {
+        CallEnding::Lost { worker, costs_attempt } => {
             let detail = format!(
                 "the worker {worker} has lost its lease: it has ended, is paused, or is cut off"
             );
-            match was_suspect {
+            match costs_attempt {
                 true => Reply::Unknown(detail),
                 // This reply costs a step no try.
                 false => Reply::RetryAfter(RetryAfter {

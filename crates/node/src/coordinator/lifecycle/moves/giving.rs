@@ -48,6 +48,10 @@ impl Lifecycle {
     ) -> Result<Blocks, NotTaken> {
         let (lifecycle, holding) = (Arc::clone(self), Arc::clone(&members.holding));
         let look = move |partition: &mut _| {
+            let seen_before: Blocks =
+                lifecycle.moves.lock().draining_since.keys().copied().collect();
+            // These inputs keep their blocks here until the next look.
+            lifecycle.runs.save_failures(blocks.without(seen_before));
             let needed = lifecycle.needed(partition, blocks, grace);
             // In this order: a call sends its answer before it is over.
             let idle = lifecycle.execution.make_quiet(blocks.without(needed));

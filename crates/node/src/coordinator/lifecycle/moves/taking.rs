@@ -96,8 +96,9 @@ impl Lifecycle {
         restarted.await?;
         // Troubles are noted after the turn.
         let (lifecycle, found) = (Arc::clone(self), Arc::clone(found));
-        let dated = self.runs.driver().change(move |_| {
-            found.date(blocks, lifecycle.runs.table(), lifecycle.telemetry.troubles());
+        let dated = self.runs.driver().change(move |partition| {
+            let log = &mut **partition.log();
+            found.date(blocks, log, lifecycle.runs.table(), lifecycle.telemetry.troubles())?;
             drop(found);
             Ok(((), Staged::default()))
         });

@@ -349,6 +349,9 @@ impl Rules {
             strict_values: true,
             pausing_steps: Vec::new(),
             releases_locks_early: false,
+            labels: Vec::new(),
+            restart: None,
+            has_starter: false,
         })
     }
 

@@ -1,6 +1,8 @@
 //! The timeline of a transaction: its records, and the calls that this process made.
 
 mod items;
+#[cfg(test)]
+mod tests;
 mod waits;
 
 use handfast_core::{
@@ -52,6 +54,8 @@ pub(crate) fn add_timeline(view: &mut wire::Transaction, entries: &[Entry]) {
             }
             // The line of its list says that its turn has come.
             Record::Reached { branch } if has_only_list(view, *branch) => continue,
+            // Only some failures are recorded, so their lines would mislead.
+            Record::Failed { .. } => continue,
             Record::Done { declared: Some(_), .. } => facts.committed = Some(true),
             Record::Resolved { committed, .. } => facts.committed = Some(*committed),
             Record::Responded { response, .. } => facts.begins_polling = response.begins_polling,
@@ -208,6 +212,8 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
         Record::Claimed { ballot } => Line::of("claimed", None, ballot.to_string()),
         Record::Promised { ballot } => Line::of("promised", None, ballot.to_string()),
         Record::Accepted { proposal } => Line::of("accepted", None, proposal.to_string()),
+        Record::Failed { failure } => Line::of("failed", name(failure.branch), ""),
+        Record::Restarted { next, reason } => restarted(&next.gid, &reason),
         Record::Finished => Line::of("finished", None, ""),
         Record::Listed { .. } | Record::ItemEnded { .. } => items::told(view, record),
         Record::Reached { branch }
@@ -223,6 +229,10 @@ fn told(view: &wire::Transaction, record: Record) -> Line {
             about(view, branch, |it| waits::describe(it, record))
         }
     }
+}
+
+fn restarted(next_gid: &str, reason: &str) -> Line {
+    Line::of("restarted", None, format!("as {next_gid}: {reason}").trim_end_matches([':', ' ']))
 }
 
 /// What it means that the first call of a branch has succeeded, and that call.
@@ -465,29 +475,5 @@ fn bounded(output: String) -> String {
     match output.char_indices().nth(OUTPUT_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &output[..end]),
         None => output,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_clock_that_goes_back_does_not_change_the_order_of_what_happened() {
-        let entry = |position, at_ms| {
-            let line = Entry { position, at_ms, version: 1, body: String::new() };
-            Line::of("it", None, "").at(&line)
-        };
-        let asked = |at_ms| wire::TimelineEntry { position: None, ..entry(0, at_ms) };
-        let order = |records: &[u64], attempts: &[u64]| {
-            let records = (1..).zip(records).map(|(position, at_ms)| entry(position, *at_ms));
-            let attempts = attempts.iter().copied().map(asked).collect();
-            let all = merged(records.collect(), attempts);
-            all.iter().map(|line| (line.position, line.at_ms)).collect::<Vec<_>>()
-        };
-        let steady = [(Some(1), 10), (None, 20), (Some(2), 30), (None, 40)];
-        assert_eq!(order(&[10, 30], &[20, 40]), steady);
-        let back = [(None, 90), (Some(1), 100), (None, 50), (Some(2), 60), (Some(3), 70)];
-        assert_eq!(order(&[100, 60, 70], &[90, 50]), back);
     }
 }

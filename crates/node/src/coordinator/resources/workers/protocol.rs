@@ -62,6 +62,10 @@ pub struct WorkerResult {
     /// Why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<WorkerException>,
+    /// The name of the function that has failed; the node keeps 128 bytes. Send it only while the
+    /// last response had `takes_function_names`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
 }
 
 /// What has happened to a call in a worker.
@@ -108,6 +112,9 @@ pub struct WorkerOrders {
     pub stop: Vec<WorkerStop>,
     /// The leases of results that could not be taken now. All other results are settled.
     pub send_again: Vec<String>,
+    /// Whether results may have `function`. Older nodes refuse that field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_function_names: bool,
 }
 
 /// A function to run.
@@ -198,6 +205,34 @@ pub struct WorkerLine {
     pub overdue: usize,
     /// It takes no more calls.
     pub stopping: bool,
+    /// How many of its attempts have failed since the node has known it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub failures: usize,
+    /// The last five of these, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recent_failures: Vec<WorkerFailure>,
+}
+
+/// An attempt that has failed in a worker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct WorkerFailure {
+    /// The run, which also has the stack.
+    pub gid: String,
+    /// Such as `order@1`.
+    pub saga: String,
+    /// The step's name.
+    pub step: String,
+    /// `do`, `undo` or `deliver`.
+    pub verb: String,
+    /// When it failed, in ms since 1970.
+    pub at_ms: u64,
+    /// The first line of the exception, in at most 256 bytes.
+    pub message: String,
+    /// The function's name in the worker's code, if the worker has sent it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
 }
 
 /// The calls of one version of a saga.

@@ -1,5 +1,7 @@
 //! The texts of the protocol: leases, the paths of functions, and the results that workers send.
 
+use std::sync::Arc;
+
 use handfast_core::{
     id::{BranchId, RunId, check_name},
     limits::OUTPUT_BYTES_MAX,
@@ -11,7 +13,11 @@ use super::{
     protocol::{WorkerException, WorkerOutcome, WorkerResult},
     table::{CallLease, Serial},
 };
-use crate::coordinator::model::{SERVICE_REFUSED, functions::EXCEPTION_BYTES_MAX, view::shortened};
+use crate::coordinator::model::{
+    SERVICE_REFUSED,
+    functions::{AttemptOrigin, EXCEPTION_BYTES_MAX},
+    view::shortened,
+};
 
 /// So that a long message leaves room for the stack.
 const MESSAGE_BYTES_MAX: usize = 900;
@@ -75,7 +81,7 @@ impl WorkerResult {
     }
 
     /// What the machine is to learn; `None` if the function has not begun.
-    pub(super) fn returned(self) -> Option<Returned> {
+    pub(super) fn returned(self, worker: &Arc<str>) -> Option<Returned> {
         let body = self.body.unwrap_or_else(|| "null".into());
         let unreadable = || serde_json::from_str::<serde_json::Value>(&body).err();
         let reply = match self.outcome {
@@ -97,7 +103,8 @@ impl WorkerResult {
                 Reply::Refused(Refusal { code, message, cause })
             }
         };
-        Some(Returned { reply, needs_undo: self.needs_undo })
+        let origin = AttemptOrigin::new(Some(worker), self.function.as_deref());
+        Some(Returned { reply, needs_undo: self.needs_undo, origin })
     }
 }
 

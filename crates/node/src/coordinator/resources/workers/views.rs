@@ -5,12 +5,21 @@ use std::collections::{BTreeMap, HashMap};
 use handfast_core::{id::RunId, transaction::Index};
 
 use super::{
-    Worker, Workers,
-    protocol::{WorkerLine, WorkerList, WorkerQueue},
+    RECENT_FAILURES_MAX, Worker, Workers,
+    protocol::{WorkerFailure, WorkerLine, WorkerList, WorkerQueue},
 };
 use crate::{config::Scope, coordinator::runs::RunTable};
 
 impl Workers {
+    /// A worker's failures are forgotten with the worker.
+    pub(crate) fn note_failure(&self, worker: &str, failure: WorkerFailure) {
+        if let Some(worker) = self.state.lock().workers.get_mut(worker) {
+            worker.failure_count += 1;
+            worker.recent_failures.truncate(RECENT_FAILURES_MAX - 1);
+            worker.recent_failures.insert(0, failure);
+        }
+    }
+
     /// What a branch waits for, if it has a call that no worker has.
     pub(crate) fn waits_for(&self, gid: &str, branch: Index) -> Option<String> {
         let state = self.state.lock();
@@ -77,13 +86,25 @@ impl Workers {
         };
         let shown = state.workers.iter().filter(|(_, worker)| is_shown(worker));
         list.workers.extend(shown.map(|(name, worker)| WorkerLine {
-            resource: resource.into(),
-            name: name.to_string(),
-            sagas: worker.sagas.clone(),
-            capacity: worker.capacity,
             running: running.get(&**name).copied().unwrap_or_default(),
             overdue: overdue.get(&**name).copied().unwrap_or_default(),
-            stopping: worker.is_stopping,
+            ..worker.line(resource, name)
         }));
+    }
+}
+
+impl Worker {
+    /// Its line without the counts of its calls.
+    fn line(&self, resource: &str, name: &str) -> WorkerLine {
+        WorkerLine {
+            resource: resource.into(),
+            name: name.into(),
+            sagas: self.sagas.clone(),
+            capacity: self.capacity,
+            stopping: self.is_stopping,
+            failures: self.failure_count,
+            recent_failures: self.recent_failures.clone(),
+            ..WorkerLine::default()
+        }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) enum CallEnding<R> {
     /// The lease of this worker has ended.
     Lost {
         worker: Arc<str>,
-        was_suspect: bool,
+        costs_attempt: bool,
     },
     /// The function of this worker has not returned one lease after its timeout.
     Overdue(Arc<str>),
@@ -282,12 +282,12 @@ impl<R> FunctionAttempt<R> {
         if self.result.is_some() && self.may_be_replaced && time.is_unsure {
             return None;
         }
-        let was_suspect = self.is_suspect();
+        let costs_attempt = self.is_suspect();
         let worker = || Arc::clone(&self.worker);
         let (ending, standing) = match self.result.take() {
             Some(result) => (CallEnding::Returned(result), Standing::Ended),
             None if time.now > self.ends_at => {
-                (CallEnding::Lost { worker: worker(), was_suspect }, Standing::Ended)
+                (CallEnding::Lost { worker: worker(), costs_attempt }, Standing::Ended)
             }
             None if time.now > self.timeout_at.saturating_add(time.lease_ms) => {
                 (CallEnding::Overdue(worker()), Standing::Overdue)

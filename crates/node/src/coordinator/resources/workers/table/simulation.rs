@@ -176,8 +176,8 @@ impl World {
                     machine.is_finished = is_done && is_undo == machine.is_aborted;
                     if machine.is_taken_over { "returned after a restart" } else { "returned" }
                 }
-                CallEnding::Lost { was_suspect: false, .. } => "lost",
-                CallEnding::Lost { was_suspect: true, .. } => "lost as a suspect",
+                CallEnding::Lost { costs_attempt: false, .. } => "lost",
+                CallEnding::Lost { costs_attempt: true, .. } => "lost as a suspect",
                 CallEnding::Blocked { .. } => "blocked",
                 CallEnding::Overdue(_) => "overdue",
                 CallEnding::Withdrawn => "withdrawn",

@@ -137,7 +137,7 @@ fn a_step_that_hangs_in_half_of_the_places_goes_to_other_workers() {
 #[test]
 fn calls_that_were_lost_twice_run_apart_and_only_then_their_losses_count() {
     let mut world = World::new();
-    let lost = |was_suspect| CallEnding::Lost { worker: "one".into(), was_suspect };
+    let lost = |costs_attempt| CallEnding::Lost { worker: "one".into(), costs_attempt };
     for _ in 0..2 {
         world.add(0..2, "order@1/charge", Purpose::Step);
         assert_eq!(world.take(8), [0, 1]);
