@@ -27,7 +27,8 @@ pub struct Options {
     /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
     /// `sessions` (or `sessions/postgres` and `/mysql` for open transactions, and `/go`,
     /// `/go-mysql`, `/python`, `/typescript` and `/spring` for leases) and `brokers` (or
-    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as does `backlog`.
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named, as do `backlog` and
+    /// `labels`.
     only: Vec<String>,
     /// Rounds of each measurement; the median counts.
     #[arg(long, default_value_t = 3)]
@@ -62,6 +63,12 @@ pub struct Options {
     /// The sizes of the payloads in `backlog`, in bytes, with commas between them.
     #[arg(long)]
     backlog_payloads: Option<String>,
+    /// The numbers of finished runs in `labels`, with commas between them.
+    #[arg(long)]
+    labels_runs: Option<String>,
+    /// The storage of `labels`.
+    #[arg(long, value_parser = ["directory", "store"])]
+    labels_on: Option<String>,
     /// The ways that `sessions` measures, with commas between them: hand, hand-in-turn,
     /// four-requests, two-requests, client.
     #[arg(long)]
@@ -115,6 +122,8 @@ pub fn run(options: &Options) -> Result<()> {
     bench.args(options.backlog_of.as_ref().map(|kind| format!("--backlog-of={kind}")));
     bench
         .args(options.backlog_payloads.as_ref().map(|sizes| format!("--backlog-payloads={sizes}")));
+    bench.args(options.labels_runs.as_ref().map(|runs| format!("--labels-runs={runs}")));
+    bench.args(options.labels_on.as_ref().map(|storage| format!("--labels-on={storage}")));
     bench.args(options.ways.as_ref().map(|ways| format!("--ways={ways}")));
     bench.args(options.callers.as_ref().map(|callers| format!("--callers={callers}")));
     bench.args(options.earlier.as_ref().map(|path| format!("--earlier={}", path.display())));

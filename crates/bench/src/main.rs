@@ -18,6 +18,7 @@ mod grpc;
 mod instructions;
 mod isolation;
 mod keys;
+mod labels;
 mod link;
 mod locks;
 mod node;
@@ -49,8 +50,8 @@ struct Args {
     /// contention are `contention/postgres`, `/mariadb`, `/shards`, `/locks`, `/functions`,
     /// `/sagas` and `/overload`; those of cluster are `cluster/idle`, `/kill`, `/kill-sagas`,
     /// `/handover`, `/sagas` and `/scale`. `console`, `console/postgres`, `waiting`, `isolation`,
-    /// `backlog`, `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or `brokers/kafka`,
-    /// `/rabbitmq`, `/nats`) run only if they are named.
+    /// `backlog`, `labels`, `sessions` (or `sessions/postgres`, `/mysql`) and `brokers` (or
+    /// `brokers/kafka`, `/rabbitmq`, `/nats`) run only if they are named.
     only: Vec<String>,
     /// The binary to measure.
     #[arg(long)]
@@ -122,6 +123,8 @@ struct Args {
     scale_rate: u32,
     #[command(flatten)]
     backlog_cases: backlog::Options,
+    #[command(flatten)]
+    labels: labels::Options,
     #[command(flatten)]
     sessions: sessions::Options,
     /// Rounds of each measurement; the median counts.
@@ -243,6 +246,9 @@ fn measure_sagas(args: &Args, runtime: &Runtime, one_thread: &Runtime) -> Result
     let mut lines = Vec::new();
     if named("backlog") {
         lines.extend(one_thread.block_on(backlog::run(args))?);
+    }
+    if named("labels") {
+        lines.extend(one_thread.block_on(labels::run(args))?);
     }
     if named("waiting") {
         lines.extend(one_thread.block_on(waiting::run(args))?);
