@@ -185,6 +185,23 @@ async fn a_data_directory_of_format_12_opens() {
     assert_eq!(service.calls(), ["do POST /charges"]);
 }
 
+/// A labelled run has aborted and was restarted. Its second try has failed once, and has committed.
+#[tokio::test]
+async fn a_data_directory_of_format_13_opens() {
+    let world = World::over(data_directory(&[("format-13", "data")]), &[("cluster", "fixture")]);
+    let first = world.get("/v1/transactions/order").await.body;
+    assert_eq!(first["restarted_as"], "order:try2", "{first}");
+    assert_eq!(first["step_failures"][0]["failed_attempts"], 2, "{first}");
+    let message = first["step_failures"][0]["message"].as_str();
+    assert!(message.is_some_and(|message| message.contains("KeyError")), "{first}");
+    let second = world.get("/v1/transactions/order:try2").await.body;
+    assert_eq!(second["restart_of"], "order", "{second}");
+    assert_eq!(second["labels"], json!({ "customer": "Ann Lee" }));
+    let page = world.get("/v1/transactions?label=customer%3DAnn%20Lee").await.body;
+    let gids = page["transactions"].as_array().unwrap().iter().map(|line| &line["gid"]);
+    assert_eq!(gids.collect::<Vec<_>>(), ["order:try2", "order"]);
+}
+
 async fn opens(format: &str) -> World {
     let service = Service::start(|_| (200, json!({ "id": 7 }))).await;
     let flags = [("cluster", "fixture"), ("resources.svc.url", service.url.as_str())];
