@@ -11,7 +11,12 @@ use crate::{
     http::{Call, Carrier, Fault, ServiceError},
     link::{Link, escape, json, query},
     lock::{Locks, Node},
-    wire::{self, BeginTransaction, Finding, ListFilter, Resource, TransactionPage},
+    retries::TRIES_MAX,
+    strings::has_template,
+    wire::{
+        self, BeginTransaction, DetailedPage, Extended, Finding, ListFilter, Resource, Selection,
+        StartOptions, TransactionDetails, TransactionPage,
+    },
 };
 
 /// The node's code for a gid that another request has.
@@ -106,6 +111,18 @@ impl Handfast {
         client
     }
 
+    /// The same client, which gives these labels to every transaction and saga that it begins.
+    /// Their texts are literal. [`list_runs`](Self::list_runs) finds transactions by them.
+    pub fn with_labels<N: Into<String>, T: Into<String>>(
+        &self,
+        labels: impl IntoIterator<Item = (N, T)>,
+    ) -> Self {
+        let mut client = self.clone();
+        let labels = labels.into_iter().map(|(name, text)| (name.into(), text.into()));
+        client.link.labels.extend(labels);
+        client
+    }
+
     /// A transaction with a gid chosen by the caller. The same gid with the same content is the
     /// same transaction, also after a crash of the client or the node.
     pub fn transaction(&self, gid: impl Into<String>) -> Transaction {
@@ -131,15 +148,47 @@ impl Handfast {
     /// the node may have crashed before the decision, or the transaction is older than the node's
     /// retention.
     pub async fn get(&self, gid: &str) -> Result<wire::Transaction, Error> {
-        self.link.read(format!("/v1/transactions/{}", escape(gid))).await
+        self.link.read(path_of(gid)).await
     }
 
-    /// The outcome of a transaction.
+    /// As [`get`](Self::get), with the labels, the last failure of each step, and the gids that a
+    /// restart links to this one.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub async fn get_detailed(
+        &self,
+        gid: &str,
+    ) -> Result<Extended<wire::Transaction, TransactionDetails>, Error> {
+        self.link.read_extended(path_of(gid)).await
+    }
+
+    /// The outcome of a transaction; after a [restart](Self::restart), that of its newest try.
     ///
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn outcome(&self, gid: &str) -> Result<Outcome, Error> {
-        Ok(Outcome::of(self.get(gid).await?, self.ask_at(gid)))
+        self.newest_outcome(gid, &mut gid.to_owned()).await
+    }
+
+    /// Follows the restarts of `gid`. `newest` is the newest try that is known.
+    async fn newest_outcome(&self, gid: &str, newest: &mut String) -> Result<Outcome, Error> {
+        for _ in 0..TRIES_MAX {
+            let body = match self.link.read_body(path_of(newest)).await {
+                // The try may not have begun yet, or may have committed and be forgotten.
+                Err(Error::NotFound(_)) if newest.as_str() != gid => break,
+                read => read?,
+            };
+            let outcome = Outcome::of(self.link.parse_body(&body)?, self.ask_at(newest));
+            if !outcome.is_aborted() {
+                return Ok(outcome);
+            }
+            let details: TransactionDetails = self.link.parse_body(&body)?;
+            let Some(next) = details.restarted_as else { return Ok(outcome) };
+            *newest = next;
+        }
+        let why = format!("it was restarted as {newest}, which the node does not show");
+        Ok(Outcome::Unknown(self.unknown(gid, why)))
     }
 
     /// Polls for the outcome until it is known, the run is [paused](Unknown::paused_step), or
@@ -150,8 +199,9 @@ impl Handfast {
     /// [`Outcome::Unknown`] and not an error.
     pub async fn wait(&self, gid: &str, timeout: Duration) -> Result<Outcome, Error> {
         let mut backoff = Backoff::polling().within(timeout);
+        let mut newest = gid.to_owned();
         loop {
-            let seen = match self.outcome(gid).await {
+            let seen = match self.newest_outcome(gid, &mut newest).await {
                 Ok(Outcome::Unknown(unknown)) if unknown.paused_step().is_none() => unknown,
                 Err(e @ (Error::Unreachable { .. } | Error::NoAnswer { .. } | Error::Busy(_))) => {
                     self.unknown(gid, e.to_string())
@@ -169,18 +219,20 @@ impl Handfast {
     /// # Errors
     /// The list could not be read.
     pub async fn list(&self, filter: &ListFilter) -> Result<TransactionPage, Error> {
-        let limit = filter.limit.map(|limit| limit.to_string());
-        let query = query([
-            ("state", filter.state.as_deref()),
-            ("resource", filter.resource.as_deref()),
-            ("saga", filter.saga.as_deref()),
-            ("prefix", filter.prefix.as_deref()),
-            ("error", filter.error.as_deref()),
-            ("waiting", filter.waiting.map(|waiting| if waiting { "true" } else { "false" })),
-            ("limit", limit.as_deref()),
-            ("after", filter.after.as_deref()),
-        ]);
-        self.link.read(format!("/v1/transactions{query}")).await
+        self.link.read(list_path(filter, &Selection::default())).await
+    }
+
+    /// As [`list`](Self::list), also by labels and by the time of the last change. Each line has
+    /// its labels and its current steps. A page may be short or empty, though it has a `next`.
+    ///
+    /// # Errors
+    /// The list could not be read.
+    pub async fn list_runs(
+        &self,
+        filter: &ListFilter,
+        selection: &Selection,
+    ) -> Result<DetailedPage, Error> {
+        self.link.read(list_path(filter, selection)).await
     }
 
     /// All resources, with their state as the node sees it.
@@ -239,12 +291,25 @@ impl Handfast {
     ) -> Result<(String, Call), Error> {
         let mut encoded = begin.clone();
         self.link.strings.encode_transaction(&mut encoded)?;
+        let options = self.start_options()?;
         let send = |gid| {
-            let body = Some(json(&BeginTransaction { gid: Some(gid), ..encoded.clone() }));
+            let base = BeginTransaction { gid: Some(gid), ..encoded.clone() };
+            let body = Some(json(&Extended { base, extra: &options }));
             let path = "/v1/transactions".into();
             self.link.call_within(Method::POST, path, body, until_decided(begin))
         };
         Ok(self.send_named(begin.gid.as_deref(), is_made, send).await)
+    }
+
+    pub(crate) fn start_options(&self) -> Result<StartOptions, Error> {
+        if let Some((name, _)) = self.link.labels.iter().find(|(_, text)| has_template(text)) {
+            return Err(Error::Setup(format!(
+                "the label `{name}` is a template: give a text, or move it to a saga's definition"
+            )));
+        }
+        let mut options = StartOptions::default();
+        options.labels.clone_from(&self.link.labels);
+        Ok(options)
     }
 
     /// Turns the answer to a call that may have changed a transaction into a result. It is an error
@@ -287,6 +352,30 @@ impl Handfast {
         let addresses = &self.link.transport.addresses;
         format!("{}/v1/transactions/{}", addresses.base(addresses.current()), escape(gid))
     }
+}
+
+fn path_of(gid: &str) -> String {
+    format!("/v1/transactions/{}", escape(gid))
+}
+
+fn list_path(filter: &ListFilter, selection: &Selection) -> String {
+    let limit = filter.limit.map(|limit| limit.to_string());
+    let since_ms = selection.since_ms.map(|at| at.to_string());
+    let until_ms = selection.until_ms.map(|at| at.to_string());
+    let fields = [
+        ("state", filter.state.as_deref()),
+        ("resource", filter.resource.as_deref()),
+        ("saga", filter.saga.as_deref()),
+        ("prefix", filter.prefix.as_deref()),
+        ("error", filter.error.as_deref()),
+        ("waiting", filter.waiting.map(|waiting| if waiting { "true" } else { "false" })),
+        ("since_ms", since_ms.as_deref()),
+        ("until_ms", until_ms.as_deref()),
+        ("limit", limit.as_deref()),
+        ("after", filter.after.as_deref()),
+    ];
+    let labels = selection.label.iter().map(|label| ("label", Some(label.as_str())));
+    format!("/v1/transactions{}", query(fields.into_iter().chain(labels)))
 }
 
 /// The maximum time until the decision: the wait for locks, all steps one after the other, then the

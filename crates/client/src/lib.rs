@@ -93,7 +93,7 @@ pub use handfast_wire::template;
 pub use http::ServiceError;
 pub use link::Builder;
 pub use open::{Adding, NotDone, Open};
-pub use operate::Command;
+pub use operate::{BulkCommand, Command};
 pub use outcome::{Abort, Error, NoOutput, Outcome, Unknown};
 pub use params::{Value, bytes, output};
 pub use saga::Sagas;

@@ -19,6 +19,7 @@ use crate::{
     Error, Handfast, Shard,
     http::{ATTEMPT_LEAST, Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
     strings::{Strings, untagged},
+    wire::{Extended, Labels},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -114,7 +115,8 @@ impl Builder {
         };
         let transport = Transport::new(carrier, bases, token);
         let (timeout, strings) = (self.timeout, self.strings);
-        Ok(Link { transport, timeout, headers: HeaderMap::new(), reason: None, strings })
+        let labels = Labels::new();
+        Ok(Link { transport, timeout, headers: HeaderMap::new(), reason: None, strings, labels })
     }
 }
 
@@ -154,11 +156,26 @@ pub(crate) struct Link {
     pub headers: HeaderMap,
     pub reason: Option<HeaderValue>,
     pub strings: Strings,
+    /// The labels of the transactions that are begun.
+    pub labels: Labels,
 }
 
 impl Link {
     pub async fn read<T: DeserializeOwned>(&self, path: String) -> Result<T, Error> {
         self.parsed(self.call(Method::GET, path, None, self.timeout).await)
+    }
+
+    /// Parses the response twice, because a flattened type cannot keep JSON as it is written.
+    pub async fn read_extended<B: DeserializeOwned, X: DeserializeOwned>(
+        &self,
+        path: String,
+    ) -> Result<Extended<B, X>, Error> {
+        let body = self.read_body(path).await?;
+        Ok(Extended { base: self.parse_body(&body)?, extra: self.parse_body(&body)? })
+    }
+
+    pub async fn read_body(&self, path: String) -> Result<Bytes, Error> {
+        Ok(self.succeeded(self.call(Method::GET, path, None, self.timeout).await)?.body)
     }
 
     /// Checks that `path` is answered with success. Makes one attempt at each address.
@@ -234,7 +251,11 @@ impl Link {
     }
 
     pub fn parsed<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
-        serde_json::from_slice(&self.succeeded(call)?.body)
+        self.parse_body(&self.succeeded(call)?.body)
+    }
+
+    pub fn parse_body<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, Error> {
+        serde_json::from_slice(body)
             .map_err(|e| Error::NotHandfast { url: self.url(), why: e.to_string() })
     }
 

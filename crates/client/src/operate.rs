@@ -1,17 +1,19 @@
 //! Commands of operators.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use hyper::Method;
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{
     Error, Handfast, Outcome, http,
     link::{escape, json},
     wire::{
-        self, Because, Bulk, BulkDone, BulkEdit, BulkResolve, DryRun, Edit, Reconcile, Reconciled,
-        Rerun, Resolve, RetryNow,
+        self, Because, Bulk, BulkDone, BulkEdit, BulkResolve, BulkRestart, BulkRestarted, DryRun,
+        Edit, Extended, ListFilter, Reconcile, Reconciled, Rerun, Resolve, Restart, Restarted,
+        RetryNow, Selection,
     },
 };
 
@@ -28,6 +30,24 @@ pub enum Command {
     Resolve(Resolve),
     /// Gives a branch other calls.
     Edit(Box<Edit>),
+}
+
+/// A command to many transactions, for [`Handfast::command_all`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum BulkCommand {
+    /// As [`Handfast::commit_all`].
+    Commit(Bulk),
+    /// As [`Handfast::abort_all`].
+    Abort(Bulk),
+    /// As [`Handfast::retry_all`].
+    Retry(Bulk),
+    /// As [`Handfast::rerun_all`].
+    Rerun(Bulk),
+    /// As [`Handfast::edit_all`].
+    Edit(Box<BulkEdit>),
+    /// As [`Handfast::resolve_all`].
+    Resolve(BulkResolve),
 }
 
 impl Handfast {
@@ -288,6 +308,58 @@ impl Handfast {
         self.send_bulk("resolve", json(bulk)).await
     }
 
+    /// Gives a command to one page of the transactions that match both its filter and `selection`.
+    ///
+    /// # Errors
+    /// As [`commit_all`](Self::commit_all).
+    pub async fn command_all(
+        &self,
+        command: &BulkCommand,
+        selection: &Selection,
+    ) -> Result<BulkDone, Error> {
+        let (verb, body, filter) = match command {
+            BulkCommand::Commit(bulk) => ("commit", json(bulk), &bulk.filter),
+            BulkCommand::Abort(bulk) => ("abort", json(bulk), &bulk.filter),
+            BulkCommand::Retry(bulk) => ("retry", json(bulk), &bulk.filter),
+            BulkCommand::Rerun(bulk) => ("rerun", json(bulk), &bulk.filter),
+            BulkCommand::Edit(bulk) => ("edit", json(bulk), &bulk.filter),
+            BulkCommand::Resolve(bulk) => ("resolve", json(bulk), &bulk.filter),
+        };
+        self.send_bulk(verb, with_selection(&body, filter, selection)).await
+    }
+
+    /// Begins the next try of an aborted saga, with its input and labels. At most one try commits.
+    /// The [cautions](Restarted::cautions) do not stop it, so make a dry run first.
+    ///
+    /// # Errors
+    /// The run cannot be restarted, or the node did not confirm the command. It is safe to send it
+    /// again.
+    pub async fn restart(&self, gid: &str, restart: &Restart) -> Result<Restarted, Error> {
+        self.asked(word(gid, "restart"), json(restart)).await
+    }
+
+    /// Returns what [`restart`](Self::restart) would do. Nothing happens.
+    ///
+    /// # Errors
+    /// The command would be refused, or the node did not answer.
+    pub async fn dry_restart(&self, gid: &str, restart: &Restart) -> Result<Restarted, Error> {
+        self.asked(format!("{}?dry_run=true", word(gid, "restart")), json(restart)).await
+    }
+
+    /// Restarts one page of the aborted sagas that match both the filter and `selection`. Runs that
+    /// have a caution are left out.
+    ///
+    /// # Errors
+    /// As [`commit_all`](Self::commit_all).
+    pub async fn restart_all(
+        &self,
+        bulk: &BulkRestart,
+        selection: &Selection,
+    ) -> Result<BulkRestarted, Error> {
+        let body = with_selection(&json(bulk), &bulk.filter, selection);
+        self.link.parsed(self.link.post_slow_once("/v1/transactions:restart".into(), body).await)
+    }
+
     /// `own` is the time that the node itself may need before it answers.
     pub(crate) async fn decide(
         &self,
@@ -331,6 +403,16 @@ impl Handfast {
     pub(crate) async fn tell(&self, path: String, body: Bytes, own: Duration) -> http::Call {
         self.link.call_within(Method::POST, path, Some(body), own).await
     }
+}
+
+/// The body of a bulk command, with the selection added to its filter.
+fn with_selection(body: &[u8], filter: &ListFilter, selection: &Selection) -> Bytes {
+    let filter = to_raw_value(&Extended { base: filter, extra: selection });
+    let filter = filter.expect("wire types have string keys only");
+    let mut fields: BTreeMap<&str, &RawValue> =
+        serde_json::from_slice(body).expect("a bulk command is an object");
+    fields.insert("filter", &filter);
+    json(&fields)
 }
 
 pub(crate) fn word(gid: &str, verb: &str) -> String {

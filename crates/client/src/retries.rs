@@ -17,7 +17,7 @@ use crate::{
 pub(crate) const ATTEMPTS: u32 = 5;
 /// After so many tries of others, the latest one is looked up.
 const SKIP_EVERY: u32 = 8;
-const TRIES_MAX: u32 = 9_999;
+pub(crate) const TRIES_MAX: u32 = 9_999;
 const GID_BYTES_MAX: usize = 64;
 const FIRST_WAIT: Duration = Duration::from_millis(20);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use hyper::Method;
 use crate::{
     Error, Handfast, Outcome,
     link::{escape, json},
-    wire::{RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, Wait},
+    wire::{Extended, RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, SagaRunsDetails, Wait},
 };
 
 /// The sagas that a node keeps.
@@ -24,6 +24,15 @@ impl Handfast {
 }
 
 impl Sagas {
+    /// The same sagas, whose runs get these labels. Their texts are literal, and replace the
+    /// definition's labels of the same names.
+    pub fn with_labels<N: Into<String>, T: Into<String>>(
+        &self,
+        labels: impl IntoIterator<Item = (N, T)>,
+    ) -> Self {
+        Self { handfast: self.handfast.with_labels(labels) }
+    }
+
     /// Stores a definition in the node. If the same definition is applied again, nothing changes.
     ///
     /// # Errors
@@ -84,6 +93,17 @@ impl Sagas {
         self.handfast.link.read(format!("/v1/sagas/{}/runs", escape(name))).await
     }
 
+    /// As [`runs`](Self::runs), with the steps that fail most often.
+    ///
+    /// # Errors
+    /// As [`runs`](Self::runs).
+    pub async fn runs_detailed(
+        &self,
+        name: &str,
+    ) -> Result<Extended<SagaRuns, SagaRunsDetails>, Error> {
+        self.handfast.link.read_extended(format!("/v1/sagas/{}/runs", escape(name))).await
+    }
+
     /// Runs a saga. Without a gid, it gets a new one. The same gid with the same input is the same
     /// transaction, as [`Transaction::run`](crate::Transaction::run) guarantees.
     ///
@@ -99,8 +119,10 @@ impl Sagas {
         patience: Duration,
     ) -> Result<Outcome, Error> {
         let path = format!("/v1/sagas/{}:run", escape(name));
+        let options = self.handfast.start_options()?;
         let send = |gid| {
-            let body = Some(json(&RunSaga { gid: Some(gid), ..run.clone() }));
+            let base = RunSaga { gid: Some(gid), ..run.clone() };
+            let body = Some(json(&Extended { base, extra: &options }));
             self.handfast.link.call_within(Method::POST, path.clone(), body, patience)
         };
         let (gid, call) = self.handfast.send_named(run.gid.as_deref(), false, send).await;

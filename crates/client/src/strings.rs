@@ -58,6 +58,11 @@ pub(crate) fn untagged(text: String) -> String {
     }
 }
 
+/// Whether the text contains a template value.
+pub(crate) fn has_template(text: &str) -> bool {
+    OPENING.get().is_some_and(|opening| text.contains(opening))
+}
+
 /// What plain strings mean in the requests of a client.
 #[derive(Clone, Default)]
 pub(crate) struct Strings {

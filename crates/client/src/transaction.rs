@@ -160,6 +160,14 @@ impl Transaction {
         self
     }
 
+    /// Adds a label, by which lists and the search find the transaction. Its text is literal. A
+    /// transaction that is not open, and whose branches all prepare, also needs a
+    /// [`deadline`](Self::deadline).
+    pub fn label(mut self, name: impl Into<String>, text: impl Into<String>) -> Self {
+        self.handfast.link.labels.insert(name.into(), text.into());
+        self
+    }
+
     /// The values that calls can use as `{{input.field}}`: an object.
     pub fn input(mut self, input: impl Into<Value>) -> Self {
         self.begin.input = Some(input.into());
@@ -293,7 +301,9 @@ impl Transaction {
         self,
         block: impl AsyncFnOnce(&Open) -> Result<T, E>,
     ) -> Result<Ran<T, E>, Error> {
-        let opening = match self.is_gid_known.0.into_inner() {
+        // Under a lease no request begins the transaction, so none could carry its labels.
+        let has_labels = !self.handfast.link.labels.is_empty();
+        let opening = match self.is_gid_known.0.into_inner() || has_labels {
             true => block::open(&self.handfast, self.begin, self.is_made).boxed().await?.1,
             false => block::open_unnamed(&self.handfast, self.begin).boxed().await?,
         };

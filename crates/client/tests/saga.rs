@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use handfast_client::{
-    Error,
+    Error, Outcome,
     wire::{Branch, BranchKind, RunSaga, SagaDefinition, Wait},
 };
 use serde_json::json;
@@ -75,4 +75,15 @@ async fn a_run_has_a_name_so_that_it_can_be_said_again() {
     let node = Script::new(vec![answer(422, problem(422, "bad_input"))]).await;
     let error = node.client().sagas().run("trip", &run, Duration::ZERO).await.unwrap_err();
     assert!(matches!(error, Error::BadRequest(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_restart_whose_try_is_missing_is_unknown() {
+    let mut restarted = transaction("aborted", "aborted");
+    restarted["restarted_as"] = json!("g:try2");
+    let missing = answer(404, problem(404, "not_found"));
+    let node = Script::new(vec![answer(200, restarted), missing]).await;
+    let outcome = node.client().wait("g", Duration::ZERO).await.unwrap();
+    assert!(matches!(&outcome, Outcome::Unknown(it) if it.gid == "g"), "{outcome:?}");
+    assert!(node.heard()[1].line.starts_with("GET /v1/transactions/g:try2 "));
 }
