@@ -24,6 +24,7 @@ mod proof;
 mod proxy;
 mod saga;
 mod schema;
+mod selection;
 mod service;
 mod stream;
 mod subject;
@@ -60,10 +61,11 @@ pub use self::{
     proxy::Proxy,
     saga::{Saga, SagaCommand, TestSaga},
     schema::{Schema, SchemaCommand},
+    selection::{StartLabels, TimeRange},
     service::{CheckCommand, CheckKey, CheckService, Checks},
     stream::{Append, Change, Retain, Stream, StreamCommand, Which},
     subject::{Subject, SubjectCommand},
-    tx::{Edit, Level, NewRules, Reply, Reschedule, Told, Tx, TxCommand, Whom},
+    tx::{Edit, Filter, Level, NewRules, Reply, Reschedule, Restart, Told, Tx, TxCommand, Whom},
 };
 use crate::exit::{Exit, Failure};
 

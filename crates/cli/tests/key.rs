@@ -49,6 +49,9 @@ async fn a_key_is_found_without_its_scope_unless_several_have_it() {
         StoredResponse { status: 201, body: "paid\u{1b}[31m".into(), ..Default::default() };
     let complete = CompleteKey { owner: run.owner, response: Some(response), ..Default::default() };
     hf.complete_key("pay", "k", &complete).await.unwrap();
+    assert_eq!(node.run(&["key", "ls", "--until", "1h"]).1, "no such key\n");
+    let first = node.run(&["key", "ls", "--since", "1h", "--limit", "1"]).1;
+    assert!(first.contains("and more") && first.lines().count() == 3, "{first}");
     let (code, _, err) = node.run(&["key", "show", "k"]);
     assert!(code == 2 && err.contains("refund, pay") | err.contains("pay, refund"), "{code} {err}");
     let (_, out, _) = node.run(&["key", "show", "k", "--scope", "pay"]);

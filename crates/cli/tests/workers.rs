@@ -1,5 +1,7 @@
 //! What the commands show of workers, of the calls that wait for them, and of their exceptions.
 
+mod support;
+
 use handfast_testkit::until;
 use serde_json::{Value, json};
 
@@ -111,12 +113,13 @@ fn an_exception_is_whole_on_its_page_and_one_line_in_lists() {
     end("failed");
     let second = take(&node);
     let page = node.run(&show).1;
-    holds(&page, &[&format!("The last exception of pay: KeyError: 'card'{SHOWN_STACK}")]);
+    holds(&page, &["The step `pay` is being retried. It failed once, last at "]);
+    holds(&page, &[&format!("on the worker w-1:\n    > KeyError: 'card'{SHOWN_STACK}")]);
     holds(&words(&page), &["pay step book workers working 2 - KeyError: 'card' BRANCH"]);
     holds(&words(&node.run(&["workers"]).1), &["w-1 workers taking calls 1 4 order@1"]);
     report(&node, &second, "failed");
     ["failed", "done"].into_iter().for_each(end);
-    let page = shown(&node, &show, "the undo of branch book waits for a free worker");
+    let page = shown(&node, &show, "the compensation of branch book waits for a free worker");
     holds(&page, &[&format!("its last answer: KeyError: 'card' [step_timeout]{SHOWN_STACK}")]);
     holds(&words(&page), &["book step workers to be undone 1 -", "workers undone 3 -"]);
 

@@ -8,7 +8,7 @@ use clap::{
 };
 use handfast_client::wire::{FlowState, GroupStart};
 
-use super::{Destroy, Limit, Node, Reason};
+use super::{Destroy, Limit, Node, Reason, TimeRange};
 
 #[derive(Args)]
 pub struct Flow {
@@ -43,12 +43,16 @@ pub enum FlowCommand {
     },
     /// List the flows, or the runs of one flow.
     #[command(mut_arg("limit", |arg| arg.requires("name")))]
+    #[command(mut_arg("since_ms", |arg| arg.requires("name")))]
+    #[command(mut_arg("until_ms", |arg| arg.requires("name")))]
     Ls {
         /// The flow whose runs to list.
         name: Option<String>,
         /// Only runs in this state.
         #[arg(long, requires = "name", value_parser = state())]
         state: Option<FlowState>,
+        #[command(flatten)]
+        changed: TimeRange,
         #[command(flatten)]
         limit: Limit,
     },

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 use handfast_client::wire::KeyState;
 
-use super::{Confirm, Limit, Node};
+use super::{Confirm, Limit, Node, TimeRange};
 
 #[derive(Args)]
 pub struct Key {
@@ -26,6 +26,8 @@ pub enum KeyCommand {
         /// Only keys in this state.
         #[arg(long)]
         state: Option<State>,
+        #[command(flatten)]
+        changed: TimeRange,
         #[command(flatten)]
         limit: Limit,
     },

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Destroy, Node, Reason, Wait, WholeList};
+use super::{Destroy, Node, Reason, StartLabels, Wait, WholeList};
 
 #[derive(Args)]
 pub struct Saga {
@@ -75,6 +75,8 @@ pub enum SagaCommand {
         version: Option<u32>,
         #[command(flatten)]
         wait: Wait,
+        #[command(flatten)]
+        labels: StartLabels,
     },
     /// Draw a definition, or one transaction, as SVG.
     Graph {

@@ -3,9 +3,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgGroup, Args, Subcommand, ValueEnum};
-use handfast_client::wire::{ListFilter, Outcome, Responses, TransactionIsolation};
+use handfast_client::wire::{ListFilter, Outcome, Responses, Selection, TransactionIsolation};
 
-use super::{Limit, Node, Reason, Wait, time};
+use super::{Limit, Node, Reason, StartLabels, TimeRange, Wait, selection::label, time};
 
 #[derive(Args)]
 pub struct Tx {
@@ -49,6 +49,8 @@ pub enum TxCommand {
         /// The isolation level across its resources, instead of the level in the file.
         #[arg(long, value_name = "LEVEL")]
         isolation: Option<Level>,
+        #[command(flatten)]
+        labels: StartLabels,
     },
     /// Add a branch to an open transaction. A step is done at once, and its output is shown.
     Add {
@@ -98,6 +100,9 @@ pub enum TxCommand {
         #[arg(long, requires = "branch")]
         fresh_key: bool,
     },
+    /// Run an aborted saga again, with its input and labels; or all that match a filter. At most
+    /// one try commits.
+    Restart(Restart),
     /// Replace the calls of a branch, and retry it. A changed call has a new idempotency key.
     /// With a filter, edit the same branch of all matching transactions.
     Edit(Box<Edit>),
@@ -138,6 +143,21 @@ pub enum TxCommand {
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
+}
+
+#[derive(Args)]
+pub struct Restart {
+    #[command(flatten)]
+    pub whom: Whom,
+    /// The saga's version for the new try; by default that of the aborted run. With a filter it
+    /// needs --saga.
+    #[arg(long, value_name = "N")]
+    pub version: Option<u32>,
+    /// With a filter: also restart runs that are restarts themselves.
+    #[arg(long, conflicts_with = "gid")]
+    pub again: bool,
+    #[command(flatten)]
+    pub reason: Reason,
 }
 
 #[derive(Args)]
@@ -183,17 +203,31 @@ pub struct Filter {
     /// Only transactions that do nothing but wait for signals, times or replies.
     #[arg(long)]
     pub waiting: bool,
+    /// Only transactions with this label. If it is repeated, they must have all.
+    #[arg(long, value_name = "NAME=TEXT", value_parser = label)]
+    pub label: Vec<(String, String)>,
+    #[command(flatten)]
+    pub changed: TimeRange,
 }
 
-impl From<Filter> for ListFilter {
-    fn from(Filter { state, resource, saga, prefix, error, waiting }: Filter) -> Self {
+impl Filter {
+    /// The filter as the client takes it.
+    pub fn into_parts(self) -> (ListFilter, Selection) {
+        let Self { state, resource, saga, prefix, error, waiting, label, changed } = self;
+        let mut selection = Selection::default();
+        selection.label.extend(label.iter().map(|(name, text)| format!("{name}={text}")));
+        selection.since_ms = changed.since_ms;
+        selection.until_ms = changed.until_ms;
         let waiting = waiting.then_some(true);
-        Self { state, resource, saga, prefix, error, waiting, ..Self::default() }
+        let filter =
+            ListFilter { state, resource, saga, prefix, error, waiting, ..ListFilter::default() };
+        (filter, selection)
     }
 }
 
 /// The filters. With any of them, a command is a bulk command.
-const MANY: [&str; 6] = ["state", "resource", "saga", "prefix", "error", "waiting"];
+const MANY: [&str; 9] =
+    ["state", "resource", "saga", "prefix", "error", "waiting", "label", "since_ms", "until_ms"];
 
 /// A command needs a gid or a filter.
 fn one_or_many() -> ArgGroup {
@@ -209,8 +243,8 @@ fn only_with_filter(yes: Arg) -> Arg {
 #[derive(Args)]
 #[command(group = one_or_many())]
 pub struct Whom {
-    /// The transaction's name. For many transactions, give filters instead: --state, --resource,
-    /// --saga, --prefix, --error, --waiting.
+    /// The transaction's name. For many transactions, give filters instead, such as --state,
+    /// --saga, --label or --since.
     #[arg(conflicts_with_all = MANY)]
     pub gid: Option<String>,
     #[command(flatten)]
@@ -236,6 +270,8 @@ pub struct Told {
 
 #[derive(Args)]
 #[command(mut_arg("yes", only_with_filter))]
+// Here `--until` is the new time of a branch.
+#[command(mut_arg("until_ms", |arg| arg.long("changed-until")))]
 pub struct Edit {
     #[command(flatten)]
     pub whom: Whom,

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::{client, confirm, file, saga};
 use crate::{
-    args::{Confirm, Flow, FlowCommand},
+    args::{Confirm, Flow, FlowCommand, TimeRange},
     exit::{Exit, Failure},
     output::{Output, now_ms},
 };
@@ -33,9 +33,12 @@ pub async fn run(Flow { node, command }: Flow, output: &Output) -> Result<Exit, 
         FlowCommand::Ls { name: None, .. } => {
             output.data(&FlowList { flows: flows()?.list().await? }, page::list);
         }
-        FlowCommand::Ls { name: Some(name), state, limit } => {
-            let runs = runs(&flows()?, &name, state, limit.most()).await?;
-            output.data(&runs, |runs| page::runs(&runs.runs, state, now_ms()));
+        FlowCommand::Ls { name: Some(name), state, changed, limit } => {
+            let runs = runs(&flows()?, &name, state, changed, limit.most()).await?;
+            output.data(&runs, |runs| match runs.runs.is_empty() && changed.is_bounded() {
+                true => "no such run was last changed in that time".into(),
+                false => page::runs(&runs.runs, state, now_ms()),
+            });
             if runs.next.is_some() {
                 output.talk("there may be more runs: raise --limit, or use --all");
             }
@@ -132,14 +135,21 @@ async fn runs(
     flows: &Flows,
     name: &str,
     state: Option<FlowState>,
+    changed: TimeRange,
     limit: usize,
 ) -> Result<FlowRunList, Failure> {
     let mut all = FlowRunList::default();
+    let mut smaller = None;
     loop {
-        let left = PAGE.min(limit - all.runs.len());
-        let filter = FlowRunFilter { state, limit: Some(left), after: all.next.take() };
+        let missing = limit - all.runs.len();
+        let size = smaller.unwrap_or(changed.page_size(missing, PAGE));
+        let filter = FlowRunFilter { state, limit: Some(size), after: all.next.clone() };
         let page = flows.runs(name, &filter).await?;
-        all.runs.extend(page.runs);
+        smaller = changed.smaller_page(page.runs.iter().map(|run| run.updated_at_ms), missing);
+        if smaller.is_some() {
+            continue;
+        }
+        all.runs.extend(page.runs.into_iter().filter(|run| changed.contains(run.updated_at_ms)));
         all.next = page.next;
         if all.next.is_none() || all.runs.len() >= limit {
             return Ok(all);

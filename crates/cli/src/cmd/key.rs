@@ -9,7 +9,7 @@ use handfast_client::{
 
 use super::{client, confirm};
 use crate::{
-    args::{Key, KeyCommand, OneKey},
+    args::{Key, KeyCommand, OneKey, TimeRange},
     exit::{Exit, Failure},
     output::Output,
 };
@@ -20,10 +20,10 @@ const PAGE: usize = 1_000;
 pub async fn run(Key { node, command }: Key, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&node)?;
     match command {
-        KeyCommand::Ls { prefix, scope, state, limit } => {
+        KeyCommand::Ls { prefix, scope, state, changed, limit } => {
             let state = state.map(Into::into);
             let filter = KeyFilter { prefix, scope, state, ..KeyFilter::default() };
-            output.data(&list(&hf, filter, limit.most()).await?, page::list);
+            output.data(&list(&hf, filter, changed, limit.most()).await?, page::list);
         }
         KeyCommand::Show(one) => {
             let (scope, key) = find(&hf, one).await?;
@@ -47,12 +47,23 @@ pub async fn run(Key { node, command }: Key, output: &Output) -> Result<Exit, Fa
 }
 
 /// The first keys that fit the filter.
-async fn list(hf: &Handfast, mut filter: KeyFilter, limit: usize) -> Result<KeyPage, Failure> {
+async fn list(
+    hf: &Handfast,
+    mut filter: KeyFilter,
+    changed: TimeRange,
+    limit: usize,
+) -> Result<KeyPage, Failure> {
     let mut all = KeyPage::default();
+    let mut smaller = None;
     while all.keys.len() < limit {
-        filter.limit = Some(PAGE.min(limit - all.keys.len()));
+        let missing = limit - all.keys.len();
+        filter.limit = Some(smaller.unwrap_or(changed.page_size(missing, PAGE)));
         let page = hf.list_keys(&filter).await?;
-        all.keys.extend(page.keys);
+        smaller = changed.smaller_page(page.keys.iter().map(|key| key.changed_at_ms), missing);
+        if smaller.is_some() {
+            continue;
+        }
+        all.keys.extend(page.keys.into_iter().filter(|key| changed.contains(key.changed_at_ms)));
         (all.next, filter.after) = (page.next, page.next);
         if page.next.is_none() {
             break;
@@ -66,7 +77,11 @@ async fn find(hf: &Handfast, OneKey { key, scope }: OneKey) -> Result<(String, S
     // Keys are listed by their names: the key, a space, and the scope.
     let prefix = format!("{key} {}", scope.as_deref().unwrap_or_default());
     let filter = KeyFilter { prefix, ..KeyFilter::default() };
-    let found = list(hf, filter, PAGE).await?.keys.into_iter().filter(|found| found.key == key);
+    let found = list(hf, filter, TimeRange::default(), PAGE)
+        .await?
+        .keys
+        .into_iter()
+        .filter(|found| found.key == key);
     let mut scopes: Vec<_> = found.map(|found| found.scope).collect();
     if let Some(scope) = scope {
         // The name of a service is only the beginning of its callers' scopes. They are not taken

@@ -44,15 +44,15 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
         SagaCommand::Status { name } => {
-            output.data(&hf()?.sagas().runs(&name).await?, status::text);
+            output.data(&hf()?.sagas().runs_detailed(&name).await?, status::text);
             Ok(Exit::Ok)
         }
         SagaCommand::Rm { name, destroy } => delete(&hf()?, &name, &destroy, output).await,
         SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
         SagaCommand::Test(wanted) => test::run(wanted, output),
-        SagaCommand::Run { name, input, gid, version, wait } => {
+        SagaCommand::Run { name, input, gid, version, wait, labels } => {
             let given = input.map(|input| file::given_object("--input", &input)).transpose()?;
-            let hf = hf()?;
+            let hf = hf()?.with_labels(labels.pairs);
             let input = match given {
                 Some((input, Some(yaml))) => Some(typed(&hf, &name, version, input, &yaml).await?),
                 given => given.map(|(input, _)| input),
@@ -209,7 +209,7 @@ async fn begin(
         let left = deadline.saturating_duration_since(Instant::now());
         outcome = hf.wait(&unknown.gid.clone(), left).await?;
     }
-    Ok(tx::tell(hf, outcome, output, Exit::Ok, Exit::No).await)
+    Ok(tx::tell_of_start(hf, outcome, output).await)
 }
 
 /// Whether this is a file and not the name of a saga. A name has no slash. A file without one is

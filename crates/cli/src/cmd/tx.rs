@@ -2,43 +2,49 @@
 
 mod begin;
 mod dry_run;
+mod list;
 mod many;
+mod restart;
 mod show;
 mod waits;
 mod word;
 
 use handfast_client::{
     Handfast, NotDone, Outcome, Unknown,
-    wire::{self, Branch, ListFilter, StuckAt, TransactionLine, TransactionPage},
+    wire::{self, Branch, Extended, TransactionDetails},
 };
 
-use self::word::Word;
+pub(super) use self::show::details::{labels_text, step_name};
+use self::{list::waits_for, word::Word};
 use super::{client, confirm, file, saga};
 use crate::{
     args::{Confirm, Told, Tx, TxCommand},
     exit::{Exit, Failure},
-    output::{Output, now_ms, relative, table},
+    output::{Output, now_ms},
 };
 
-const PAGE: u32 = 500;
+type Detailed = Extended<wire::Transaction, TransactionDetails>;
 
 pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
     let hf = client(&args.node)?;
     let (word, whom, reason) = match args.command {
         TxCommand::Ls { filter, limit } => {
-            return list(&hf, filter.into(), limit.most().try_into().ok(), output).await;
+            return list::run(&hf, filter, limit.most().try_into().ok(), output).await;
         }
         TxCommand::Show { gid, graph } => {
-            let transaction = hf.get(&gid).await?;
+            let transaction = hf.get_detailed(&gid).await?;
             if let Some(file) = graph {
-                saga::save(&file, &handfast_saga::graph_of(&transaction), output)?;
+                saga::save(&file, &handfast_saga::graph_of(&transaction.base), output)?;
             }
-            show(&transaction, output);
+            show_detailed(&transaction, output);
             return Ok(Exit::Ok);
         }
-        TxCommand::Begin { file, gid, wait, isolation } => {
-            return begin::run(&hf, begin::request(&file, gid, isolation)?, wait, output).await;
+        TxCommand::Begin { file, gid, wait, isolation, labels } => {
+            let request = begin::request(&file, gid, isolation)?;
+            let hf = hf.with_labels(request.labels.into_iter().chain(labels.pairs));
+            return begin::run(&hf, request.begin, wait, output).await;
         }
+        TxCommand::Restart(wanted) => return restart::run(&hf, wanted, output).await,
         TxCommand::Add { gid, file } => return add(&hf, &gid, file::parsed(&file)?, output).await,
         TxCommand::Signal { gid, name, data, reason } => {
             let hf = hf.because(&reason);
@@ -78,31 +84,19 @@ pub async fn run(args: Tx, output: &Output) -> Result<Exit, Failure> {
     }
 }
 
-async fn list(
-    hf: &Handfast,
-    filter: ListFilter,
-    wanted: Option<u32>,
-    output: &Output,
-) -> Result<Exit, Failure> {
-    let page = pages(hf, filter, wanted).await?;
-    output.data(&page, |page| lines(&page.transactions));
-    if page.next.is_some() {
-        output.talk("there are more: use --all or a larger --limit");
-    }
-    for what in &page.unchecked {
-        output.talk(&format!("not listed: {}", crate::output::clean(what)));
-    }
-    Ok(if page.unchecked.is_empty() { Exit::Ok } else { Exit::Unknown })
+/// Shows the response to a command, which has no details.
+fn show(transaction: &wire::Transaction, output: &Output) {
+    output.data(transaction, |t| show::page(t, None, now_ms()));
 }
 
-fn show(transaction: &wire::Transaction, output: &Output) {
-    output.data(transaction, |t| show::page(t, now_ms()));
+fn show_detailed(transaction: &Detailed, output: &Output) {
+    output.data(transaction, |t| show::page(&t.base, Some(&t.extra), now_ms()));
 }
 
 async fn add(hf: &Handfast, gid: &str, branch: Branch, output: &Output) -> Result<Exit, Failure> {
     let outcome = match hf.opened(gid).add(branch).await {
         Ok(_) => {
-            show(&hf.get(gid).await?, output);
+            show_detailed(&hf.get_detailed(gid).await?, output);
             return Ok(Exit::Ok);
         }
         Err(NotDone::Aborted(abort)) => Outcome::Aborted(*abort),
@@ -114,75 +108,6 @@ async fn add(hf: &Handfast, gid: &str, branch: Branch, output: &Output) -> Resul
     Ok(tell(hf, outcome, output, Exit::No, Exit::No).await)
 }
 
-/// Requests pages until there are as many lines as wanted, or no more.
-async fn pages(
-    hf: &Handfast,
-    mut filter: ListFilter,
-    wanted: Option<u32>,
-) -> Result<TransactionPage, Failure> {
-    let mut all = TransactionPage { transactions: Vec::new(), next: None, unchecked: Vec::new() };
-    loop {
-        let have = u32::try_from(all.transactions.len()).unwrap_or(u32::MAX);
-        let missing = wanted.map_or(PAGE, |wanted| wanted.saturating_sub(have));
-        if missing == 0 {
-            return Ok(all);
-        }
-        filter.limit = Some(missing.min(PAGE));
-        let page = hf.list(&filter).await?;
-        all.transactions.extend(page.transactions);
-        all.unchecked.extend(page.unchecked);
-        all.unchecked.dedup();
-        all.next = page.next;
-        match &all.next {
-            Some(next) => filter.after = Some(next.clone()),
-            None => return Ok(all),
-        }
-    }
-}
-
-fn lines(transactions: &[TransactionLine]) -> String {
-    let now = now_ms();
-    // The last columns are shown only if something waits, or is stuck.
-    let any_waits = transactions.iter().any(|line| !line.waiting.is_empty());
-    let any_stuck = transactions.iter().any(|line| !line.stuck_at.is_empty());
-    let row = |line: &TransactionLine| {
-        let state = show::state_word(line.state);
-        let row = vec![
-            line.gid.clone(),
-            if line.stuck { format!("{state}, STUCK") } else { state.into() },
-            relative(line.changed_at_ms, now),
-            line.resources.join(", "),
-            line.saga.clone().unwrap_or_default(),
-        ];
-        let waits = any_waits.then(|| waits_for(&line.waiting, now));
-        row.into_iter().chain(waits).chain(stuck(&line.stuck_at)).collect()
-    };
-    let rows: Vec<_> = transactions.iter().map(row).collect();
-    let mut head = vec!["GID", "STATE", "CHANGED", "RESOURCES", "SAGA"];
-    head.extend(any_waits.then_some("WAITS FOR"));
-    head.extend(["STUCK AT", "LAST ANSWER"].into_iter().filter(|_| any_stuck));
-    table(&head, &rows)
-}
-
-/// What the first waiting branch waits for, with the number of others.
-fn waits_for(waiting: &[wire::Waiting], now_ms: u64) -> String {
-    let Some((first, others)) = waiting.split_first() else { return String::new() };
-    let branch = first.branch.as_deref().unwrap_or_default();
-    let text = format!("{branch}: {}", show::awaited(first, now_ms));
-    if others.is_empty() { text } else { format!("{text}; and {} more", others.len()) }
-}
-
-/// The first stuck branch, with the number of others, and its last answer.
-fn stuck(stuck_at: &[StuckAt]) -> [String; 2] {
-    let Some((first, others)) = stuck_at.split_first() else { return Default::default() };
-    let StuckAt { branch, resource, last_answer } = first;
-    let mut name = branch.clone().unwrap_or_else(|| format!("(asking {resource})"));
-    if !others.is_empty() {
-        name += &format!(", and {} more", others.len());
-    }
-    [name, show::shortened(last_answer.clone())]
-}
-
 /// As [`tell_taken`], and says so if the outcome is still open, because the exit code is 0.
 pub(super) async fn tell_started(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
     let Outcome::Unknown(Unknown { transaction: Some(taken), .. }) = &outcome else {
@@ -192,7 +117,7 @@ pub(super) async fn tell_started(hf: &Handfast, outcome: Outcome, output: &Outpu
         format!(
             "{}\n\nIt has started. This command has not waited for the outcome: see `handfast tx \
              show {}`, or use --wait.",
-            show::page(taken, now_ms()).trim_end(),
+            show::page(taken, None, now_ms()).trim_end(),
             taken.gid
         )
     });
@@ -206,11 +131,23 @@ async fn tell_taken(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
         show(taken, output);
         return Exit::Ok;
     }
-    tell(hf, outcome, output, Exit::Ok, Exit::No).await
+    tell_of_start(hf, outcome, output).await
+}
+
+/// As [`tell`], for a start. A start that is repeated after a restart shows the newest try.
+pub(super) async fn tell_of_start(hf: &Handfast, outcome: Outcome, output: &Output) -> Exit {
+    if let Some(answered) = outcome.transaction() {
+        let mut present = hf.get_detailed(&answered.gid).await.ok();
+        while let Some(next) = present.as_ref().and_then(|it| it.extra.restarted_as.clone()) {
+            present = hf.get_detailed(&next).await.ok();
+        }
+        show_present(answered, present, output);
+    }
+    exit_of(outcome, output, Exit::Ok, Exit::No)
 }
 
 /// Shows a transaction, and turns its outcome into an exit code.
-pub(super) async fn tell(
+async fn tell(
     hf: &Handfast,
     outcome: Outcome,
     output: &Output,
@@ -218,13 +155,19 @@ pub(super) async fn tell(
     aborted: Exit,
 ) -> Exit {
     if let Some(answered) = outcome.transaction() {
-        // The answer has the outcome. Ask for the present state of the branches, too.
-        let whole = hf.get(&answered.gid).await;
-        // Only the answer has the rows.
-        let results = answered.results.clone();
-        let whole = whole.map(|whole| wire::Transaction { results, ..whole });
-        show(whole.as_ref().unwrap_or(answered), output);
+        show_present(answered, hf.get_detailed(&answered.gid).await.ok(), output);
     }
+    exit_of(outcome, output, committed, aborted)
+}
+
+/// Shows the present state of the branches, if it could be read. Only the answer has the rows.
+fn show_present(answered: &wire::Transaction, present: Option<Detailed>, output: &Output) {
+    let Some(mut present) = present else { return show(answered, output) };
+    present.base.results.clone_from(&answered.results);
+    show_detailed(&present, output);
+}
+
+fn exit_of(outcome: Outcome, output: &Output, committed: Exit, aborted: Exit) -> Exit {
     match outcome {
         Outcome::Committed(_) => committed,
         Outcome::Aborted(_) => aborted,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use handfast_node::coordinator::workers::{WorkerLine, WorkerList, WorkerQueue};
 
-use super::client;
+use super::{client, tx::step_name};
 use crate::{
     args::Node,
     exit::{Exit, Failure},
-    output::{Output, clean, span, table},
+    output::{Output, ago, clean, now_ms, span, table},
 };
 
 /// A spread cluster waits some seconds for a share that is away.
@@ -21,21 +21,43 @@ pub async fn run(node: Node, output: &Output) -> Result<Exit, Failure> {
 }
 
 fn page(list: &WorkerList) -> String {
-    let row =
-        |WorkerLine { resource, name, sagas, capacity, running, overdue, stopping, .. }: &_| {
-            let state = if *stopping { "stopping" } else { "taking calls" };
-            let running = running_cell(*running, *overdue);
-            let capacity = capacity.to_string();
-            vec![name.clone(), resource.clone(), state.into(), running, capacity, sagas.join(", ")]
-        };
-    let head = ["WORKER", "RESOURCE", "STATE", "RUNNING", "CAPACITY", "SAGAS"];
+    let row = |worker: &WorkerLine| {
+        vec![
+            worker.name.clone(),
+            worker.resource.clone(),
+            if worker.stopping { "stopping" } else { "taking calls" }.into(),
+            running_cell(worker.running, worker.overdue),
+            worker.capacity.to_string(),
+            worker.sagas.join(", "),
+            worker.failures.to_string(),
+        ]
+    };
+    let head = ["WORKER", "RESOURCE", "STATE", "RUNNING", "CAPACITY", "SAGAS", "FAILURES"];
     let workers = match list.workers.is_empty() {
         true => "no worker is running\n".into(),
         false => table(&head, &list.workers.iter().map(row).collect::<Vec<_>>()),
     };
     let unchecked = list.unchecked.as_ref().map(|it| format!("not checked: {}\n", clean(it)));
-    let parts = [queue_table(&list.queues), Some(workers), unchecked];
+    let parts = [queue_table(&list.queues), Some(workers), failure_table(&list.workers), unchecked];
     parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// The last failures of each worker, if there are any.
+fn failure_table(workers: &[WorkerLine]) -> Option<String> {
+    let now = now_ms();
+    let mut rows = Vec::new();
+    for worker in workers {
+        rows.extend(worker.recent_failures.iter().map(|failure| {
+            vec![
+                worker.name.clone(),
+                ago(failure.at_ms, now),
+                failure.gid.clone(),
+                step_name(&failure.step, &failure.verb, failure.function.as_deref()),
+                failure.message.clone(),
+            ]
+        }));
+    }
+    (!rows.is_empty()).then(|| table(&["WORKER", "FAILED", "GID", "STEP", "MESSAGE"], &rows))
 }
 
 /// The workers and calls of each version of a saga, if there are any.

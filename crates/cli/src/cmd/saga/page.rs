@@ -10,7 +10,10 @@ use handfast_saga::{
     words::{kind_of, line_of, notes_of, wait_of},
 };
 
-use crate::output::{clean, relative, table, utc};
+use crate::{
+    cmd::tx::labels_text,
+    output::{clean, relative, table, utc},
+};
 
 pub fn lines(sagas: &[SagaLine], now_ms: u64) -> String {
     let row = |line: &SagaLine| {
@@ -53,6 +56,9 @@ pub fn saga(saga: &Saga) -> String {
     }
     if !locks.is_empty() {
         let _ = writeln!(text, "  Holds the locks {}", clean(&locks.join(", ")));
+    }
+    if !saga.definition.labels().is_empty() {
+        let _ = writeln!(text, "  Labels: {}", labels_text(saga.definition.labels()));
     }
     let _ = writeln!(text, "  Its runs: handfast tx ls --saga {name}");
     text.push('\n');

@@ -2,12 +2,18 @@
 
 use std::fmt::Write as _;
 
-use handfast_client::wire::{BranchRuns, RunFailure, RunsWindow, SagaRuns, VersionRuns};
+use handfast_client::wire::{
+    BranchRuns, Extended, FailingStep, RunFailure, RunsWindow, SagaRuns, SagaRunsDetails,
+    VersionRuns,
+};
 
-use crate::output::{table, utc};
+use crate::{
+    cmd::tx::step_name,
+    output::{table, utc},
+};
 
 /// Shows the last version, and each other one that has runs.
-pub fn text(runs: &SagaRuns) -> String {
+pub fn text(Extended { base: runs, extra }: &Extended<SagaRuns, SagaRunsDetails>) -> String {
     let mut text = String::new();
     for what in &runs.unchecked {
         let _ = writeln!(text, "Not counted: {}\n", crate::output::clean(what));
@@ -32,7 +38,27 @@ pub fn text(runs: &SagaRuns) -> String {
     let since = since_ms.map(|at| format!(", since {}", utc(at))).unwrap_or_default();
     let which = if complete { "all" } else { "the last" };
     let _ = writeln!(text, "Decided runs that are counted: {which} {count}{since}");
+    if !extra.failing_steps.is_empty() {
+        text.push_str("\nAmong the last runs that had a failure:\n");
+        text.push_str(&failing_steps(&extra.failing_steps));
+    }
     text
+}
+
+fn failing_steps(steps: &[FailingStep]) -> String {
+    let row = |step: &FailingStep| {
+        let last = &step.last_failure;
+        vec![
+            step_name(&last.branch, &last.verb, last.function.as_deref()),
+            step.version.to_string(),
+            step.runs.to_string(),
+            step.failed_attempts.to_string(),
+            step.gid.clone(),
+            last.message.clone(),
+        ]
+    };
+    let head = ["STEP", "VERSION", "RUNS", "FAILURES", "NEWEST", "MESSAGE"];
+    table(&head, &steps.iter().map(row).collect::<Vec<_>>())
 }
 
 fn branches(branches: &[BranchRuns]) -> String {

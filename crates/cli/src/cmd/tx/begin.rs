@@ -1,5 +1,7 @@
 //! `handfast tx begin`.
 
+mod request;
+
 use std::{path::Path, time::Duration};
 
 use handfast_client::{
@@ -8,6 +10,7 @@ use handfast_client::{
 };
 use tokio::time::{Instant, timeout_at};
 
+use self::request::Request;
 use super::{show, tell, tell_started, tell_taken};
 use crate::{
     args::{Level, Wait, WaitFor},
@@ -21,11 +24,11 @@ pub fn request(
     file: &Path,
     gid: Option<String>,
     isolation: Option<Level>,
-) -> Result<BeginTransaction, Failure> {
-    let mut begin: BeginTransaction = file::parsed(file)?;
+) -> Result<Request, Failure> {
+    let Request { mut begin, labels } = file::parsed(file)?;
     begin.gid = gid.or(begin.gid);
     begin.isolation = isolation.map(Into::into).or(begin.isolation);
-    Ok(begin)
+    Ok(Request { begin, labels })
 }
 
 pub async fn run(

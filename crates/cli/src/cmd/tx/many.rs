@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use handfast_client::{
-    Error, Handfast,
-    wire::{Branch, Bulk, BulkDone, BulkEdit, BulkResolve, ListFilter},
+    BulkCommand, Handfast,
+    wire::{Branch, Bulk, BulkDone, BulkEdit, BulkResolve, Selection},
 };
 
 use super::word::Word;
@@ -16,10 +16,10 @@ use crate::{
 };
 
 /// The number of transactions in one request: for a command, and for a dry run.
-const TOLD: u32 = 100;
-const LOOKED_AT: u32 = 500;
+pub const TOLD: u32 = 100;
+pub const LOOKED_AT: u32 = 500;
 /// The timeout of a request. It is answered when all of its transactions have answered.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 impl Word {
     fn name(&self) -> &'static str {
@@ -33,21 +33,22 @@ impl Word {
         }
     }
 
-    /// Sends the command for one page of transactions.
-    async fn say(&self, hf: &Handfast, bulk: Bulk) -> Result<BulkDone, Error> {
-        let Bulk { filter, reason, dry_run } = bulk;
+    /// The command for one page of transactions.
+    fn for_page(&self, bulk: Bulk) -> BulkCommand {
         match self {
-            Self::Commit => hf.commit_all(&Bulk { filter, reason, dry_run }).await,
-            Self::Abort => hf.abort_all(&Bulk { filter, reason, dry_run }).await,
-            Self::Retry { .. } => hf.retry_all(&Bulk { filter, reason, dry_run }).await,
-            Self::Rerun { .. } => hf.rerun_all(&Bulk { filter, reason, dry_run }).await,
+            Self::Commit => BulkCommand::Commit(bulk),
+            Self::Abort => BulkCommand::Abort(bulk),
+            Self::Retry { .. } => BulkCommand::Retry(bulk),
+            Self::Rerun { .. } => BulkCommand::Rerun(bulk),
             Self::Edit(branch) => {
+                let Bulk { filter, reason, dry_run } = bulk;
                 let branch = Branch::clone(branch);
-                hf.edit_all(&BulkEdit { filter, branch, reason, dry_run }).await
+                BulkCommand::Edit(BulkEdit { filter, branch, reason, dry_run }.into())
             }
-            Self::Resolve { branch, outcome, .. } => {
-                let (branch, outcome) = (branch.clone(), *outcome);
-                hf.resolve_all(&BulkResolve { filter, branch, outcome, reason, dry_run }).await
+            &Self::Resolve { ref branch, outcome, .. } => {
+                let Bulk { filter, reason, dry_run } = bulk;
+                let branch = branch.clone();
+                BulkCommand::Resolve(BulkResolve { filter, branch, outcome, reason, dry_run })
             }
         }
     }
@@ -63,16 +64,16 @@ pub async fn tell(
 ) -> Result<Exit, Failure> {
     let hf = hf.with_timeout(PATIENCE);
     let Whom { filter, dry_run: only_look, yes, .. } = whom;
-    let filter = ListFilter::from(filter);
+    let (filter, selection) = filter.into_parts();
     let bulk = Bulk { filter, reason, dry_run: Some(true) };
     if only_look || !yes {
-        let looked = pages(&hf, &word, bulk.clone(), output).await?;
+        let looked = pages(&hf, &word, bulk.clone(), &selection, output).await?;
         if only_look || looked.taken.is_empty() {
             return Ok(report(&looked, &word, output));
         }
         confirm(&word, &looked)?;
     }
-    let done = pages(&hf, &word, Bulk { dry_run: None, ..bulk }, output).await?;
+    let done = pages(&hf, &word, Bulk { dry_run: None, ..bulk }, &selection, output).await?;
     Ok(report(&done, &word, output))
 }
 
@@ -82,6 +83,7 @@ async fn pages(
     hf: &Handfast,
     word: &Word,
     mut bulk: Bulk,
+    selection: &Selection,
     output: &Output,
 ) -> Result<BulkDone, Failure> {
     let is_dry = bulk.dry_run == Some(true);
@@ -90,30 +92,36 @@ async fn pages(
     let mut all = BulkDone { dry_run: is_dry, ..BulkDone::default() };
     let mut ticker = Ticker::new(output);
     loop {
-        let page = word.say(hf, bulk.clone()).await.map_err(|error| {
+        let command = word.for_page(bulk.clone());
+        let page = hf.command_all(&command, selection).await.map_err(|error| {
             let told = all.taken.len();
             if !is_dry && told > 0 {
                 output.talk(&format!("{told} had accepted it before this; repeating it is safe"));
             }
             Failure::from(error)
         })?;
-        all.taken.extend(page.taken);
-        all.warnings.extend(page.warnings);
-        all.already.extend(page.already);
-        all.refused.extend(page.refused);
-        all.unknown.extend(page.unknown);
-        all.unchecked.extend(page.unchecked);
-        all.unchecked.dedup();
+        bulk.filter.after = add_page(&mut all, page);
         let _ = ticker.tick(|| {
             format!("{doing}: {} accept it, {} refuse it", all.taken.len(), all.refused.len())
         });
-        bulk.filter.after = page.next;
         if bulk.filter.after.is_none() {
             break;
         }
     }
     ticker.finish();
     Ok(all)
+}
+
+/// Returns the cursor of the next page.
+pub fn add_page(all: &mut BulkDone, page: BulkDone) -> Option<String> {
+    all.taken.extend(page.taken);
+    all.warnings.extend(page.warnings);
+    all.already.extend(page.already);
+    all.refused.extend(page.refused);
+    all.unknown.extend(page.unknown);
+    all.unchecked.extend(page.unchecked);
+    all.unchecked.dedup();
+    page.next
 }
 
 /// Asks for confirmation, and fails unless the answer is yes.
@@ -144,6 +152,11 @@ fn report(done: &BulkDone, word: &Word, output: &Output) -> Exit {
         let (mixed, why) = (mixed(done), reasons(&done.refused));
         format!("{verb}: {taken} would accept it{mixed}{refuse}\n{names}{why}")
     });
+    conclude(done, output)
+}
+
+/// Says what is not known, and returns the exit code.
+pub fn conclude(done: &BulkDone, output: &Output) -> Exit {
     for gid in &done.unknown {
         output.talk(&format!("{gid}: its node did not answer; repeating the command is safe"));
     }
@@ -173,7 +186,7 @@ fn refused(done: &BulkDone, word: &Word) -> String {
     counts.map(|(many, what)| format!(", {many} {what}")).collect()
 }
 
-fn reasons(refused: &BTreeMap<String, String>) -> String {
+pub fn reasons(refused: &BTreeMap<String, String>) -> String {
     if refused.is_empty() {
         return String::new();
     }

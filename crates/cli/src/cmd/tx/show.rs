@@ -1,6 +1,7 @@
 //! The page of one transaction, written for somebody who was just woken up. First it says what the
 //! state means, then what happens next and which commands apply, then it shows the details.
 
+pub mod details;
 mod functions;
 mod items;
 mod next;
@@ -12,7 +13,8 @@ mod waits;
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, TimelineEntry, Transaction,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, TimelineEntry,
+    Transaction, TransactionDetails,
 };
 use handfast_saga::kind_word;
 
@@ -26,7 +28,8 @@ pub use waits::awaited;
 /// The longest output, or answer in a list, that is shown in full; `--json` shows more.
 const SHOWN_CHARS_MAX: usize = 60;
 
-pub fn page(t: &Transaction, now_ms: u64) -> String {
+pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) -> String {
+    let failures = extra.map_or(&[][..], |extra| extra.step_failures.as_slice());
     // The node's clock may be ahead of ours, as a test clock is.
     let now_ms = t.timeline.last().map_or(now_ms, |entry| entry.at_ms.max(now_ms));
     let waits = if waits::only_waits(t) { ", waiting" } else { "" };
@@ -43,6 +46,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
     if let Some(saga) = &t.saga {
         let _ = writeln!(text, "  A run of the saga {saga}.");
     }
+    text.extend(extra.map(details::lines));
     if let Some(trace_id) = &t.trace_id {
         let _ = writeln!(text, "  Its trace id is {}.", clean(trace_id));
     }
@@ -56,11 +60,14 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
         }
         Decide::Paxos => text.push_str("  Its shards may decide without the node (paxos).\n"),
     }
-    text.push_str(&because(t));
+    text.push_str(&because(t, extra.is_some_and(|extra| extra.restarted_as.is_some())));
     text.push_str(&undone(t));
-    text.push_str(&next::lines(t, now_ms));
+    let next = next::lines(t, failures, now_ms);
+    text.push_str(&details::failures(t, failures, &format!("{text}{next}")));
+    text.push_str(&next);
+    text.extend(extra.and_then(|extra| details::restart_hint(t, extra)));
     if !t.branches.is_empty() {
-        let _ = write!(text, "\n{}", branches(t, now_ms));
+        let _ = write!(text, "\n{}", branches(t, failures, now_ms));
         let _ = write!(text, "\n{}", there(&t.branches));
     }
     text.push_str(&items::lines(t));
@@ -76,7 +83,7 @@ pub fn page(t: &Transaction, now_ms: u64) -> String {
 /// The page of a snapshot read: its rows, or why there are none.
 pub fn snapshot(t: &Transaction) -> String {
     match t.reason {
-        Some(_) => format!("The snapshot was not read.\n{}", because(t)),
+        Some(_) => format!("The snapshot was not read.\n{}", because(t, false)),
         None if t.results.is_empty() => {
             "No rows were asked for: give the statements `returns: true`.".into()
         }
@@ -85,7 +92,7 @@ pub fn snapshot(t: &Transaction) -> String {
 }
 
 /// Why it has aborted.
-fn because(t: &Transaction) -> String {
+fn because(t: &Transaction, is_restarted: bool) -> String {
     let mut text = String::new();
     if let Some(reason) = &t.reason {
         let branch = reason.branch.as_ref().map(|b| format!("branch {b}: ")).unwrap_or_default();
@@ -95,8 +102,8 @@ fn because(t: &Transaction) -> String {
         if let Some(cure) = &reason.cure {
             let _ = writeln!(text, "  Cure: {}", clean(cure));
         }
-        // Of a mixed transaction, some work has stayed.
-        if reason.retryable && t.state != State::Mixed {
+        // Of a mixed transaction, some work has stayed, and a restart is doing it again.
+        if reason.retryable && t.state != State::Mixed && !is_restarted {
             text.push_str("  The same work may succeed under a new gid.\n");
         }
     }
@@ -267,7 +274,7 @@ fn undone(t: &Transaction) -> String {
     said.map(|(what, names)| format!("  {what}: {names}.\n")).collect()
 }
 
-fn branches(t: &Transaction, now_ms: u64) -> String {
+fn branches(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
     let branches = &t.branches;
     let row = |b: &BranchView| {
         vec![
@@ -285,7 +292,7 @@ fn branches(t: &Transaction, now_ms: u64) -> String {
             right_before(b, branches).join(", "),
             b.resource.clone(),
             waits::state(t, b, now_ms).unwrap_or_else(|| branch_word(t, b).into()),
-            tries::cell(t, b),
+            tries::cell(t, b, failures),
             b.next_attempt_at_ms.map_or("-".into(), |at| soon(at, now_ms)),
             functions::split_answer(b, b.last_answer.as_deref().unwrap_or_default()).0.into(),
         ]

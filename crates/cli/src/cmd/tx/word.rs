@@ -100,6 +100,13 @@ pub(super) async fn say_or_look(
 
 /// The branch with its new calls.
 pub async fn edited(hf: &Handfast, edit: &Edit) -> Result<Branch, Failure> {
+    // Taken for the end of the range, `--until` would edit more transactions than are meant.
+    let changed = edit.whom.filter.changed;
+    if edit.until.is_some() && changed.since_ms.is_some() && changed.until_ms.is_none() {
+        let why = "in `tx edit`, --until is the new time of the branch, and does not end --since";
+        let cure = "end the range with --changed-until; `--changed-until 0s` is now";
+        return Err(Failure::new(Exit::Usage, why).cure(cure));
+    }
     match (&edit.branch_file, &edit.whom.gid) {
         (Some(file), _) => file::parsed(file),
         (None, Some(gid)) => {

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use handfast_client::wire::{
-    BranchKind, BranchState, BranchView, CallView, Decide, State, Transaction, When,
+    BranchKind, BranchState, BranchView, CallView, Decide, State, StepFailure, Transaction, When,
 };
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     output::relative,
 };
 
-pub fn lines(t: &Transaction, now_ms: u64) -> String {
+pub fn lines(t: &Transaction, failures: &[StepFailure], now_ms: u64) -> String {
     let warning =
         |b: &BranchView| Some(format!("  Warning: {}: {}\n", b.name, b.warning.as_ref()?));
     let mut text: String = t.branches.iter().filter_map(warning).collect();
@@ -28,7 +28,10 @@ pub fn lines(t: &Transaction, now_ms: u64) -> String {
     text.extend(next.map(|line| format!("  Next: {line}\n")));
     for b in t.branches.iter().filter(|b| b.state != BranchState::Stuck) {
         let _ = b.cure.iter().try_for_each(|cure| writeln!(text, "  {}: {}", b.name, clean(cure)));
-        text.extend(last_exception(b));
+        // The response to a command has no failures, nor has a store that is not migrated.
+        if failures.iter().all(|failure| failure.branch != b.name) {
+            text.extend(last_exception(b));
+        }
     }
     let stuck: Vec<_> = t.branches.iter().filter(|b| b.state == BranchState::Stuck).collect();
     for b in &stuck {
@@ -129,14 +132,16 @@ fn by_itself(t: &Transaction, b: &BranchView, now_ms: u64) -> Option<String> {
             clean(why)
         ));
     }
+    let whose = if doing == "undone" { "the compensation of " } else { "" };
     Some(match (first, &b.waits_for, again) {
         (Some(first), ..) => format!("branch {name} is {doing} after {}.", first.name),
         (None, Some(worker), _) if is_function(b) => {
-            let whose = if doing == "undone" { "the undo of " } else { "" };
             format!("{whose}branch {name} waits for {}.", clean(worker))
         }
         (None, Some(first), _) => format!("branch {name} is {doing} after {}.", clean(first)),
-        (None, None, Some(at)) => format!("branch {name} is tried again {}.", relative(at, now_ms)),
+        (None, None, Some(at)) => {
+            format!("{whose}branch {name} is tried again {}.", relative(at, now_ms))
+        }
         (None, None, None) => format!("branch {name} is being {doing} at {resource}."),
     })
 }

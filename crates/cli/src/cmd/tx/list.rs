@@ -1,0 +1,149 @@
+//! `handfast tx ls`.
+
+use handfast_client::{
+    Handfast,
+    wire::{self, CurrentStep, DetailedPage, Extended, LineDetails, StuckAt, TransactionLine},
+};
+
+use super::show::{self, details};
+use crate::{
+    args::Filter,
+    exit::{Exit, Failure},
+    output::{Output, clean, now_ms, relative, table},
+};
+
+const PAGE: u32 = 500;
+const HEAD: [&str; 11] = [
+    "GID",
+    "STATE",
+    "CHANGED",
+    "RESOURCES",
+    "SAGA",
+    "WAITS FOR",
+    "STUCK AT",
+    "LAST ANSWER",
+    "LABELS",
+    "STEP",
+    "FAILING",
+];
+/// The columns after these are shown only if a row has something in them.
+const FIXED_COLUMNS: usize = 5;
+
+type Line = Extended<TransactionLine, LineDetails>;
+
+pub async fn run(
+    hf: &Handfast,
+    filter: Filter,
+    wanted: Option<u32>,
+    output: &Output,
+) -> Result<Exit, Failure> {
+    let page = pages(hf, filter, wanted).await?;
+    output.data(&page, |page| lines(&page.transactions));
+    if page.next.is_some() {
+        output.talk("there are more: use --all or a larger --limit");
+    }
+    for what in &page.unchecked {
+        output.talk(&format!("not listed: {}", clean(what)));
+    }
+    Ok(if page.unchecked.is_empty() { Exit::Ok } else { Exit::Unknown })
+}
+
+/// Requests pages until there are as many lines as wanted, or no more.
+async fn pages(
+    hf: &Handfast,
+    filter: Filter,
+    wanted: Option<u32>,
+) -> Result<DetailedPage, Failure> {
+    let (mut filter, selection) = filter.into_parts();
+    let mut all = DetailedPage::default();
+    loop {
+        let have = u32::try_from(all.transactions.len()).unwrap_or(u32::MAX);
+        let missing = wanted.map_or(PAGE, |wanted| wanted.saturating_sub(have));
+        if missing == 0 {
+            return Ok(all);
+        }
+        filter.limit = Some(missing.min(PAGE));
+        let page = hf.list_runs(&filter, &selection).await?;
+        all.transactions.extend(page.transactions);
+        all.unchecked.extend(page.unchecked);
+        all.unchecked.dedup();
+        all.next = page.next;
+        match &all.next {
+            Some(next) => filter.after = Some(next.clone()),
+            None => return Ok(all),
+        }
+    }
+}
+
+fn lines(transactions: &[Line]) -> String {
+    let now = now_ms();
+    let mut rows: Vec<_> = transactions.iter().map(|line| row(line, now)).collect();
+    let mut head = HEAD.to_vec();
+    for column in (FIXED_COLUMNS..HEAD.len()).rev() {
+        if rows.iter().all(|row| row[column].is_empty()) {
+            head.remove(column);
+            for row in &mut rows {
+                row.remove(column);
+            }
+        }
+    }
+    table(&head, &rows)
+}
+
+fn row(Extended { base: line, extra }: &Line, now_ms: u64) -> Vec<String> {
+    let mark = match (line.stuck, extra.restarted) {
+        (true, _) => ", STUCK",
+        (false, true) => ", restarted",
+        (false, false) => "",
+    };
+    let [stuck_at, last_answer] = stuck(&line.stuck_at);
+    let [step, failing] = current_step(&extra.steps);
+    vec![
+        line.gid.clone(),
+        format!("{}{mark}", show::state_word(line.state)),
+        relative(line.changed_at_ms, now_ms),
+        line.resources.join(", "),
+        line.saga.clone().unwrap_or_default(),
+        waits_for(&line.waiting, now_ms),
+        stuck_at,
+        last_answer,
+        details::labels_text(&extra.labels),
+        step,
+        failing,
+    ]
+}
+
+/// The first current step, and its failure. The node lists failing steps first.
+fn current_step(steps: &[CurrentStep]) -> [String; 2] {
+    let Some((first, others)) = steps.split_first() else { return Default::default() };
+    let failure = first.failure.as_ref();
+    let function = failure.and_then(|failure| failure.function.as_deref());
+    let mut name = details::step_name(&first.branch, &first.verb, function);
+    if !others.is_empty() {
+        name.push_str(", and more");
+    }
+    let failing = failure.map(|failure| {
+        let message = show::shortened(failure.message.clone());
+        format!("failed {}: {message}", details::times(failure.failed_attempts))
+    });
+    [name, failing.unwrap_or_default()]
+}
+
+/// What the first waiting branch waits for, with the number of others.
+pub fn waits_for(waiting: &[wire::Waiting], now_ms: u64) -> String {
+    let Some((first, others)) = waiting.split_first() else { return String::new() };
+    let branch = first.branch.as_deref().unwrap_or_default();
+    let text = format!("{branch}: {}", show::awaited(first, now_ms));
+    if others.is_empty() { text } else { format!("{text}; and {} more", others.len()) }
+}
+
+/// The first stuck branch, with the number of others, and its last answer.
+fn stuck(stuck_at: &[StuckAt]) -> [String; 2] {
+    let Some((first, others)) = stuck_at.split_first() else { return Default::default() };
+    let StuckAt { branch, resource, last_answer } = first;
+    let mut name = branch.clone().unwrap_or_else(|| format!("(asking {resource})"));
+    if !others.is_empty() {
+        name += &format!(", and {} more", others.len());
+    }
+    [name, show::shortened(last_answer.clone())]
+}
