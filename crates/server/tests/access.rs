@@ -1,5 +1,7 @@
 //! Who sees what: the role `metrics`, credentials, inputs in errors, and tokens without payloads.
 
+mod labels;
+
 use axum::{body::Body, http::Request};
 use handfast_server::{config::Config, features};
 use serde_json::{Value as Json, json};

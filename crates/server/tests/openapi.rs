@@ -219,6 +219,9 @@ fn the_document_suits_code_generators() {
         let mut variants = schemas[name]["oneOf"].as_array().unwrap().iter();
         assert!(variants.all(|one| one["$ref"].is_string() || one["type"] == "string"), "{name}");
     }
+    for field in ["taken", "left_out"] {
+        assert!(schemas["BulkRestarted"]["properties"][field].is_object(), "{field}");
+    }
     for form in schemas["Statement"]["oneOf"].as_array().unwrap() {
         assert_eq!(form["minItems"], form["prefixItems"].as_array().unwrap().len());
     }

@@ -5,6 +5,7 @@
 
 mod code;
 mod events;
+mod filters;
 mod flows;
 mod forwarding;
 mod groups;
@@ -21,6 +22,7 @@ mod waits;
 pub use code::Code;
 pub(crate) use code::clause;
 pub use events::*;
+pub use filters::*;
 pub use flows::*;
 pub use forwarding::*;
 pub use groups::*;
@@ -52,7 +54,8 @@ use codes;
 
 /// All codes, in the order of the page.
 pub fn all() -> impl Iterator<Item = &'static Code> {
-    let of_transactions = [GENERAL, OF_SCOPES, OF_WAITS, OF_SESSIONS, OF_ISOLATION, OF_LOSS];
+    let of_transactions =
+        [GENERAL, OF_FILTERS, OF_SCOPES, OF_WAITS, OF_SESSIONS, OF_ISOLATION, OF_LOSS];
     let of_others = [OF_KEYS, OF_EVENTS, OF_GROUPS, OF_FLOWS, OF_FORWARDING, OF_STORE];
     of_transactions.into_iter().chain(of_others).flatten()
 }
@@ -64,11 +67,8 @@ codes! {
         "Correct the JSON at that position.";
     BAD_QUERY "bad_query" 400 "The query string is invalid"
         "A parameter is unknown for this path, has the wrong type, or contradicts the body; or \
-         `state` is not a valid state."
+         `state`, `label` or the range of times is invalid."
         "Use the parameters that /openapi.json describes.";
-    NO_FILTER "no_filter" 400 "The bulk command has no filter"
-        "A bulk command needs a filter: `state`, `resource`, `saga` or `prefix`."
-        "Add `state`, `resource`, `saga` or `prefix` to the filter.";
     BAD_BRANCH_ID "bad_branch_id" 400 "Not a branch id"
         "The text is not an id that Handfast assigns to a branch at a participant."
         "Use the branch's `id`, such as `hf1_bank_1_2s_0`.";

@@ -72,7 +72,9 @@ pub(super) fn restore_in_saga(
     stored: Result<wire::Saga, Problem>,
 ) -> Result<(), Problem> {
     let mut stored = if_found(stored)?.map(|saga| saga.definition).unwrap_or_default();
-    let shown = stored.clone().without_credentials();
+    let mut shown = stored.clone().without_credentials();
+    // Labels are kept inside `defaults`, but cannot change where a header is sent.
+    shown.set_labels(sent.labels().clone());
     let is_unchanged = sent.branches == shown.branches
         && sent.input == shown.input
         && sent.defaults == shown.defaults;

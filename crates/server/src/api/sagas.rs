@@ -202,7 +202,7 @@ async fn runs(
     Extension(auth): Extension<Arc<Auth>>,
     PathParam(name): PathParam,
     _: NoQuery,
-) -> Result<Json<wire::SagaRuns>, Problem> {
+) -> Result<Json<wire::Extended<wire::SagaRuns, wire::SagaRunsDetails>>, Problem> {
     let sagas = api.sagas().within(&scope);
     let mut runs = sagas.runs(&name).await?;
     // The door cannot hide these, because only the definition has the resources of the branches.
@@ -216,7 +216,7 @@ async fn runs(
             }
         }
     }
-    Ok(Json(runs))
+    Ok(Json(wire::Extended { base: runs, extra: sagas.failing_steps(&name).await? }))
 }
 
 /// Passes `POST /v1/sagas/{name}:verb` to the handler of the verb.
@@ -293,7 +293,10 @@ async fn run(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let sagas = sagas.with_marked_route(marked_route(request.headers()));
-    let wanted: wire::RunSaga = body::json_or_empty(request).await?;
+    let (wanted, labels) = match body::declared_json_or_empty(request).await? {
+        bytes if bytes.is_empty() => (wire::RunSaga::default(), wire::Labels::new()),
+        bytes => body::parse_with_labels(&bytes)?,
+    };
     let gid = wanted.gid.clone();
-    Ok(begun(sagas.run(name, wanted, &trace, place).await, gid))
+    Ok(begun(sagas.run_labelled(name, wanted, labels, &trace, place).await, gid))
 }

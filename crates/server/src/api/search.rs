@@ -8,7 +8,7 @@ use crate::{
     http::{
         Problem,
         asked::Asked,
-        auth::{Role::Read, Scope},
+        auth::{Rights, Role::Read},
         body::Json,
         door::Routes,
     },
@@ -28,8 +28,8 @@ pub(crate) struct Document;
 /// Finds what an id from a log belongs to.
 ///
 /// A transaction is found by its gid, a branch id, the idempotency key of a call, the id of a
-/// message, a trace id or a `traceparent`. Transactions, locks, keys, streams, groups, sagas and
-/// resources are also found by their names, and by the beginnings of these.
+/// message, a trace id, a `traceparent` or a label. Transactions, locks, keys, streams, groups,
+/// sagas and resources are also found by their names, and by the beginnings of these.
 #[cfg_attr(feature = "openapi", utoipa::path(
     get, path = "/v1/search", tag = "transactions",
     params(wire::Search),
@@ -37,8 +37,11 @@ pub(crate) struct Document;
 ))]
 async fn search(
     State(api): State<Api>,
-    Extension(scope): Extension<Scope>,
+    Extension(rights): Extension<Rights>,
     Asked(wire::Search { q }): Asked<wire::Search>,
 ) -> Result<Json<wire::Searched>, Problem> {
-    Ok(Json(api.search_within(&q, &scope).await?))
+    Ok(Json(match rights.sees_payloads {
+        true => api.search_with_labels(&q, &rights.scope).await?,
+        false => api.search_within(&q, &rights.scope).await?,
+    }))
 }

@@ -2,6 +2,8 @@
 
 mod bulk;
 mod joins;
+mod list;
+mod restart;
 mod waits;
 
 use axum::{
@@ -49,19 +51,21 @@ const VERBS: &[(&str, Role)] = &[
     ("resolve", Operate),
     ("rerun", Operate),
     ("reschedule", Operate),
+    ("restart", Operate),
 ];
 
 /// The routes, and the roles that they need.
 pub(crate) fn routes() -> Routes<Api> {
     const POST: Method = Method::POST;
     of_one()
-        .scoped(Method::GET, "/v1/transactions", Read, list)
+        .scoped(Method::GET, "/v1/transactions", Read, list::list)
         .scoped(POST, "/v1/transactions:commit", Operate, bulk::commit)
         .scoped(POST, "/v1/transactions:abort", Operate, bulk::abort)
         .scoped(POST, "/v1/transactions:retry", Operate, bulk::retry)
         .scoped(POST, "/v1/transactions:edit", Operate, bulk::edit)
         .scoped(POST, "/v1/transactions:resolve", Operate, bulk::resolve)
         .scoped(POST, "/v1/transactions:rerun", Operate, bulk::rerun)
+        .scoped(POST, "/v1/transactions:restart", Operate, restart::restart_many)
 }
 
 /// Those that are about one transaction.
@@ -82,7 +86,7 @@ where
 #[openapi(
     paths(
         begin,
-        list,
+        list::list,
         show,
         commit,
         abort,
@@ -102,6 +106,8 @@ where
         bulk::edit,
         bulk::resolve,
         bulk::rerun,
+        restart::restart,
+        restart::restart_many,
     ),
     // Schemas that no operation names as its only answer.
     components(schemas(wire::BulkDone, wire::DryRun, wire::Because))
@@ -138,14 +144,16 @@ async fn begin(
 ) -> Result<Response, Problem> {
     let trace = Trace::of(request.headers());
     let accepts_lease = request.headers().get("handfast-lease").is_some_and(|it| it == "accept");
-    let wanted: wire::BeginTransaction = body::json(request).await?;
+    let (wanted, labels) =
+        body::parse_with_labels::<wire::BeginTransaction>(&body::declared_json(request).await?)?;
     if accepts_lease && wanted.open {
         api.transactions().within(&scope).check_leases_off()?;
     }
     wanted.branches.iter().try_for_each(refuse_hidden_values)?;
     refuse_hidden_in(&[wanted.ask.as_ref().map(|ask| &ask.call)], None)?;
     let gid = wanted.gid.clone();
-    Ok(begun(api.transactions().within(&scope).begin(wanted, &trace, &place).await, gid))
+    let transactions = api.transactions().within(&scope);
+    Ok(begun(transactions.begin_labelled(wanted, labels, &trace, &place).await, gid))
 }
 
 /// The response to a request that begins a transaction, and gave it the name `gid`. If it is no
@@ -165,20 +173,6 @@ pub(super) fn begun(began: Result<wire::Transaction, Problem>, gid: Option<Strin
     response
 }
 
-/// Lists transactions, the newest first.
-#[cfg_attr(feature = "openapi", utoipa::path(
-    get, path = "/v1/transactions", tag = "transactions",
-    params(wire::ListFilter),
-    responses((status = 200, description = "A page.", body = wire::TransactionPage))
-))]
-async fn list(
-    State(api): State<Api>,
-    Extension(scope): Extension<Scope>,
-    Asked(filter): Asked<wire::ListFilter>,
-) -> Result<Json<wire::TransactionPage>, Problem> {
-    Ok(Json(api.transactions().within(&scope).list(filter).await?))
-}
-
 /// Shows the current state of a transaction, with its timeline.
 ///
 /// The role `operate` also sees its input, and its calls as they are sent.
@@ -192,8 +186,10 @@ async fn show(
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
     PathParam(gid): PathParam,
-) -> Result<Json<wire::Transaction>, Problem> {
-    Ok(Json(api.transactions().within(&scope).show(&gid, role >= Operate).await?))
+) -> Result<Json<wire::Extended<wire::Transaction, wire::TransactionDetails>>, Problem> {
+    let transactions = api.transactions().within(&scope);
+    let base = transactions.show(&gid, role >= Operate).await?;
+    Ok(Json(wire::Extended { base, extra: transactions.details(&gid).await? }))
 }
 
 /// Adds a branch to an open transaction.
@@ -318,8 +314,8 @@ async fn tell(
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
     if !VERBS.iter().any(|(known, _)| *known == verb) {
         let detail = "a transaction accepts `:commit`, `:abort`, `:signal`, `:reply`, \
-                      `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun`, `:reschedule` or \
-                      `:open`";
+                      `:cancel`, `:retry`, `:edit`, `:resolve`, `:rerun`, `:reschedule`, \
+                      `:restart` or `:open`";
         return Err(Problem::new(&codes::NO_SUCH_ROUTE, detail));
     }
     let (dry_run, anyway) = (how.is_dry(None)?, how.is_anyway(verb)?);
@@ -346,6 +342,7 @@ async fn tell(
         "edit" => edit(to, request).await,
         "rerun" => rerun(to, request).await,
         "reschedule" => waits::reschedule(to, request).await,
+        "restart" => Box::pin(restart::restart(api.sagas().within(&scope), to, request)).await,
         _ => resolve(to, request).await,
     }
 }

@@ -47,14 +47,20 @@ pub(super) fn made_gid(headers: &HeaderMap, token: &Token) -> Option<MadeGid> {
     token.is_in(headers).then(|| MadeGid { gid: gid.into(), is_new: kind == "new" })
 }
 
-/// Marks the answer of a share if a move has cut short the wait of its caller.
-pub(super) fn mark_moved(answer: &mut Response, share: &Share) {
+/// Marks the answer of a share if a move has cut short the wait of its caller. After a restart,
+/// the answer may name a later try at another holder, although the requested gid has not moved.
+pub(super) fn mark_moved(
+    answer: &mut Response,
+    share: &Share,
+    requested: impl FnOnce() -> Option<Aim>,
+) {
     if answer.status() != StatusCode::ACCEPTED {
         return;
     }
     let location = answer.headers().get(header::LOCATION).and_then(|it| it.to_str().ok());
     let gid = location.and_then(|location| location.strip_prefix("/v1/transactions/"));
-    if gid.is_some_and(|gid| !share.holds(block(gid))) {
+    let is_held = |aim: Aim| aim.made.is_none() && share.holds(aim.block);
+    if gid.is_some_and(|gid| !share.holds(block(gid))) && !requested().is_some_and(is_held) {
         answer.headers_mut().insert(MOVED, HeaderValue::from_static("1"));
     }
 }

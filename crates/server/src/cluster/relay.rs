@@ -242,7 +242,7 @@ impl<'a> Relay<'a> {
         place.set_gid(aim.and_then(|aim| aim.made.clone()));
         let Ok(mut response) = router.oneshot(request).await;
         if let Part::Share(share) = part {
-            aim::mark_moved(&mut response, share);
+            aim::mark_moved(&mut response, share, || self.first_aim(self.head.subject?));
         }
         response
     }

@@ -19,7 +19,13 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         let joined = lists_joined(&parts.uri);
-        let uri = joined.as_ref().unwrap_or(&parts.uri);
+        Self::from_uri(joined.as_ref().unwrap_or(&parts.uri))
+    }
+}
+
+impl<T: DeserializeOwned> Asked<T> {
+    /// Reads the query of an address.
+    pub(crate) fn from_uri(uri: &Uri) -> Result<Self, Problem> {
         match Query::try_from_uri(uri) {
             Ok(Query(asked)) => Ok(Self(asked)),
             Err(error) => {

@@ -1,7 +1,9 @@
 //! Reads the bodies of requests: limited in size and time, declared as JSON, and converted to a
 //! wire type. Also writes the bodies of answers.
 
-use std::time::Duration;
+mod extended;
+
+use std::{borrow::Cow, time::Duration};
 
 use axum::{
     body::{Body, Bytes, HttpBody as _},
@@ -15,6 +17,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::extended::{json_with_selection, parse_with_labels};
 use super::{Problem, codes, door::Place};
 
 /// The time limit for receiving a body.
@@ -47,13 +50,21 @@ pub(crate) async fn declared_json(request: Request) -> Result<Bytes, Problem> {
 /// # Errors
 /// What is wrong with the body. Nothing has happened.
 pub async fn json_or_empty<T: DeserializeOwned + Default>(request: Request) -> Result<T, Problem> {
-    let declared = check_content_type(&request);
-    let bytes = bytes(request).await?;
+    let bytes = declared_json_or_empty(request).await?;
     if bytes.is_empty() {
         return Ok(T::default());
     }
-    declared?;
     parse(&bytes)
+}
+
+/// As [`declared_json`], but an empty body need not be declared.
+pub(crate) async fn declared_json_or_empty(request: Request) -> Result<Bytes, Problem> {
+    let declared = check_content_type(&request);
+    let bytes = bytes(request).await?;
+    if !bytes.is_empty() {
+        declared?;
+    }
+    Ok(bytes)
 }
 
 /// An answer in JSON. It replaces axum's own type, whose buffer is slow for the many small pieces
@@ -184,13 +195,23 @@ fn check_content_type(request: &Request) -> Result<(), Problem> {
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    let malformed = |why| Problem::new(&codes::MALFORMED_JSON, why);
-    let text = handfast_saga::text(bytes).map_err(malformed)?;
+    parse_text(&decode(bytes)?)
+}
+
+fn malformed(why: String) -> Problem {
+    Problem::new(&codes::MALFORMED_JSON, why)
+}
+
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
+    handfast_saga::text(bytes).map_err(malformed)
+}
+
+fn parse_text<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     // A list would be read as the values of the fields, in their order.
     if text.trim_start().starts_with('[') {
         return Err(Problem::new(&codes::WRONG_SHAPE, "it is a list, and must be an object"));
     }
-    handfast_saga::request(&text).map_err(|error| match error.is_malformed {
+    handfast_saga::request(text).map_err(|error| match error.is_malformed {
         true => malformed(error.to_string()),
         false => Problem::new(&codes::WRONG_SHAPE, error.why),
     })

@@ -1,5 +1,6 @@
 //! The OpenAPI document, generated from the documentation of the features' handlers.
 
+mod extended;
 mod null;
 
 use utoipa::{
@@ -33,6 +34,7 @@ struct Common;
 
 impl Modify for Common {
     fn modify(&self, document: &mut OpenApi) {
+        extended::merge_fields(document);
         null::take_out(document);
         name_variants(document);
         // Relative to the document, so that it includes the prefix of a proxy.

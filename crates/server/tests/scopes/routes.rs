@@ -34,6 +34,7 @@ fn body(line: &str, lease: &str) -> Option<Json> {
         "transactions:commit"
         | "transactions:abort"
         | "transactions:retry"
+        | "transactions:restart"
         | "transactions:rerun" => json!({ "filter": filter, "reason": reason }),
         "transactions:edit" => {
             json!({ "filter": filter, "branch": step("shop"), "reason": reason })

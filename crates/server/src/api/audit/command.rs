@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderMap, Method, request::Parts},
 };
 use handfast_client::wire::{AuditEntry, header};
-use handfast_core::limits::REASON_BYTES_MAX;
+use handfast_core::{id::check_name, limits::REASON_BYTES_MAX};
 use serde_json::Value;
 
 use crate::http::{
@@ -37,10 +37,10 @@ const REPAIRS: [&str; 11] = [
 /// command is listed whatever it says, so that none can hide behind the word.
 const WITH_DRY_RUN: [&str; 2] = ["POST /v1/transactions", "POST /v1/resources/{name}:reconcile"];
 /// The fields of a body or a query that are kept. Any other may hold secrets or personal data.
-const ARGUMENTS: &str = "after anyway attempt before branch branch.name compatibility dry_run \
-    filter.after filter.error filter.limit filter.prefix filter.resource filter.saga filter.state \
-    filter.waiting fresh_key key lock max_age_ms max_count name only_keys outcome position prefix \
-    since_ms stream token type until version";
+const ARGUMENTS: &str = "after again anyway attempt before branch branch.name compatibility \
+    dry_run filter.after filter.error filter.limit filter.prefix filter.resource filter.saga \
+    filter.since_ms filter.state filter.until_ms filter.waiting fresh_key key lock max_age_ms \
+    max_count name only_keys outcome position prefix since_ms stream token type until version";
 /// Longer names and arguments are cut.
 const TEXT_BYTES_MAX: usize = 600;
 const VERB_BYTES_MAX: usize = 32;
@@ -119,6 +119,17 @@ impl Command {
         }
         for name in ARGUMENTS.split(' ') {
             self.add_argument(name, name.split('.').fold(body, |value, field| &value[field]));
+        }
+        self.add_label_names(&body["filter"]["label"]);
+    }
+
+    /// The text of a label is often personal data, and must not outlast its run.
+    fn add_label_names(&mut self, labels: &Value) {
+        let labels = labels.as_array().into_iter().flatten();
+        let names = labels.filter_map(|label| Some(label.as_str()?.split_once('=')?.0));
+        let names = Vec::from_iter(names.filter(|name| check_name(name).is_ok())).join(",");
+        if !names.is_empty() {
+            self.entry.arguments.insert("filter.label".into(), cut(&names, TEXT_BYTES_MAX));
         }
     }
 

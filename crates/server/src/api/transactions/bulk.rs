@@ -41,9 +41,10 @@ pub(super) async fn commit(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::Bulk = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Commit(wanted), &by.0).await?))
+    let command = BulkCommand::Commit(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Aborts the transactions of one page that are not decided.
@@ -59,9 +60,10 @@ pub(super) async fn abort(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::Bulk = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Abort(wanted), &by.0).await?))
+    let command = BulkCommand::Abort(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Tries the waiting branches of one page of transactions again now.
@@ -77,9 +79,10 @@ pub(super) async fn retry(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::Bulk = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Retry(wanted), &by.0).await?))
+    let command = BulkCommand::Retry(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Gives a branch the same new calls in each transaction of one page, and tries it again.
@@ -97,9 +100,10 @@ pub(super) async fn edit(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkEdit = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::BulkEdit>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Edit(wanted.into()), &by.0).await?))
+    let command = BulkCommand::Edit(wanted.into());
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Declares how branches ended that need an operator, in each transaction of one page.
@@ -120,9 +124,10 @@ pub(super) async fn resolve(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::BulkResolve = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::BulkResolve>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Resolve(wanted), &by.0).await?))
+    let command = BulkCommand::Resolve(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Repeats the work of branches that their databases have lost, in each transaction of one page.
@@ -141,13 +146,14 @@ pub(super) async fn rerun(
     Asked(how): Asked<How>,
     request: Request,
 ) -> Result<Told, Problem> {
-    let mut wanted: wire::Bulk = body::json(request).await?;
+    let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
     wanted.dry_run = Some(is_dry(&how, wanted.dry_run)?);
-    Ok(Told(api.transactions().within(&scope).bulk(BulkCommand::Rerun(wanted), &by.0).await?))
+    let command = BulkCommand::Rerun(wanted);
+    Ok(Told(api.transactions().within(&scope).bulk_selected(command, selection, &by.0).await?))
 }
 
 /// Whether this is a dry run. The other parameters are only for commands to one transaction.
-fn is_dry(how: &How, body: Option<bool>) -> Result<bool, Problem> {
+pub(super) fn is_dry(how: &How, body: Option<bool>) -> Result<bool, Problem> {
     how.is_anyway("bulk command")?;
     how.is_fresh("bulk command")?;
     how.is_dry(body)

@@ -48,7 +48,8 @@ const QUOTING_CODES: [&str; 6] = [
 const SELECTED_ERROR: &str = "filter.error";
 
 /// The fields that hold data.
-const DATA: [&str; 7] = ["body", "filter", "input", "item", "output", "output_json", "response"];
+const DATA: [&str; 9] =
+    ["body", "filter", "input", "item", "labels", "output", "output_json", "response", "stack"];
 /// The texts that may quote data: errors of others, and conditions.
 const TEXTS: [&str; 15] = [
     SELECTED_ERROR,
@@ -83,10 +84,14 @@ pub(super) fn check_request(
     }
     // The response to a HEAD has the length of all that is hidden.
     let is_get = way.method == Method::GET && request.method() != Method::HEAD;
-    let mut query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
+    let query = request.uri().query().unwrap_or_default().as_bytes();
+    let has_parameter =
+        |wanted: &str| form_urlencoded::parse(query).any(|(name, _)| name == wanted);
     let detail = if !is_get || ONLY_DATA.iter().any(|it| way.path.starts_with(it)) {
         "this answers with data, and the token sees only states and names"
-    } else if query.any(|(name, _)| name == "error") {
+    } else if has_parameter("label") {
+        "`label` selects by the text of labels, and the token sees only states and names"
+    } else if has_parameter("error") {
         "`error` selects by the text of errors, and the token sees only states and names"
     } else {
         return Ok(());
@@ -181,6 +186,9 @@ fn hide_errors_of_databases(auth: &Auth, value: &mut Value) {
     }
     if is_at_database(auth, fields.get("resource")) {
         hide_texts(fields, &["last_answer"]);
+        if fields.contains_key("failed_attempts") {
+            hide_texts(fields, &["message", "stack"]);
+        }
         let items = fields.get_mut("items").and_then(|it| it.get_mut("failures")?.as_array_mut());
         let items = items.into_iter().flatten().filter_map(Value::as_object_mut);
         items.for_each(|item| hide_texts(item, &["last_answer"]));
