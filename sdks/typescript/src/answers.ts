@@ -42,12 +42,18 @@ export type Answer<R extends object> = (incoming: Incoming<R>) => Promise<Respon
 /** The values of `Handfast-Answer`. Without it, a response may be a framework's or a gateway's. */
 type Mark = "done" | "refused" | "in-progress" | "not-started" | "failed" | "rejected";
 
+/** Hears the name of each function before it runs, for the response after a failure. */
+export type OnFunction = (name: string | undefined) => void;
+
+/** The work of a call that has passed its check. */
+export type CallWork = (onFunction: OnFunction) => Promise<Response>;
+
 /** Checks a call, and returns its work. Only the check can reject the call, with `BadCall`. */
 export type CallCheck<R extends object> = (
   call: ServiceCall,
   body: Uint8Array,
   incoming: Incoming<R>,
-) => () => Promise<Response>;
+) => CallWork;
 
 /**
  * Lets only calls of Handfast through, and answers them itself. No error reaches the framework,
@@ -59,18 +65,22 @@ export function accepting<R extends object>(
 ): Answer<R> {
   const { bodyBytesMax = 2 << 20, onError = logFailure } = settings;
   return async (incoming) => {
-    let [call, work]: [ServiceCall?, (() => Promise<Response>)?] = [];
+    let call: ServiceCall | undefined;
+    let work: CallWork | undefined;
+    let functionName: string | undefined;
     try {
       const body = await incoming.read(bodyBytesMax);
       checkSignature(settings, { ...incoming, body });
       call = readCall(incoming.headers);
       work = check(call, body, incoming);
-      return await work();
+      return await work((name) => (functionName = name));
     } catch (error) {
       const rejected = work ? undefined : rejection(error);
       if (rejected) return marked("rejected", rejected);
       void (async () => await onError(error, call))().catch(() => logFailure(error, call));
-      return marked("failed", failure(error));
+      const response = marked("failed", failure(error));
+      if (functionName) response.headers.set("handfast-function", encodeURIComponent(functionName));
+      return response;
     }
   };
 }

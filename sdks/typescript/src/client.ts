@@ -8,6 +8,7 @@ import { Flows } from "./flows.js";
 import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
 import { refuseEmptying } from "./json.js";
+import { type RunFilter, listRuns } from "./list.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
 import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
 import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
@@ -253,6 +254,15 @@ export class Handfast {
   }
 
   /**
+   * The runs and other transactions that match, the newest first. It reads a page at a time.
+   *
+   * @throws HandfastError after the last one, if a node of the cluster could not be asked.
+   */
+  listRuns(filter: RunFilter = {}): AsyncGenerator<wire.TransactionLine, void> {
+    return listRuns(this.transport, filter);
+  }
+
+  /**
    * A worker for the functions of these sagas. Call its `run` or `start`.
    *
    * @throws TypeError if it cannot run one of them.
@@ -293,6 +303,7 @@ export class Handfast {
 
   /**
    * Waits for a transaction's outcome, also while the node is away. After `timeoutMs`, it is unknown.
+   * If an operator has restarted the run, the outcome is that of its newest try.
    *
    * @throws ProblemError with the code `no_such_transaction` if the node does not know the gid.
    */

@@ -19,6 +19,7 @@ export type { CallResponse } from "./joining/calls.js";
 export type { AnyHeaders } from "./joining/headers.js";
 export type { Prepared } from "./joining/join.js";
 export { Decimal, parseJson, stringifyJson } from "./json.js";
+export type { RunFilter } from "./list.js";
 export { type Lease, LeaseLostError, type LockOptions } from "./lock.js";
 export * as migrations from "./migrations.js";
 export type { Outbox, OutboxOptions } from "./outbox.js";

@@ -22,6 +22,8 @@ export interface OutboxOptions extends RunOptions {
   deliver?: Omit<Branch, "kind">[];
   /** The values that they can use as `{{input.field}}`. */
   input?: Record<string, unknown>;
+  /** Up to 8 texts by which lists and the search find the transaction. */
+  labels?: Record<string, string>;
   /** When the node asks. Default 60000. */
   deadlineMs?: number;
 }
@@ -93,9 +95,10 @@ export async function runOutbox<P extends Joinable, T>(
   work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
 ): Promise<Finished<T>> {
   const target = await targetOf(source);
-  const { ask, input, deadlineMs } = options;
+  const { ask, input, labels, deadlineMs } = options;
   const branches = options.deliver?.map((branch) => ({ ...branch, kind: "deliver" as const }));
-  const open = new Open(transport, { gid, ask, input, branches, deadline_ms: deadlineMs }, options);
+  const request = { gid, ask, input, labels, branches, deadline_ms: deadlineMs };
+  const open = new Open(transport, request, options);
   const earlier = await open.begin();
   if (earlier) return earlier;
   const progress: Progress<T> = {};

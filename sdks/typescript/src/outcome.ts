@@ -109,6 +109,7 @@ export function orThrow(outcome: Outcome): Committed {
 
 /**
  * Polls until the outcome is known or `isEnough`, or the run is paused, for `timeoutMs` at most.
+ * It follows a restarted run to its next try.
  *
  * @throws ProblemError if the node refuses to tell, or does not know the gid.
  */
@@ -125,6 +126,14 @@ export async function poll(
     const refusal = refusalOf(call);
     if (refusal) throw new ProblemError(refusal);
     const found = call.answer?.json as wire.Transaction | undefined;
+    if (found?.gid === gid && found.restarted_as) {
+      const limits = { timeoutMs: backoff.left(), signal };
+      return poll(transport, found.restarted_as, limits, isEnough).catch((cause: unknown) => {
+        // The next try may not have begun yet, or may have committed and be forgotten.
+        if (!(cause instanceof ProblemError)) throw cause;
+        return unknown(transport, gid, `it was restarted: ${cause.message}`, { cause });
+      });
+    }
     const seen =
       found?.gid === gid ? outcomeIn(transport, found) : unknown(transport, gid, call.why);
     if (isEnough(seen) || seen instanceof PausedError || !(await backoff.wait(signal))) return seen;

@@ -4,6 +4,7 @@ import { Backoff } from "./backoff.js";
 import { PausedError } from "./errors.js";
 import { msOf } from "./durations.js";
 import { Decimal, type Loss, findLoss, fitsNumber, refuseEmptying } from "./json.js";
+import { literalLabels } from "./labels.js";
 import { type Outcome, outcomeOf, pollBegun, refusalOf } from "./outcome.js";
 import { waitSignal } from "./step-signal.js";
 import type { Strings, TransactionRequest } from "./strings.js";
@@ -99,7 +100,8 @@ export function exactRequest(request: TransactionRequest, strings: Strings): wir
   refuseEmptying(request.input, "input");
   refuseRounding(request.input, "input");
   const branches = request.branches?.map((branch) => exactBranch(strings.branch(branch)));
-  return { ...strings.durations(request), branches, ask: strings.ask(request.ask) };
+  const labels = literalLabels(request.labels);
+  return { ...strings.durations(request), labels, branches, ask: strings.ask(request.ask) };
 }
 
 /**
@@ -131,6 +133,13 @@ export interface SubmitOptions extends RunOptions {
   isUnlimited?: boolean;
 }
 
+/** After a restart, the node answers a saga's repeated start with the try that is still running. */
+function runningTry(path: string, { answer }: Call): string | undefined {
+  if (answer?.status !== 202 || !path.endsWith(":run")) return undefined;
+  const gid = (answer.json as { gid?: unknown } | null | undefined)?.gid;
+  return typeof gid === "string" && /:try\d+$/.test(gid) ? gid : undefined;
+}
+
 /** Sends a request that starts a transaction, and waits for its outcome unless told not to. */
 export async function submit(
   transport: Transport,
@@ -148,15 +157,17 @@ export async function submit(
   if (body.isolation === "snapshot" && !call.answer?.problem?.transaction) {
     transport.result(call, "GET");
   }
-  let [last, seen] = [call, outcomeOf(transport, gid, call)];
+  const outcomeAfter = (sent: Call) => outcomeOf(transport, runningTry(path, sent) ?? gid, sent);
+  let last = call;
+  let seen = outcomeAfter(call);
   // Polling cannot replace the response: the gid may belong to other work.
   while (isUnlimited && !seen.transaction && !refusalOf(last) && (await backoff.wait())) {
     if (step?.aborted) return seen;
     last = { ...(await send(gid)), mayHaveArrived: true };
-    seen = outcomeOf(transport, gid, last);
+    seen = outcomeAfter(last);
   }
   const waits = body.wait !== "none" && !body.hold && !body.open;
   if (seen.outcome !== "unknown" || !seen.transaction || !waits) return seen;
   if (seen instanceof PausedError || step?.aborted) return seen;
-  return pollBegun(transport, gid, { timeoutMs: backoff.left() });
+  return pollBegun(transport, seen.transaction.gid, { timeoutMs: backoff.left() });
 }

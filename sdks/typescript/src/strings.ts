@@ -1,6 +1,7 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
 import { Decimal, type LossRule, findLoss, refuseEmptying } from "./json.js";
+import { labelsOrNone } from "./labels.js";
 import { writeData } from "./sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
 import type * as wire from "./wire.js";
@@ -250,7 +251,9 @@ export class DefinitionStrings extends Strings {
   saga(definition: Templated<wire.SagaDefinition>): wire.SagaDefinition {
     const branches = definition.branches.map((branch) => this.#names(this.branch(branch)));
     const locks = this.texts("locks");
-    return mapFields({ ...this.durations(definition), branches }, { locks }) as wire.SagaDefinition;
+    const labels = (given: unknown) => labelsOrNone(this.texts("labels")(given) as object);
+    const whole = { ...this.durations(definition), branches };
+    return mapFields(whole, { locks, labels }) as wire.SagaDefinition;
   }
 
   flow(definition: Templated<wire.FlowDefinition>): wire.FlowDefinition {

@@ -2,6 +2,7 @@
 
 import type { ConnectionOf, Pool } from "./database.js";
 import type { CallResponse } from "./joining/calls.js";
+import { labelsOrNone } from "./labels.js";
 import { Leased } from "./leased.js";
 import { Open } from "./open.js";
 import { type Finished, orThrow } from "./outcome.js";
@@ -26,6 +27,8 @@ export interface TransactionOptions extends RunOptions {
   voteMs?: number;
   /** The values that calls can use as `{{input.field}}`. */
   input?: Record<string, unknown>;
+  /** Up to 8 texts by which lists and the search find the transaction. */
+  labels?: Record<string, string>;
   /** Locks that the transaction holds until it has ended everywhere. */
   locks?: string[];
   /** The transactions that ask for this have the effect of running one by one. */
@@ -154,6 +157,7 @@ export class Attempt {
       isolation,
       sessions,
       joinable: true,
+      labels: options.labels,
       deadline_ms: options.deadlineMs,
       timeout_ms: options.voteMs,
       lock_wait_ms: options.lockWaitMs,
@@ -210,6 +214,7 @@ export async function runTransaction<T>(
 function fitsLease(options: TransactionOptions): boolean {
   const { voteMs, input, locks, isolation, lockWaitMs, ack = "applied" } = options;
   if ((voteMs ?? input ?? locks ?? isolation ?? lockWaitMs) !== undefined) return false;
+  if (labelsOrNone(options.labels)) return false;
   const deadlineMs = options.deadlineMs ?? DEADLINE_MS;
   const isInRange = deadlineMs >= LEASED_DEADLINE_MS_MIN && deadlineMs <= LEASED_DEADLINE_MS_MAX;
   return Number.isInteger(deadlineMs) && isInRange && ["applied", "decided"].includes(ack);

@@ -269,6 +269,12 @@ export type BeginTransaction = {
    * needs a random `owner` of at least 16 characters, and only that owner can commit.
    */
   joinable?: boolean;
+  /**
+   * At most 8 texts of up to 256 bytes by which the transaction can be found, with names like a
+   * branch's. They are not templates. Each replaces the definition's label of its name, and an
+   * empty one is left out. A repeated request keeps the labels of the first.
+   */
+  labels?: Record<string, string>;
   /** `lock_wait_ms` with a unit, such as `5s`, or a template over the input. */
   lock_wait?: string;
   /** How long to wait for the locks. If it is over, the transaction does not begin. Default 5000. */
@@ -649,6 +655,53 @@ export type BulkResolve = {
   reason: string;
 };
 
+/** Restarts many aborted runs. */
+export type BulkRestart = {
+  /** Also restart runs that are themselves restarts. */
+  again?: boolean;
+  /** Only return what would happen, like `?dry_run=true`. */
+  dry_run?: boolean;
+  /** The transactions among which the aborted runs are restarted. */
+  filter: ListFilter;
+  /** Why; kept with the aborted runs. */
+  reason?: string;
+  /** The version of the saga for the new tries. It needs `saga` in the filter. */
+  version?: number;
+};
+
+/** The result of a bulk restart. `already` has the runs that an earlier command has restarted. */
+export type BulkRestarted = {
+  /**
+   * The transactions that were already committed, or aborted, as the command wants. They did not
+   * get it.
+   */
+  already?: Array<string>;
+  /** Whether this was a dry run: nothing has changed. */
+  dry_run?: boolean;
+  /** The places that use the gid, by saga and version, such as `order@3`. */
+  gid_uses?: Record<string, Array<string>>;
+  /**
+   * The gids that were left out, by cause: `not_a_saga`, `subscription`, `superseded`,
+   * `cancelled`, `refused`, `signalled`, `announced`, `step_without_undo`, `resolved` or
+   * `restarted_before`.
+   */
+  left_out?: Record<string, Array<string>>;
+  /** The value of the filter's `after` for the next page; absent when all are done. */
+  next?: string;
+  /** The transactions that refused the command, each with the reason. */
+  refused?: Record<string, string>;
+  /** The gids of the new tries, by those of the aborted runs. */
+  restarted_as?: Record<string, string>;
+  /** The transactions that accepted the command; in a dry run, those that would accept it. */
+  taken: Array<string>;
+  /** What the filter may have missed, because a node of the cluster is away. */
+  unchecked?: Array<string>;
+  /** The transactions whose node did not answer. They may have got the command. */
+  unknown?: Array<string>;
+  /** In a dry run, the warnings by gid: for example, that a transaction would become mixed. */
+  warnings?: Record<string, string>;
+};
+
 /**
  * An HTTP request at the branch's resource: `"POST /bookings"`, or an object with headers and body. At a database, `do` and `undo` are an object with `sql` instead, and at a broker one with `message`.
  *
@@ -915,6 +968,16 @@ export type ConsumerGroup = {
   trouble?: string;
   /** The number of workers that wait for events. */
   waiting?: number;
+};
+
+/** A branch that is being called, waits, or is stuck. */
+export type CurrentStep = {
+  /** The name of the branch. */
+  branch: string;
+  /** The last failure of this call; absent if it has not failed. */
+  failure?: StepFailure;
+  /** `do`, `undo`, `deliver`, `try`, `confirm`, `cancel`, `prepare`, `commit`, `abort` or `wait`. */
+  verb: string;
 };
 
 /** A consistent cut of several resources. */
@@ -1228,6 +1291,20 @@ export type FailingKey = {
   tries: number;
 };
 
+/** How often one call of a saga has failed. */
+export type FailingStep = {
+  /** The number of failed attempts in all of these runs. */
+  failed_attempts: number;
+  /** The run of `last_failure`. */
+  gid: string;
+  /** The newest failure, which names the branch and the verb. */
+  last_failure: StepFailure;
+  /** The number of runs in which it has failed. */
+  runs: number;
+  /** The version of the saga. */
+  version: number;
+};
+
 /** Proves that a write was made under the newest grant of a lock. */
 export type Fence = {
   /** The name of the lock. */
@@ -1446,7 +1523,7 @@ export type ForgetSubject = {
 
 /** One thing that a search found. */
 export type Found = {
-  /** What matched: `gid`, `branch id`, `message id`, `trace id`, `name` or `prefix`. */
+  /** What matched: `gid`, `branch id`, `message id`, `trace id`, `label`, `name` or `prefix`. */
   by: string;
   /**
    * `transaction`, `lock`, `key`, `stream`, `saga`, `group` or `resource`. Later releases may
@@ -1748,6 +1825,8 @@ export type ListFilter = {
    * `resource`, at that resource. Ids and numbers in it are ignored, except for an HTTP status.
    */
   error?: string;
+  /** Only transactions with all of these labels, at most 8. Each is `NAME=TEXT`. */
+  label?: Array<string>;
   /** The maximum number of transactions on a page, 1 to 500; default 50. */
   limit?: number;
   /** Only transactions whose gid starts with this text. */
@@ -1759,11 +1838,15 @@ export type ListFilter = {
   resource?: string;
   /** Only runs of this saga: `order` for all versions, or `order@3` for one. */
   saga?: string;
+  /** Only transactions that last changed at this time or later, in milliseconds since 1970. */
+  since_ms?: number;
   /**
    * The name of a state, or `open` (not finished), `in-doubt` (decided or being decided, but not
    * finished), `stuck`, or `retrying` (a call has failed three times or more, and is repeated).
    */
   state?: string;
+  /** Only transactions that last changed before this time, in milliseconds since 1970. */
+  until_ms?: number;
   /** If true, only transactions that wait for a signal, a time or a reply; if false, only others. */
   waiting?: boolean;
 };
@@ -2544,6 +2627,40 @@ export type Responses = {
   retry?: Array<ResponseRule>;
 };
 
+/** Runs an aborted saga again as its next try, with the same input and labels. */
+export type Restart = {
+  /** Why; kept with the aborted run. */
+  reason?: string;
+  /** The version of the saga for the new try; that of the aborted run if absent. */
+  version?: number;
+};
+
+/** The result of a restart. */
+export type Restarted = {
+  /** Whether an earlier command has restarted the run. No further try was started. */
+  already?: boolean;
+  /** The pending deliveries of the aborted run that the restart cancels. */
+  cancelled?: Array<string>;
+  /**
+   * Why a bulk restart would leave this run out: `cancelled`, `refused`, `signalled`,
+   * `announced`, `step_without_undo` or `resolved`.
+   */
+  cautions?: Array<string>;
+  /** Whether this was a dry run: nothing has changed. */
+  dry_run?: boolean;
+  /** The gid of the aborted run. */
+  gid: string;
+  /**
+   * The places of the definition that use the gid, which differs in the new try: for example,
+   * `charge.do` or `locks`.
+   */
+  gid_uses?: Array<string>;
+  /** The gid of the new try. */
+  restarted_as: string;
+  /** The saga of the new try, with its version: `order@3`. */
+  saga: string;
+};
+
 /** The rows that one statement returned. */
 export type ResultSet = {
   /** The names of the columns. */
@@ -2647,6 +2764,12 @@ export type RunSaga = {
   gid?: string;
   /** The input: an object that fits the definition's schema. If absent, it is empty. */
   input?: unknown;
+  /**
+   * At most 8 texts of up to 256 bytes by which the transaction can be found, with names like a
+   * branch's. They are not templates. Each replaces the definition's label of its name, and an
+   * empty one is left out. A repeated request keeps the labels of the first.
+   */
+  labels?: Record<string, string>;
   /** The version; the last one if absent. */
   version?: number;
   /** Whether this request waits for the outcome (default) or returns at once. */
@@ -2705,6 +2828,11 @@ export type SagaDefinition = {
    * are not isolated. A saga cannot be a `snapshot`.
    */
   isolation?: TransactionIsolation;
+  /**
+   * At most 8 texts by which a run can be found, with names like a branch's. They can contain
+   * `{{input.field}}` and `{{gid}}`. A missing, null or empty value leaves its label out.
+   */
+  labels?: Record<string, string>;
   /** `lock_wait_ms` with a unit, such as `5s`, or a template over the input. */
   lock_wait?: string;
   /** How long a run waits for its locks before it is refused. Default 5000. */
@@ -2754,6 +2882,11 @@ export type SagaLine = {
 export type SagaRuns = {
   /** When the runs were counted, in milliseconds since 1970. */
   counted_at_ms: number;
+  /**
+   * The calls that have failed among the last 200 runs that had a failure, the most frequent
+   * first.
+   */
+  failing_steps?: Array<FailingStep>;
   /** The name of the saga. */
   name: string;
   /** Which open runs are not counted, because a node of the cluster is away. */
@@ -3104,6 +3237,30 @@ export type Statement = [string, Array<unknown>, {
   rows?: number | null;
 }] | [string, Array<unknown>] | [string];
 
+/** The last failure of one call of a branch. */
+export type StepFailure = {
+  /** When the last one failed, in milliseconds since 1970. */
+  at_ms: number;
+  /** The name of the branch. */
+  branch: string;
+  /** The number of attempts that have failed. */
+  failed_attempts: number;
+  /** The name of the function that failed. */
+  function?: string;
+  /** Whether this call is still due. */
+  is_current?: boolean;
+  /** The error. In lists and counts, only its first 256 bytes. */
+  message: string;
+  /** The resource of the branch. */
+  resource: string;
+  /** The stack trace of a function; absent in lists and counts. */
+  stack?: string;
+  /** `do`, `undo`, `deliver`, `try`, `confirm` or `cancel`. */
+  verb: string;
+  /** The worker that had the call. */
+  worker?: string;
+};
+
 /** The options in which one step differs from its saga's defaults. */
 export type StepOptions = {
   /** What happens when this step has used up its retries. */
@@ -3414,6 +3571,8 @@ export type Transaction = {
   join?: Ticket;
   /** Whether other services can join the transaction, so that only its owner can commit it. */
   joinable?: boolean;
+  /** The labels, by their names. Only a `GET` returns them. */
+  labels?: Record<string, string>;
   /** The locks that the transaction holds now. */
   locks?: Array<string>;
   /** The outcome, as far as it is known. */
@@ -3422,6 +3581,13 @@ export type Transaction = {
   past_no_return?: boolean;
   /** Why the transaction was aborted. */
   reason?: AbortReason;
+  /** The gid of the aborted run that was restarted as this one. Only a `GET` returns it. */
+  restart_of?: string;
+  /**
+   * The gid under which an operator has restarted this aborted run. That try may commit. Only a
+   * `GET` returns it.
+   */
+  restarted_as?: string;
   /** The returned rows, by branch; only in the answer to the request that ran the transaction. */
   results?: Record<string, Array<ResultSet>>;
   /** The saga that this is a run of, with its version: `order@3`. */
@@ -3433,6 +3599,11 @@ export type Transaction = {
   sessions?: Record<string, Session>;
   /** What the transaction waits for, or how it ended. */
   state: State;
+  /**
+   * The last failure of each branch and verb, even if the call has succeeded since. Only a `GET`
+   * returns them.
+   */
+  step_failures?: Array<StepFailure>;
   /** Whether the transaction needs an operator. The branch, or `asking`, says why. */
   stuck?: boolean;
   /** The events of the transaction, in order. */
@@ -3461,12 +3632,18 @@ export type TransactionLine = {
   changed_at_ms: number;
   /** The gid of the transaction. */
   gid: string;
+  /** The labels, by their names. */
+  labels?: Record<string, string>;
   /** The resources of its branches. */
   resources: Array<string>;
+  /** Whether an operator has restarted this aborted run. */
+  restarted?: boolean;
   /** The saga that this is a run of, with its version: `order@3`. */
   saga?: string;
   /** What the transaction waits for, or how it ended. */
   state: State;
+  /** The branches at which an open run is now: at most 4, the failing ones first. */
+  steps?: Array<CurrentStep>;
   /** Whether the transaction needs an operator. */
   stuck?: boolean;
   /**
@@ -3600,14 +3777,36 @@ export type WorkerException = {
   type?: string;
 };
 
+/** An attempt that has failed in a worker. */
+export type WorkerFailure = {
+  /** When it failed, in ms since 1970. */
+  at_ms: number;
+  /** The function's name in the worker's code, if the worker has sent it. */
+  function?: string;
+  /** The run, which also has the stack. */
+  gid: string;
+  /** The first line of the exception, in at most 256 bytes. */
+  message: string;
+  /** Such as `order@1`. */
+  saga: string;
+  /** The step's name. */
+  step: string;
+  /** `do`, `undo` or `deliver`. */
+  verb: string;
+};
+
 /** One worker. */
 export type WorkerLine = {
   /** How many functions it can run at once. */
   capacity: number;
+  /** How many of its attempts have failed since the node has known it. */
+  failures?: number;
   /** Its name. */
   name: string;
   /** How many of these still run after their timeout. */
   overdue?: number;
+  /** The last five of these, the newest first. */
+  recent_failures?: Array<WorkerFailure>;
   /** Its resource. */
   resource: string;
   /** How many calls it has now. */
@@ -3638,6 +3837,8 @@ export type WorkerOrders = {
   send_again: Array<string>;
   /** The running functions that should stop. */
   stop: Array<WorkerStop>;
+  /** Whether results may have `function`. Older nodes refuse that field. */
+  takes_function_names?: boolean;
 };
 
 /** What has happened to a call in a worker. */
@@ -3694,6 +3895,11 @@ export type WorkerResult = {
   body?: string;
   /** Why it has failed. */
   exception?: WorkerException;
+  /**
+   * The name of the function that has failed; the node keeps 128 bytes. Send it only while the
+   * last response had `takes_function_names`.
+   */
+  function?: string;
   /** The lease of its call. */
   lease: string;
   /**

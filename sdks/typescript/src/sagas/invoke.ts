@@ -15,6 +15,7 @@ import { SchemaMismatch, parse } from "./schema.js";
 import type { Fault, Served } from "./types.js";
 import { isOmitted, omittedMessage, readFixed, readOutput } from "./values.js";
 
+const FUNCTION_NAME_BYTES_MAX = 128;
 const NO_LATER = "a saga's function cannot return `LATER`: add a wait for a signal after its step";
 
 /** The body of a call. */
@@ -39,6 +40,16 @@ export interface StepCall {
   call: ServiceCall;
   body: CallBody;
   signal: AbortSignal;
+}
+
+/** The name that operators see. JavaScript names an anonymous function after its property. */
+export function functionName(served: Served | undefined, kind: FunctionKind): string | undefined {
+  const given: unknown = served?.[kind]?.name;
+  const name = typeof given === "string" ? given.replace(/^(bound )+/, "") : "";
+  if (["", "do", "undo"].includes(name)) return undefined;
+  const bytes = Buffer.alloc(FUNCTION_NAME_BYTES_MAX);
+  // `write` ends before a character that does not fit.
+  return bytes.toString("utf8", 0, bytes.write(name));
 }
 
 /** Runs a function without a database. `hasRun` is false if its body was refused before it began. */

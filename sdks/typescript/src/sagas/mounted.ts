@@ -1,6 +1,6 @@
 /** Answers the node's calls of the functions of the sagas that a process has. */
 
-import { decode, respond, respondLater } from "../answers.js";
+import { type CallWork, type OnFunction, decode, respond, respondLater } from "../answers.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";
 import { type Declaration, addVersion } from "./declaration.js";
@@ -9,6 +9,7 @@ import {
   type CallBody,
   type FunctionKind,
   type StepCall,
+  functionName,
   invokeBehindBarrier,
   invokeOutside,
 } from "./invoke.js";
@@ -46,7 +47,7 @@ export class Mounted {
   }
 
   /** Checks a call, and returns its work. */
-  check(call: ServiceCall, bytes: Uint8Array, path: string): () => Promise<Response> {
+  check(call: ServiceCall, bytes: Uint8Array, path: string): CallWork {
     const [route, { kind }] = [this.route(path), call];
     if (!route) throw new BadCall(`the path is not ${this.prefix}/SAGA/VERSION/STEP`);
     if (kind !== "do" && kind !== "undo") throw new BadCall(`a saga's function has no \`${kind}\``);
@@ -59,14 +60,22 @@ export class Mounted {
     // The node cannot stop a function on the route, so the signal never aborts.
     const { signal } = new AbortController();
     const step = { saga, name: route.step, served, call, body, signal };
-    if (served.kind === "external") return () => this.#external(step, kind);
-    return () => invokeBehindBarrier(this.pool, step, kind).then(respond);
+    return (onFunction) => {
+      onFunction(functionName(served, kind));
+      if (served.kind === "external") return this.#external(step, kind, onFunction);
+      return invokeBehindBarrier(this.pool, step, kind).then(respond);
+    };
   }
 
-  async #external(step: StepCall, kind: FunctionKind): Promise<Response> {
+  async #external(step: StepCall, kind: FunctionKind, onFunction: OnFunction): Promise<Response> {
+    const undo = (output: Uint8Array | null) => {
+      // After a refusal, the undo runs within the call of the do.
+      onFunction(functionName(step.served, "undo"));
+      return invokeOutside(step, "undo", output && decode(output));
+    };
     const external = new ExternalCall(this.pool, step.call, {
       do: () => invokeOutside(step, "do", null),
-      undo: step.served.undo && ((output) => invokeOutside(step, "undo", output && decode(output))),
+      undo: step.served.undo && undo,
     });
     const result = await external[kind]();
     if (result !== "busy") return respond(result);

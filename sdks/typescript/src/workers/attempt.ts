@@ -11,6 +11,7 @@ import {
   type CallBody,
   type FunctionKind,
   type StepCall,
+  functionName,
   invokeBehindBarrier,
   invokeOutside,
 } from "../sagas/invoke.js";
@@ -42,10 +43,10 @@ export async function runAttempt(
   const { signal } = state;
   const kind = leased.verb as FunctionKind;
   const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}` };
+  const label = `${leased.saga}@${leased.version}`;
+  const saga = sagas.get(label);
+  const served = saga?.functions.get(name);
   try {
-    const label = `${leased.saga}@${leased.version}`;
-    const saga = sagas.get(label);
-    const served = saga?.functions.get(name);
     if (!saga || !served?.[kind]) {
       throw new UsageError(`this worker's ${label} lacks the ${kind} of \`${name}\``);
     }
@@ -59,7 +60,8 @@ export async function runAttempt(
     (async () => await onError(error, call))()
       .catch(() => logFailure(error, call))
       .catch(() => undefined);
-    return { lease, outcome: "failed", exception: exceptionOf(error, signal) };
+    const exception = exceptionOf(error, signal);
+    return { lease, outcome: "failed", exception, function: functionName(served, kind) };
   }
 }
 

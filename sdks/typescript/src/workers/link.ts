@@ -56,6 +56,8 @@ export class WorkerLink {
   readonly #renewedAt = new BigInt64Array(new SharedArrayBuffer(8));
   #thread: RenewalThread | undefined;
   #isDown = false;
+  /** An older node refuses a result that names its function. */
+  #takesFunctionNames = false;
 
   constructor(
     private readonly transport: Transport,
@@ -74,7 +76,10 @@ export class WorkerLink {
   async send(request: PollRequest, signal: AbortSignal): Promise<Call> {
     const [sentAt, renewedAt] = [nowMs(), Atomics.load(this.#renewedAt, 0)];
     const silent_ms = renewedAt > 0 ? Math.max(0, Number(sentAt - renewedAt)) : 0;
-    const body = { ...this.#identity(), ...request, silent_ms };
+    const results = this.#takesFunctionNames
+      ? request.results
+      : request.results?.map((result) => ({ ...result, function: undefined }));
+    const body = { ...this.#identity(), ...request, results, silent_ms };
     const ownMs = request.wait_ms + RESPONSE_MS_LEAST;
     const call = await this.transport.call("POST", this.#path, {
       body,
@@ -84,6 +89,7 @@ export class WorkerLink {
       signal,
     });
     const response = responseIn(call);
+    this.#takesFunctionNames = response?.takes_function_names === true;
     if (!response) return call;
     this.leaseMs = response.lease_ms;
     // First, or a function that ends now would take its lost lease for renewed.
