@@ -7,6 +7,8 @@ export interface Route {
   section: string;
   name?: string;
   query: Record<string, string | undefined>;
+  /** Each `NAME=TEXT` of `label`, the only parameter that can be repeated. */
+  labels: string[];
 }
 
 function decode(text: string): string {
@@ -20,10 +22,12 @@ function decode(text: string): string {
 function read(): Route {
   const [, section = "", name, query] =
     /^#?\/?([^/?]*)(?:\/([^?]*))?(?:\?(.*))?$/.exec(location.hash) ?? [];
+  const parameters = new URLSearchParams(query);
   return {
     section,
     name: name ? decode(name) : undefined,
-    query: Object.fromEntries(new URLSearchParams(query)),
+    query: Object.fromEntries(parameters),
+    labels: [...new Set(parameters.getAll("label"))].filter(Boolean),
   };
 }
 
@@ -44,8 +48,8 @@ export function navigate(address: string, { replace = false } = {}): void {
 
 /** Changes parameters of the present address. An empty value removes one. */
 export function setQuery(changes: Query, { replace = true } = {}): void {
-  const { section, name, query } = route.get();
-  navigate(href(section, name, { ...query, ...changes }), { replace });
+  const { section, name, query, labels } = route.get();
+  navigate(href(section, name, { ...query, label: labels, ...changes }), { replace });
 }
 
 /** The present address. */

@@ -57,7 +57,7 @@ it("the items in trouble are open, and the stuck one is resolved", async ({ page
   await open("/transactions/bad");
   await shows(summary(page), "4 items, 2 done, 1 undone, 2 not done, 2 in trouble");
   await shows(summary(page), "Still to be delivered: sorry");
-  await shows(line(page, "sorry"), "waits for the undos");
+  await shows(line(page, "sorry"), "waits for the compensations");
   const rows = page.getByRole("table", { name: "Items of stock in trouble" }).getByRole("row");
   await shows(rows, /^2.*Refused.*sold out.*gone/);
   await shows(rows, /^1.*Stuck.*broken.*onerror.*r-1/);

@@ -70,7 +70,7 @@ it("64 branches fit a phone", { look: "phone" }, async ({ page, open, axe }) => 
   await axe();
 
   await open("/transactions/chain");
-  await shows(summary(page), "and 37 more, Handfast waits for the undo of item-40");
+  await shows(summary(page), "and 37 more, Handfast waits for the compensation of item-40");
   assert.deepEqual(await boxes.locator("strong").allTextContents(), [
     "40 branches",
     "item-40",

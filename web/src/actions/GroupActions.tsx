@@ -13,12 +13,13 @@ import {
   useLive,
   type Resource,
 } from "../api";
-import { Badge, Button, count, plural } from "../ui";
+import { Badge, Button, count, plural, timestamp } from "../ui";
 import { type Action, messageOf, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
 import { mayApply, verbsOfBranch, verbsOfFilter } from "./applies";
 import {
   type Command,
+  dryRestart,
   dryRun,
   type Ending,
   type Filter,
@@ -32,6 +33,8 @@ import { BranchChoice, EndingChoice, type Options } from "./forms";
 import { GROUP_MAX, type GroupPlan, keepAlike, planGroup, runGroup } from "./group";
 import { PlanReport, Progress, ResultReport } from "./GroupReport";
 import { openDialog } from "./open";
+import { Plan, RestartPlan } from "./Plan";
+import { useRestart } from "./Restart";
 import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
 /** How many transactions are read to learn the names of a group's branches. */
@@ -93,6 +96,11 @@ function useSamples(filter: Filter, verb: Verb): Sample[] | string {
 const NO_EDIT_COMMAND =
   "No single command does the same: `tx edit` with this filter would give these calls also to transactions that have other ones. Edit each by its gid.";
 
+async function exampleOf(gid: string, command: Command) {
+  if (command.verb === "restart") return <RestartPlan dry={await dryRestart(gid, command)} />;
+  return <Plan dry={await dryRun(gid, command)} />;
+}
+
 function stepsOf(
   filter: Filter,
   { command, losses = [], original }: Options & { original?: Draft },
@@ -110,7 +118,7 @@ function stepsOf(
       const [first] = plan.warnings;
       const [gid] = plan.taken;
       // It is only an example, and its transaction may have ended since.
-      const example = gid ? await dryRun(gid, command).catch(() => undefined) : undefined;
+      const example = gid ? await exampleOf(gid, command).catch(() => undefined) : undefined;
       return {
         seen: plan,
         noCommand: mayDiffer ? NO_EDIT_COMMAND : undefined,
@@ -162,6 +170,21 @@ interface Props {
   onDone?: () => void;
 }
 
+function FilterBadges({ filter }: { filter: Filter }) {
+  const { label = [], since_ms, until_ms, ...others } = filter;
+  const texts = [
+    ...Object.entries(others).map(([part, value]) => `${part}: ${value}`),
+    ...label.map((one) => `label: ${one}`),
+    since_ms !== undefined && `since: ${timestamp(since_ms)}`,
+    until_ms !== undefined && `until: ${timestamp(until_ms)}`,
+  ];
+  return (
+    <div class="row action-filter">
+      {texts.map((text) => text && <Badge key={text}>{text}</Badge>)}
+    </div>
+  );
+}
+
 function GroupDialog({
   verb,
   filter,
@@ -176,7 +199,10 @@ function GroupDialog({
   const resolve = useResolve(sample?.branch);
   const ofBranch =
     typeof found === "string" ? { command: found } : verb === "edit" ? edit : resolve;
-  const options: Options = verb === "edit" || verb === "resolve" ? ofBranch : { command: { verb } };
+  const restart = useRestart(verb === "restart" ? filter.saga : undefined, { isGroup: true });
+  let options: Options = ofBranch;
+  if (verb === "restart") options = restart;
+  else if (verb !== "edit" && verb !== "resolve") options = { command: { verb } };
   // The question names one resource, so the answer must not count for another.
   const narrowed = { ...filter, ...(sample && { resource: sample.branch.resource }) };
   const action = {
@@ -194,13 +220,7 @@ function GroupDialog({
       onClose={onClose}
     >
       <p class="muted">{MEANINGS[verb]}</p>
-      <div class="row action-filter">
-        {Object.entries(narrowed).map(([part, value]) => (
-          <Badge key={part}>
-            {part}: {value}
-          </Badge>
-        ))}
-      </div>
+      <FilterBadges filter={narrowed} />
       <BranchChoice
         names={[...new Set(samples.map(({ branch }) => branch.name))]}
         value={sample?.branch.name ?? ""}

@@ -1,10 +1,11 @@
 /** The dry run, the progress and the result of a command to a group. */
 
-import type { DryRun } from "../api";
+import type { ComponentChildren } from "preact";
+
 import { href } from "../router";
 import { CopyButton, count, Notice, plural } from "../ui";
 import type { GroupPlan, GroupResult, Notes } from "./group";
-import { Plan } from "./Plan";
+import { cautionOf } from "./wording";
 
 /** The most gids that a list draws. Its button copies all. */
 const SHOWN_MAX = 100;
@@ -38,28 +39,44 @@ function Gids({ title, of, open }: { title: string; of: Notes | string[]; open?:
   );
 }
 
-export function PlanReport({ plan, example }: { plan: GroupPlan; example?: DryRun }) {
+function LeftOut({ plan }: { plan: GroupPlan }) {
+  return (
+    <>
+      {Object.entries(plan.leftOut).map(([word, gids]) => (
+        <Gids key={word} title={`Left out, because ${cautionOf(word)}`} of={gids} />
+      ))}
+    </>
+  );
+}
+
+export function PlanReport({ plan, example }: { plan: GroupPlan; example?: ComponentChildren }) {
   return (
     <>
       {plan.taken.length > 0 && (
         <p>
           The command goes to <strong>{plural(plan.taken.length, "transaction")}</strong>, and to
           none that comes to match later.
-          {plan.already > 0 && ` ${count(plan.already)} more have that outcome already.`}
         </p>
       )}
+      {plan.already > 0 && <p>It is done already for {plural(plan.already, "transaction")}.</p>}
+      {Object.entries(plan.gidUses).map(([saga, places]) => (
+        <p key={saga}>
+          <span class="mono">{saga}</span> uses the new gid in <code>{places.join(", ")}</code>.
+        </p>
+      ))}
       {example && (
         <>
           <p class="muted">
             For example, <span class="mono">{plan.taken[0]}</span>:
           </p>
-          <Plan dry={example} />
+          {example}
         </>
       )}
       <div>
         <Gids title="Would accept it" of={plan.taken} />
         <Gids title="With a warning" of={plan.warnings} />
         <Gids title="Left out" of={plan.refused} open={plan.taken.length === 0} />
+        <LeftOut plan={plan} />
       </div>
     </>
   );
@@ -100,8 +117,10 @@ export function ResultReport({ plan, result }: { plan: GroupPlan; result: GroupR
       <div>
         <Gids title="Unknown" of={unknown} open />
         <Gids title="Refused" of={refused} open />
+        <Gids title="Accepted, with a new warning" of={result.cautions} open />
         <Gids title="Not sent" of={unsent} />
         <Gids title="Left out by the dry run" of={plan.refused} />
+        <LeftOut plan={plan} />
         <Gids title="Accepted" of={taken} />
       </div>
     </>

@@ -1,6 +1,6 @@
 /** A dry run in words. */
 
-import type { DryRun } from "../api";
+import type { DryRun, Restarted } from "../api";
 import { StateBadge } from "../ui";
 
 function Lines({ title, lines = [] }: { title: string; lines?: string[] }) {
@@ -31,6 +31,21 @@ export function Plan({ dry }: { dry: DryRun }) {
           </dd>
         </div>
       )}
+    </dl>
+  );
+}
+
+/** What a restart would begin and cancel. Its cautions are shown by the dialog. */
+export function RestartPlan({ dry }: { dry: Restarted }) {
+  const condition = dry.already ? ", unless an earlier restart has begun it" : "";
+  return (
+    <dl class="action-plan">
+      <Lines
+        title="It begins"
+        lines={[`${dry.restarted_as} of ${dry.saga}, with new idempotency keys${condition}`]}
+      />
+      <Lines title="It cancels" lines={dry.cancelled?.map((name) => `the delivery ${name}`)} />
+      <Lines title="New gid in" lines={dry.gid_uses} />
     </dl>
   );
 }

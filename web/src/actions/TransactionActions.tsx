@@ -13,17 +13,18 @@ import {
 import { Button, Code, Notice, StateBadge } from "../ui";
 import { type Action, checkUnchanged, waitingFor } from "./action";
 import { ActionDialog } from "./ActionDialog";
-import { sendsCalls, verbsOf, verbsOfBranch } from "./applies";
-import { type Command, dryRun, type Ending, give, type Verb, wordsOf } from "./command";
+import { canRestart, type RepairVerb, sendsCalls, verbsOf, verbsOfBranch } from "./applies";
+import { type Command, dryRun, type Ending, give, wordsOf } from "./command";
 import { useDraft } from "./DraftForm";
 import { BranchChoice, Check, EndingChoice, type Options } from "./forms";
 import { openDialog } from "./open";
 import { Plan } from "./Plan";
 import { RescheduleAction } from "./Reschedule";
+import { RestartAction } from "./Restart";
 import { canEndWait, WaitAction } from "./WaitActions";
 import { LABELS, mannerOf, MEANINGS, warningsOf } from "./wording";
 
-const TAKEN: Record<Verb, string> = {
+const TAKEN: Record<RepairVerb, string> = {
   retry: "The calls are being made again",
   edit: "The edit is recorded, and the branch is being retried",
   rerun: "The lost work is being run again",
@@ -35,6 +36,7 @@ const TAKEN: Record<Verb, string> = {
 /** A text in place of the command says what the operator must do first. */
 function stepsOf(
   gid: string,
+  verb: RepairVerb,
   command: Command | string,
   losses: string[],
 ): Pick<Action<DryRun>, "preview" | "run" | "command"> {
@@ -53,7 +55,7 @@ function stepsOf(
       });
       const { state } = await give(gid, command, reason);
       return (
-        <Notice tone={state === "mixed" ? "warn" : "info"} title={TAKEN[command.verb]}>
+        <Notice tone={state === "mixed" ? "warn" : "info"} title={TAKEN[verb]}>
           State when the node answered: <StateBadge state={state} />
         </Notice>
       );
@@ -146,7 +148,7 @@ function CommandDialog({
   branch: only,
   onDone,
   onClose,
-}: Props & { verb: Verb; onClose: () => void }) {
+}: Props & { verb: RepairVerb; onClose: () => void }) {
   const { gid, branches = [] } = transaction;
   const fitting = branches.filter(
     (one) => (only ?? one.name) === one.name && verbsOfBranch(transaction, one).includes(verb),
@@ -168,7 +170,7 @@ function CommandDialog({
     abort: { command: { verb: "abort" } as const },
   }[verb];
   const title = `${LABELS[verb]} ${name && `${name} of `}${gid}`;
-  const action = { title, ...mannerOf(verb), ...stepsOf(gid, command, losses), onDone };
+  const action = { title, ...mannerOf(verb), ...stepsOf(gid, verb, command, losses), onDone };
   return (
     <ActionDialog action={action} options={stringifyJson(command)} onClose={onClose}>
       <p class="muted">{MEANINGS[verb]}</p>
@@ -199,7 +201,8 @@ export function TransactionActions(props: Props) {
   const timed = (transaction.branches ?? []).filter(
     (one) => canOperate && (name ?? one.name) === one.name && one.waiting,
   );
-  if (verbs.length + waits.length + timed.length === 0) return null;
+  const hasRestart = canOperate && name === undefined && canRestart(transaction);
+  if (verbs.length + waits.length + timed.length === 0 && !hasRestart) return null;
   return (
     <div class="row" role="group" aria-label={`Actions for ${name ?? transaction.gid}`}>
       {waits.map((one) => (
@@ -208,6 +211,7 @@ export function TransactionActions(props: Props) {
       {timed.map((one) => (
         <RescheduleAction key={one.name} {...props} branch={one} small={name !== undefined} />
       ))}
+      {hasRestart && <RestartAction transaction={transaction} />}
       {verbs.map((verb) => (
         <Button
           key={verb}

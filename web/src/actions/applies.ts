@@ -8,10 +8,15 @@ import {
   type TransactionLine,
   type TransactionPage,
 } from "../api";
+import { dueVerb } from "../api/calls";
 import { type Filter, selecting, type Verb } from "./command";
 
 const UNDECIDED = ["preparing", "running", "held"];
 const ENDED = ["committed", "aborted"];
+const ABORTED = ["aborting", "aborted"];
+
+/** The commands that go on with the same transaction. A restart begins another. */
+export type RepairVerb = Exclude<Verb, "restart">;
 
 function isDecided({ state }: Transaction): boolean {
   return !UNDECIDED.includes(state);
@@ -32,14 +37,14 @@ export const sendsCalls = ({ calls = [] }: BranchView): boolean =>
 export const isStuckAtRules = (branch: BranchView): boolean => !!branch.failed_rule;
 
 /** The commands that apply to a branch. */
-export function verbsOfBranch(transaction: Transaction, branch: BranchView): Verb[] {
+export function verbsOfBranch(transaction: Transaction, branch: BranchView): RepairVerb[] {
   if (ENDED.includes(transaction.state)) return [];
   const { state, kind, last_answer } = branch;
   const isFailing = state === "stuck" || (["in-doubt", "working"].includes(state) && !!last_answer);
   const isOpen = isFailing || (state === "in-doubt" && isDecided(transaction));
   const canChange = isDecided(transaction) || kind === "step";
   const isCallable = !branch.not_called;
-  const applies: [Verb, boolean][] = [
+  const applies: [RepairVerb, boolean][] = [
     ["retry", isOpen && isCallable && transaction.state !== "preparing"],
     ["edit", isOpen && canChange && (sendsCalls(branch) || isStuckAtRules(branch))],
     ["rerun", mayBeLost(transaction, branch)],
@@ -49,7 +54,7 @@ export function verbsOfBranch(transaction: Transaction, branch: BranchView): Ver
 }
 
 /** The commands that apply to a transaction, or to one of its branches. */
-export function verbsOf(transaction: Transaction): Verb[] {
+export function verbsOf(transaction: Transaction): RepairVerb[] {
   const { state, asking, branches = [] } = transaction;
   const verbs = new Set(branches.flatMap((branch) => verbsOfBranch(transaction, branch)));
   if (asking) verbs.add("retry");
@@ -57,8 +62,15 @@ export function verbsOf(transaction: Transaction): Verb[] {
   const isLeftToOwner = transaction.joinable || branches.some((branch) => branch.session);
   if ((state === "held" || asking) && !isLeftToOwner) verbs.add("commit");
   if (!isDecided(transaction) && !transaction.past_no_return) verbs.add("abort");
-  const order: Verb[] = ["retry", "edit", "rerun", "resolve", "commit", "abort"];
+  const order: RepairVerb[] = ["retry", "edit", "rerun", "resolve", "commit", "abort"];
   return order.filter((verb) => verbs.has(verb));
+}
+
+/** Whether this is an aborted run that has no compensation left to do, and no next try. */
+export function canRestart(transaction: Transaction): boolean {
+  const { saga, state, restarted_as, branches = [] } = transaction;
+  const isUndone = branches.every((one) => one.kind === "deliver" || !dueVerb(transaction, one));
+  return !!saga && ABORTED.includes(state) && isUndone && !restarted_as;
 }
 
 const VERBS_OF_STATE: Record<string, Verb[]> = {
@@ -73,11 +85,13 @@ const VERBS_OF_STATE: Record<string, Verb[]> = {
   deciding: ["retry"],
   committing: ["retry"],
   aborting: ["retry"],
+  aborted: ["restart"],
 };
 
 /** The states of transactions that can accept a command, where not all can. */
 const STATES_OF_VERB: Partial<Record<Verb, string[]>> = {
   abort: UNDECIDED,
+  restart: ABORTED,
   rerun: ["committing", "mixed"],
 };
 
@@ -91,7 +105,7 @@ const KINDS_OF_VERB: Partial<Record<Verb, string[]>> = {
 export function verbsOfFilter(filter: Filter): Verb[] {
   if (Object.keys(selecting(filter)).length === 0) return [];
   if (filter.waiting) return ["abort"];
-  return VERBS_OF_STATE[selecting(filter).state ?? "open"] ?? [];
+  return filter.state ? (VERBS_OF_STATE[filter.state] ?? []) : ["retry", "abort", "restart"];
 }
 
 /** Whether the command is worth a button. If the group has more pages, it may apply to those. */
@@ -107,6 +121,7 @@ export function mayApply(
   if (filter.resource && !fits(filter.resource)) return false;
   const accepts = (line: TransactionLine) =>
     (STATES_OF_VERB[verb]?.includes(line.state) ?? !ENDED.includes(line.state)) &&
+    (verb !== "restart" || !!line.saga) &&
     (!kinds || line.resources.some(fits));
   return page.next !== undefined || page.transactions.some(accepts);
 }

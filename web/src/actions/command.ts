@@ -1,20 +1,29 @@
 /** The operator's commands to transactions, as requests and for the command line. */
 
 import {
-  type BulkDone,
+  type BulkRestarted,
   type DryRun,
   type ListFilter,
   path,
   post,
+  type Restarted,
   stringifyJson,
   type Transaction,
 } from "../api";
 import { NotKnownYet } from "./action";
-import { type Word, words } from "./shell";
+import { type Flags, type Word, words } from "./shell";
 
 export type Ending = "committed" | "aborted";
 
+/** With `again`, a group includes the runs that are restarts themselves. */
+export interface RestartCommand {
+  verb: "restart";
+  version?: number | undefined;
+  again?: boolean;
+}
+
 export type Command =
+  | RestartCommand
   | { verb: "commit" | "abort" }
   | { verb: "retry"; branch?: string | undefined; freshKey?: boolean }
   | { verb: "rerun"; branch?: string | undefined }
@@ -23,19 +32,36 @@ export type Command =
 
 export type Verb = Command["verb"];
 
+const FILTER_FIELDS = [
+  "state",
+  "resource",
+  "saga",
+  "prefix",
+  "error",
+  "waiting",
+  "label",
+  "since_ms",
+  "until_ms",
+] as const;
+
 /** Selects a group of transactions. */
-export type Filter = Pick<
-  ListFilter,
-  "state" | "resource" | "saga" | "prefix" | "error" | "waiting"
->;
+export type Filter = Pick<ListFilter, (typeof FILTER_FIELDS)[number]>;
 
 /** Stands for the reason in a dry run, which comes before the operator has given one. */
 export const YOUR_REASON = "(your reason)";
 
 /** The parts of a filter that select something. */
-export function selecting({ state, resource, saga, prefix, error, waiting }: Filter): Filter {
-  const parts = Object.entries({ state, resource, saga, prefix, error, waiting });
-  return Object.fromEntries(parts.filter(([, value]) => value));
+export function selecting(filter: Filter): Filter {
+  const parts = FILTER_FIELDS.map((name) => [name, filter[name]] as const);
+  return Object.fromEntries(parts.filter(([, value]) => value === 0 || value));
+}
+
+/** A filter as flags. `--until` of `tx edit` is the time of a wait, so it has another name there. */
+function flagsOf(filter: Filter, verb: Verb): Flags {
+  const { since_ms, until_ms, ...others } = selecting(filter);
+  const time = (ms?: number) => ms !== undefined && new Date(ms).toISOString().replace(".000", "");
+  const until = verb === "edit" ? "changed-until" : "until";
+  return { ...others, since: time(since_ms), [until]: time(until_ms) };
 }
 
 function branchOf(command: Command): string | undefined {
@@ -46,6 +72,7 @@ function bodyOf(command: Command, reason: string): object {
   return {
     branch: command.verb === "edit" ? command.edited : branchOf(command),
     outcome: command.verb === "resolve" ? command.outcome : undefined,
+    version: command.verb === "restart" ? command.version : undefined,
     reason,
   };
 }
@@ -62,9 +89,18 @@ export function dryRun(gid: string, command: Command): Promise<DryRun> {
   return send(gid, command, YOUR_REASON, true);
 }
 
-/** The dry run for one page of a group. */
-export function dryRunAll(filter: ListFilter, command: Command): Promise<BulkDone> {
-  const body = { filter, ...bodyOf(command, YOUR_REASON) };
+export function dryRestart(gid: string, command: RestartCommand): Promise<Restarted> {
+  return send(gid, command, YOUR_REASON, true);
+}
+
+export function restart(gid: string, command: RestartCommand, reason: string): Promise<Restarted> {
+  return send(gid, command, reason, false);
+}
+
+/** The dry run for one page of a group. Only a restart has more fields than `BulkDone`. */
+export function dryRunAll(filter: ListFilter, command: Command): Promise<BulkRestarted> {
+  const again = command.verb === "restart" ? command.again : undefined;
+  const body = { filter, again, ...bodyOf(command, YOUR_REASON) };
   return post(`v1/transactions:${command.verb}`, body, { dry_run: true });
 }
 
@@ -82,7 +118,11 @@ export function wordsOf(to: string | Filter, command: Command, reason: string): 
   const isOne = typeof to === "string";
   const branch = command.verb === "edit" ? undefined : branchOf(command);
   return words(`tx ${command.verb}`, isOne ? [to, branch] : [], {
-    ...(!isOne && { ...selecting(to), branch }),
+    ...(!isOne && { ...flagsOf(to, command.verb), branch }),
+    ...(command.verb === "restart" && {
+      version: command.version?.toString(),
+      again: command.again,
+    }),
     ...(command.verb === "retry" && { "fresh-key": command.freshKey }),
     ...(command.verb === "resolve" && { outcome: command.outcome, anyway: command.anyway }),
     ...(command.verb === "edit" && { "branch-file": { file: stringifyJson(command.edited) } }),

@@ -3,11 +3,12 @@
  * them by gid: a bulk request would also reach those that have come to match the filter since.
  */
 
-import { get, path, type Transaction } from "../api";
+import { type BulkRestarted, get, path, type Transaction } from "../api";
 import { isRefusal, messageOf, NotKnownYet } from "./action";
 import { mayBeLost } from "./applies";
-import { type Command, dryRun, dryRunAll, type Filter, give } from "./command";
+import { type Command, dryRestart, dryRun, dryRunAll, type Filter, give, restart } from "./command";
 import { type Draft, isSameDraft, readDraft } from "./draft";
+import { cautionOf } from "./wording";
 
 /** The most transactions that one dry run looks at. */
 export const GROUP_MAX = 10_000;
@@ -22,6 +23,10 @@ export interface GroupPlan {
   taken: string[];
   warnings: Notes;
   refused: Notes;
+  /** The runs that a restart leaves out, by the node's word for the reason. */
+  leftOut: Record<string, string[]>;
+  /** Where the sagas of a restart use `{{gid}}`, by saga and version. */
+  gidUses: Record<string, string[]>;
   /** How many have the wanted outcome already. */
   already: number;
   /** Whether more transactions match than were looked at. */
@@ -34,6 +39,8 @@ export interface GroupResult {
   taken: string[];
   refused: Notes;
   unknown: Notes;
+  /** The cautions that arose only while a run was restarted. */
+  cautions: Notes;
   /** Why it ended before all had the command, unless the operator stopped it. */
   halted?: string;
 }
@@ -50,6 +57,19 @@ async function each(gids: string[], goesOn: () => boolean, work: (gid: string) =
   await Promise.all(Array.from({ length: AT_ONCE }, worker));
 }
 
+/** The restarted runs whose next try is missing, as after `lock_held`. A repeat begins it. */
+async function interruptedRestarts(page: BulkRestarted, signal: AbortSignal): Promise<string[]> {
+  const interrupted: string[] = [];
+  const check = async (gid: string) => {
+    const next = page.restarted_as?.[gid];
+    if (!next) return;
+    // The command is safe to repeat, so a try that cannot be read counts as missing.
+    await get(path`v1/transactions/${next}`).catch(() => interrupted.push(gid));
+  };
+  await each(page.already ?? [], () => !signal.aborted, check);
+  return interrupted;
+}
+
 /** The dry run. `tell` hears how many transactions it has looked at. */
 export async function planGroup(
   filter: Filter,
@@ -57,28 +77,35 @@ export async function planGroup(
   signal: AbortSignal,
   tell: (looked: number) => void,
 ): Promise<GroupPlan> {
-  const [taken, warnings, refused] = [
-    new Set<string>(),
-    new Map<string, string>(),
-    new Map<string, string>(),
-  ];
-  let [already, looked] = [0, 0];
+  const taken = new Set<string>();
+  const warnings: Notes = new Map();
+  const refused: Notes = new Map();
+  const leftOut: GroupPlan["leftOut"] = {};
+  const gidUses: GroupPlan["gidUses"] = {};
+  let already = 0;
+  let looked = 0;
   let after: string | undefined;
   let unchecked: string | undefined;
   do {
     signal.throwIfAborted();
     const page = await dryRunAll({ ...filter, limit: PAGE, after }, command);
-    for (const gid of page.taken) taken.add(gid);
+    const interrupted = await interruptedRestarts(page, signal);
+    for (const gid of [...page.taken, ...interrupted]) taken.add(gid);
     for (const [gid, text] of Object.entries(page.warnings ?? {})) warnings.set(gid, text);
     for (const [gid, text] of Object.entries(page.refused ?? {})) refused.set(gid, text);
     for (const gid of page.unknown ?? []) refused.set(gid, "its node did not answer");
+    for (const [word, gids] of Object.entries(page.left_out ?? {})) {
+      (leftOut[word] ??= []).push(...gids);
+    }
+    Object.assign(gidUses, page.gid_uses);
     unchecked ??= page.unchecked?.[0];
-    already += page.already?.length ?? 0;
-    tell((looked = taken.size + refused.size + already));
+    already += (page.already?.length ?? 0) - interrupted.length;
+    looked = taken.size + refused.size + already + Object.values(leftOut).flat().length;
+    tell(looked);
     after = page.next;
   } while (after !== undefined && looked < GROUP_MAX);
   const isPartial = after !== undefined;
-  return { taken: [...taken], warnings, refused, already, isPartial, unchecked };
+  return { taken: [...taken], warnings, refused, leftOut, gidUses, already, isPartial, unchecked };
 }
 
 /** Leaves out those whose calls are not the ones that were edited: they would lose their own. */
@@ -110,6 +137,11 @@ async function commandsFor(
     const { warning } = await dryRun(gid, command);
     if (warning && warning !== plan.warnings.get(gid)) return `since the dry run: ${warning}`;
   }
+  if (command.verb === "restart") {
+    // By its gid, the node also restarts a run that it would now leave out of a group.
+    const [caution] = (await dryRestart(gid, command)).cautions ?? [];
+    if (caution) return `since the dry run: ${cautionOf(caution)}`;
+  }
   if (command.verb !== "rerun" || !filter.resource) return [command];
   const transaction = await get<Transaction>(path`v1/transactions/${gid}`);
   const lost = (transaction.branches ?? []).filter(
@@ -134,7 +166,17 @@ export async function runGroup(
   signal: AbortSignal,
   tell: (result: GroupResult) => void,
 ): Promise<GroupResult> {
-  const result: GroupResult = { taken: [], refused: new Map(), unknown: new Map() };
+  const result: GroupResult = {
+    taken: [],
+    refused: new Map(),
+    unknown: new Map(),
+    cautions: new Map(),
+  };
+  const send = async (gid: string, one: Command) => {
+    if (one.verb !== "restart") return void (await give(gid, one, reason));
+    const [caution] = (await restart(gid, one, reason)).cautions ?? [];
+    if (caution) result.cautions.set(gid, cautionOf(caution));
+  };
   const giveTo = async (gid: string) => {
     let [isSent, before] = [false, ""];
     try {
@@ -142,7 +184,7 @@ export async function runGroup(
       if (typeof commands === "string") return void result.refused.set(gid, commands);
       isSent = true;
       for (const one of commands) {
-        await give(gid, one, reason);
+        await send(gid, one);
         before = "after another of its branches had accepted it: ";
       }
       result.taken.push(gid);

@@ -3,8 +3,8 @@
 /** An argument; or the content of a file, whose name the shell then passes as the argument. */
 export type Word = string | { file: string };
 
-/** Flags by name. Those that are absent, empty or false are left out. */
-export type Flags = Record<string, Word | boolean | undefined>;
+/** Flags by name. Those that are absent, empty or false are left out; a list repeats its flag. */
+export type Flags = Record<string, Word | string[] | boolean | undefined>;
 
 /** Where the command line looks for a node if it is told nothing. */
 const DEFAULT_SERVER = "http://127.0.0.1:7400";
@@ -32,7 +32,10 @@ function quoted(word: Word): string {
 /** The words of a command. Names and values that begin with `-` are not taken for flags. */
 export function words(command: string, names: (string | undefined)[], flags: Flags = {}): Word[] {
   const given = names.filter((name) => name !== undefined);
-  const options = Object.entries(flags).flatMap(([flag, value]): Word[] => {
+  const pairs = Object.entries(flags).flatMap(([flag, value]) =>
+    [value].flat().map((one) => [flag, one] as const),
+  );
+  const options = pairs.flatMap(([flag, value]): Word[] => {
     if (!value) return [];
     if (value === true) return [`--${flag}`];
     const isDashed = typeof value === "string" && value.startsWith("-");

@@ -10,6 +10,7 @@ export const LABELS: Record<Verb, string> = {
   resolve: "Resolve",
   commit: "Commit",
   abort: "Abort",
+  restart: "Restart",
 };
 
 /** What a command does, for those who have not met it. */
@@ -20,12 +21,29 @@ export const MEANINGS: Record<Verb, string> = {
   resolve: "Declares how a branch ended. Look at its participant first.",
   commit: "Commits in place of the caller. This cannot be taken back.",
   abort: "Aborts, and undoes what is done. This cannot be taken back.",
+  restart: "Runs an aborted saga again, with its input and labels. At most one try commits.",
 };
+
+const RESTART_CAUTIONS: Record<string, string> = {
+  not_a_saga: "it is no run of a stored saga",
+  subscription: "a subscription or flow began it; use handfast group retry",
+  superseded: "it has a later try",
+  cancelled: "its caller or an operator cancelled it",
+  refused: "it was refused for a business reason",
+  signalled: "it took a signal, which the next try will not have",
+  announced: "a delivery may have announced its abort",
+  step_without_undo: "it may have done a step without a compensation, which would be done again",
+  resolved: "an operator declared the result of a compensation",
+  restarted_before: "it is a restart itself",
+};
+
+/** Why a restart needs thought. A word of a later release is shown as it is. */
+export const cautionOf = (word: string): string => RESTART_CAUTIONS[word] ?? word;
 
 export function mannerOf(verb: Verb): Pick<Action, "confirm" | "danger" | "reason"> {
   return {
     confirm: LABELS[verb],
-    danger: ["resolve", "commit", "abort"].includes(verb),
+    danger: ["resolve", "commit", "abort", "restart"].includes(verb),
     reason: verb === "retry" ? "optional" : "required",
   };
 }

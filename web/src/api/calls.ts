@@ -1,5 +1,5 @@
 /** Which call a branch makes next. The API says so only indirectly. */
-import type { BranchView, Transaction } from "./types";
+import type { BranchView, StepFailure, Transaction } from "./types";
 
 /** The decision, if the node knows it. */
 export function decisionOf(tx: Transaction): "commit" | "abort" | undefined {
@@ -60,4 +60,21 @@ export function dueVerb(tx: Transaction, branch: BranchView): string | undefined
   if (!isReservation(branch)) return decision ?? "prepare";
   if (!decision) return "try";
   return decision === "commit" ? "confirm" : "cancel";
+}
+
+export const isCompensation = (verb?: string): boolean => verb === "undo" || verb === "cancel";
+
+/** The last failure of this call of a branch, also if the call has succeeded since. */
+export const failureOf = (
+  tx: Transaction,
+  branch: BranchView,
+  verb?: string,
+): StepFailure | undefined =>
+  tx.step_failures?.find((one) => one.branch === branch.name && one.verb === verb);
+
+/** `charge`, `compensation of charge`, or `refund (compensation of charge)`. */
+export function callName(call: Pick<StepFailure, "branch" | "verb" | "function">): string {
+  if (!isCompensation(call.verb)) return call.branch;
+  const compensation = `compensation of ${call.branch}`;
+  return call.function ? `${call.function} (${compensation})` : compensation;
 }

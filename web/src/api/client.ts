@@ -7,8 +7,10 @@ import type { Problem } from "./types";
 const READ_WITHIN_MS = 10_000;
 const WRITE_WITHIN_MS = 60_000;
 
-/** The parameters of an address. Those that are empty or `false` are left out. */
-export type Query = Record<string, string | number | bigint | boolean | null | undefined>;
+type QueryValue = string | number | bigint | boolean | null | undefined;
+
+/** The parameters of an address. Empty and `false` ones are left out, and a list repeats its name. */
+export type Query = Record<string, QueryValue | string[]>;
 
 /** What a request may have beside its method and path. */
 export interface Options {
@@ -47,6 +49,7 @@ export function path(parts: TemplateStringsArray, ...values: (string | number)[]
 /** Appends the parameters that have a value. */
 export function withQuery(address: string, query: Query = {}): string {
   const pairs = Object.entries(query)
+    .flatMap(([name, value]) => [value].flat().map((one) => [name, one] as const))
     .filter(([, value]) => value !== undefined && value !== null && value !== "" && value !== false)
     .map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
   if (pairs.length === 0) return address;

@@ -94,7 +94,7 @@ export function SearchBox() {
         aria-expanded={open}
         aria-controls="search-menu"
         aria-activedescendant={open && index >= 0 ? `search-${index}` : undefined}
-        placeholder="Search for a gid, trace id, lock, key or stream"
+        placeholder="Search for a gid, label, trace id, lock, key or stream"
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}

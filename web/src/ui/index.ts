@@ -4,6 +4,7 @@ export * from "./controls";
 export * from "./Dialog";
 export * from "./format";
 export * from "./Icon";
+export * from "./Labels";
 export * from "./Page";
 export * from "./states";
 export * from "./Table";

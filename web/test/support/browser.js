@@ -41,11 +41,15 @@ export function launch() {
 }
 
 /** A tab with cookies of its own, logged in with `role` unless that is null. */
-export async function openTab(browser, url, { role = "operate", look = "light" } = {}) {
+export async function openTab(
+  browser,
+  url,
+  { role = "operate", look = "light", timezoneId = "UTC" } = {},
+) {
   const context = await browser.newContext({
     ...LOOKS[look],
     locale: "en-GB",
-    timezoneId: "UTC",
+    timezoneId,
     reducedMotion: "reduce",
   });
   context.setDefaultTimeout(20_000);

@@ -28,7 +28,7 @@ export const atEnd = (cleanup) => void cleanups.push(cleanup);
 /**
  * Returns `it(name, [options], body)`, whose tests share one stage, on which `prepare` has run.
  * `stageOptions` are those of `Stage.start`, but `store` is a function that makes the database.
- * The options are `role`, `look`, `prefix` (through a proxy) and those of `test`.
+ * The options are `role`, `look`, `timezoneId`, `prefix` (through a proxy) and those of `test`.
  * The body gets `{ stage, page, url, open, sees, settled, look, axe, allow }`.
  */
 export function suite(prepare, stageOptions) {
@@ -43,7 +43,7 @@ export function suite(prepare, stageOptions) {
   };
   return (name, ...rest) => {
     const body = rest.pop();
-    const { role, look, prefix, ...options } = rest[0] ?? {};
+    const { role, look, timezoneId, prefix, ...options } = rest[0] ?? {};
     test(name, { timeout: 150_000, ...options }, async (t) => {
       const [stage, started] = await Promise.all([(staged ??= start()), (browser ??= launch())]);
       let { url } = stage;
@@ -55,6 +55,7 @@ export function suite(prepare, stageOptions) {
       const tab = await openTab(started, url, {
         role: stageOptions?.tokens === false ? null : role,
         look,
+        timezoneId,
       });
       try {
         await body({ ...tab, stage, t });

@@ -36,12 +36,14 @@ const COLUMNS: Column<Branch>[] = [
 /** The limits, the branches, the warnings of lint, and the whole definition. */
 export function Definition({ saga: { definition, findings, applied_at_ms } }: { saga: Saga }) {
   const { locks = [], isolation, defaults, branches } = definition;
+  const labels = Object.entries(definition.labels ?? {}).map((label) => label.join("="));
   return (
     <>
       <Card>
         <KeyValues
           items={[
             ["Applied", <Time ms={applied_at_ms} />],
+            ["Labels", labels.length > 0 && <code>{labels.join(", ")}</code>],
             ["Votes within", durationOf(definition.timeout_ms, definition.timeout)],
             ["Decided within", durationOf(definition.deadline_ms, definition.deadline)],
             ["Isolation", isolation],

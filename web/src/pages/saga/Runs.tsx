@@ -28,6 +28,7 @@ import {
 } from "../../ui";
 import { Graph } from "../../ui/Graph";
 import { kindOf, orderOf, termsOf } from "./branches";
+import { FailingSteps } from "./FailingSteps";
 import { share, totals } from "./totals";
 
 /** The height of a box without counts, and of each count. */
@@ -341,6 +342,7 @@ export function Runs({ definition, live }: { definition: SagaDefinition; live: L
       >
         <Drawing definition={definition} runs={runs} />
       </Card>
+      <FailingSteps steps={live.data?.failing_steps?.filter((one) => one.version === version)} />
       {runs && <OpenRuns definition={definition} runs={runs} />}
       {runs && live.data && (
         <Failures saga={versionOf(definition)} runs={runs} window={live.data.window} />

@@ -81,7 +81,7 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
         ["Waits for", first && <Sentence text={first} />],
         ["Since", branch.waiting && timestamp(branch.waiting.since_ms)],
         ["Until", branch.waiting?.until_ms && timestamp(branch.waiting.until_ms)],
-        ["Attempts", attempts ? `${attempts} (a restart of the node counts anew)` : undefined],
+        ["Attempts", attempts === 0 ? undefined : attempts],
         ["Last answer", answer && <Code block text={bareAnswer(answer)} />],
         ["Cure", branch.cure && <Sentence text={branch.cure} />],
         ["Warning", branch.warning && <Sentence text={branch.warning} />],

@@ -72,7 +72,7 @@ function Note({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const sum = sumOf(tx, branch);
   if (sum) return <span title={sum}>{sum}</span>;
   const attempts = attemptCounts(tx, branch);
-  return attempts ? <span>{attempts}</span> : null;
+  return attempts ? <span title={attempts}>{attempts}</span> : null;
 }
 
 interface LineProps {

@@ -8,7 +8,9 @@ import { Countdown } from "./Countdown";
 import {
   bareAnswer,
   branchesOf,
+  compensationOf,
   dueVerb,
+  isCompensation,
   named,
   nameList,
   splitStack,
@@ -20,6 +22,7 @@ import { LongText } from "./LongText";
 import { nextOf } from "./next";
 import { Sentence } from "./Sentence";
 import { Stages } from "./Stages";
+import { Tries } from "./Tries";
 import { verdictOf } from "./verdict";
 
 const TROUBLES_MAX = 3;
@@ -45,7 +48,9 @@ function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
       </p>
       {stack && <Code block text={stack} />}
       {reason.cure && <Cure text={reason.cure} />}
-      {reason.retryable && <p class="muted">The same work may succeed under a new gid.</p>}
+      {reason.retryable && !tx.restarted_as && (
+        <p class="muted">The same work may succeed under a new gid.</p>
+      )}
     </>
   );
 }
@@ -58,6 +63,9 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
   const how = { stuck, heuristic: "against the decision" }[first.state as string];
   const repeated = dueVerb(tx, first) === "poll" ? "being polled" : "being retried";
   const stands = `${verb} ${how ?? repeated}`;
+  const subject = isCompensation(dueVerb(tx, first))
+    ? `The ${compensationOf(tx, branches)}`
+    : nameList(branches);
   const notCalled = first.not_called;
   const [answer, stack] = splitStack([first], first.last_answer ?? "");
   const lead = first.state === "heuristic" ? "Found" : "Last answer";
@@ -66,7 +74,7 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
       <p>
         <strong>
           <Sentence
-            text={`${nameList(branches)} ${stands}${first.resource && ` at ${named(first.resource)}`}.`}
+            text={`${subject} ${stands}${first.resource && ` at ${named(first.resource)}`}.`}
           />
         </strong>{" "}
         {notCalled ? "It cannot be called" : lead}:{" "}
@@ -90,7 +98,8 @@ function Trouble({ tx, branches }: { tx: Transaction; branches: [BranchView, ...
 /** The branches whose last answer holds the transaction up, those that need a person first. */
 function troublesOf(tx: Transaction): [BranchView, ...BranchView[]][] {
   const order = ["heuristic", "stuck", "in-doubt", "working"];
-  const key = (one: BranchView) => `${order.indexOf(one.state)} ${one.resource} ${one.last_answer}`;
+  const key = (one: BranchView) =>
+    `${order.indexOf(one.state)} ${one.resource} ${dueVerb(tx, one)} ${one.last_answer}`;
   const troubled = branchesOf(tx).filter(
     (one) => order.includes(one.state) && one.last_answer && !stays(tx, one),
   );
@@ -193,6 +202,7 @@ export function Summary({ tx }: { tx: Transaction }) {
         </div>
       </div>
       <dl class="tx-facts">
+        <Tries tx={tx} />
         <Why tx={tx} />
         <Next tx={tx} />
         <Warnings tx={tx} />

@@ -1,7 +1,7 @@
 // Questions about a transaction that the API answers only indirectly.
 
 import { type BranchView, publishesTo, type Transaction } from "../../api";
-import { decisionOf, dueVerb, isOnAbort, isReservation, was } from "../../api/calls";
+import { decisionOf, dueVerb, failureOf, isOnAbort, isReservation, was } from "../../api/calls";
 
 export * from "../../api/calls";
 
@@ -65,14 +65,28 @@ export function splitStack(branches: readonly BranchView[], text: string): [stri
   return end < 0 ? [text, ""] : [text.slice(0, end), text.slice(end + 1)];
 }
 
-/** The attempts of a branch. For an undone step, `attempts` has those of its undo. */
+/** The attempts of a call by its recorded failures, which outlast a restart of the node. */
+function recordedAttempts(tx: Transaction, branch: BranchView, verb: string): number {
+  const failure = failureOf(tx, branch, verb);
+  // The items of a list share one count.
+  if (!failure || branch.items) return 0;
+  const hasResult =
+    verb === "do"
+      ? ["done", "refused"].some((end) => branch.state === end || was(tx, branch, end))
+      : ["undone", "finished"].includes(branch.state);
+  return failure.failed_attempts + Number(hasResult);
+}
+
+/** The attempts of a branch, and of its compensation. `attempts` is of whichever came last. */
 export function attemptCounts(tx: Transaction, branch: BranchView): string | undefined {
-  const { attempts = 0, name } = branch;
-  const ofDo =
-    tx.timeline?.filter((it) => it.branch === name && it.call === "do").pop()?.tries ?? 0;
-  if (!tx.reason || ofDo < 2) return attempts > 1 ? `${attempts} attempts` : undefined;
-  const isOfUndo = dueVerb(tx, branch) === "undo" || was(tx, branch, "undone");
-  return `${ofDo} attempts${isOfUndo && attempts > 1 ? `, and ${attempts} of its undo` : ""}`;
+  const { attempts = 0, name, kind } = branch;
+  const isUndoing = dueVerb(tx, branch) === "undo" || was(tx, branch, "undone");
+  const lastDo = tx.timeline?.filter((it) => it.branch === name && it.call === "do").pop();
+  const recorded = recordedAttempts(tx, branch, kind === "deliver" ? kind : "do");
+  const ofDo = Math.max(isUndoing ? 0 : attempts, lastDo?.tries ?? 0, recorded);
+  const ofUndo = isUndoing ? Math.max(attempts, recordedAttempts(tx, branch, "undo")) : 0;
+  if (ofDo < 2) return ofUndo > 1 ? `${ofUndo} attempts of its compensation` : undefined;
+  return `${ofDo} attempts${ofUndo > 1 ? `, and ${ofUndo} of its compensation` : ""}`;
 }
 
 /** An answer without the words that a label beside it already says. */
@@ -89,6 +103,14 @@ export function nameList(branches: readonly BranchView[]): string {
   const rest = names.splice(Math.min(names.length, NAMES_MAX) - 1);
   const last = rest.length > 1 ? `${String(rest.length)} more` : rest.join("");
   return names.length > 0 ? `${names.join(", ")} and ${last}` : last;
+}
+
+/** For a `Sentence`: "compensation `refund` of `charge`", or "compensations of `a` and `b`". */
+export function compensationOf(tx: Transaction, branches: readonly BranchView[]): string {
+  const [first, second] = branches;
+  if (!first || second) return `compensations of ${nameList(branches)}`;
+  const name = failureOf(tx, first, dueVerb(tx, first))?.function;
+  return `compensation ${name ? `${named(name)} ` : ""}of ${named(first.name)}`;
 }
 
 /** Whether a step has used up its retries, and is not called until an operator retries it. */

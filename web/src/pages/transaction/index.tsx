@@ -9,6 +9,7 @@ import {
   Empty,
   Json,
   KeyValues,
+  Labels,
   Loaded,
   PageHeader,
   StateBadge,
@@ -16,6 +17,7 @@ import {
 } from "../../ui";
 import { Branches } from "./Branches";
 import { branchesOf, decidesWithShards } from "./facts";
+import { Failures } from "./Failures";
 import { History } from "./History";
 import { Summary } from "./Summary";
 import "./transaction.css";
@@ -90,6 +92,7 @@ export function TransactionPage({ gid }: { gid: string }) {
             <>
               <StateBadge state={data.state} />
               {data.stuck && <StateBadge state="stuck" />}
+              <Labels labels={data.labels} />
             </>
           )
         }
@@ -103,6 +106,7 @@ export function TransactionPage({ gid }: { gid: string }) {
             <>
               <Summary tx={tx} />
               <Branches key={gid} tx={tx} at={at} onDone={refresh} />
+              <Failures tx={tx} />
               <div class="columns">
                 <Input tx={tx} />
                 <About tx={tx} />

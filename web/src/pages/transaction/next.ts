@@ -3,6 +3,7 @@
 import type { BranchView, Transaction } from "../../api";
 import {
   branchesOf,
+  compensationOf,
   decidesWithShards,
   decisionOf,
   dueVerb,
@@ -26,7 +27,7 @@ export interface Next {
 
 const ACTS: Readonly<Record<string, string>> = {
   do: "do",
-  undo: "undo",
+  undo: "compensate",
   deliver: "deliver",
   try: "reserve",
   confirm: "confirm",
@@ -51,7 +52,7 @@ function undoneFirst(tx: Transaction, branch: BranchView): BranchView | undefine
 export function waitsFor(tx: Transaction, branch: BranchView): string | undefined {
   if (branch.waiting) return awaited(branch.waiting);
   const first = dueVerb(tx, branch) === "undo" ? undoneFirst(tx, branch) : undefined;
-  if (first) return `the undo of ${named(first.name)}`;
+  if (first) return `the ${compensationOf(tx, [first])}`;
   if (isPaused(branch)) return "an operator's retry";
   if (branch.waits_for) return branch.waits_for;
   if (branch.session && branch.state === "working" && tx.state === "held") return APPLICATION;
@@ -59,7 +60,7 @@ export function waitsFor(tx: Transaction, branch: BranchView): string | undefine
   if (branch.kind === "deliver" && !decisionOf(tx)) {
     return `a decision to ${isOnAbort(branch) ? "abort" : "commit"}`;
   }
-  if (isOnAbort(branch) && !isUndone(tx)) return "the undos";
+  if (isOnAbort(branch) && !isUndone(tx)) return "the compensations";
   const open = branchesOf(tx).filter(
     (other) =>
       branch.after?.includes(other.name) &&

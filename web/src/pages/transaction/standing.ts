@@ -34,7 +34,8 @@ function inDoubt(tx: Transaction, branch: BranchView): Standing {
   if (stays(tx, branch)) return ["May stay done", "unknown"];
   if (isRerun(tx, branch)) return ["Runs again", "decided"];
   if (branch.kind === "deliver") return ["To be delivered", "decided"];
-  if (branch.kind === "step") return ["To be undone", "decided"];
+  if (branch.kind === "step")
+    return [branch.last_answer ? "Compensating" : "To be undone", "decided"];
   if (isReservation(branch)) {
     return [decision === "commit" ? "To be confirmed" : "To be cancelled", "decided"];
   }

@@ -68,6 +68,10 @@ function mixed(tx: Transaction): Verdict {
 function aborted(tx: Transaction): Verdict {
   const left = branchesOf(tx).filter((branch) => stays(tx, branch));
   const noUndo = `Nothing undoes ${nameList(left)}.`;
+  if (tx.restarted_as) {
+    const detail = "The next try has the outcome.";
+    return ["It was aborted, and restarted.", left.length > 0 ? `${detail} ${noUndo}` : detail];
+  }
   if (tx.state === "aborting") {
     const detail = isUndone(tx)
       ? "Abort is decided. Only the deliveries that follow it are left."

@@ -1,16 +1,27 @@
 // The controls that write the list's filters into the address.
 
-import { href, setQuery } from "../../router";
+import type { Filter } from "../../actions";
+import type { Query } from "../../api";
+import { href, type Route, setQuery } from "../../router";
 import { Button, FilterInput, Icon, lookOf, Segments } from "../../ui";
+import { LabelFilter } from "./LabelFilter";
+import { TimeFilter } from "./TimeFilter";
 
-const NAMES = ["state", "resource", "saga", "prefix", "error"] as const;
+const TEXTS = ["state", "resource", "saga", "prefix", "error"];
+const TIMES = ["since_ms", "until_ms"];
 
-/** The filters that are set. */
-export type Filter = Partial<Record<(typeof NAMES)[number], string>> & { waiting?: boolean };
-
-export function filterOf(query: Record<string, string | undefined>): Filter {
-  const texts = NAMES.flatMap((name) => (query[name] ? [[name, query[name]] as const] : []));
-  return { ...Object.fromEntries(texts), ...(query.waiting === "true" && { waiting: true }) };
+/** The filters that are set. A time that is no number stays in, so that the node refuses it. */
+export function filterOf({ query, labels }: Route): Filter {
+  const read = (names: string[], parse: (text: string) => unknown): Filter =>
+    Object.fromEntries(
+      names.flatMap((name) => (query[name] ? [[name, parse(query[name])] as const] : [])),
+    );
+  return {
+    ...read(TEXTS, String),
+    ...(query.waiting === "true" && { waiting: true }),
+    ...(labels.length > 0 && { label: labels }),
+    ...read(TIMES, Number),
+  };
 }
 
 const GROUPS = [
@@ -27,8 +38,7 @@ const STATES = "running preparing held deciding committing aborting committed ab
 );
 
 /** A cursor belongs to the filter that it came from. */
-const change = (filter: Record<string, string | undefined>): void =>
-  setQuery({ ...filter, after: undefined });
+const change = (filter: Query): void => setQuery({ ...filter, after: undefined });
 
 export function Filters({ filter }: { filter: Filter }) {
   const { state = "", resource, saga, prefix, error, waiting } = filter;
@@ -70,20 +80,28 @@ export function Filters({ filter }: { filter: Filter }) {
       />
       <FilterInput label="Saga" value={saga} onChange={(text) => change({ saga: text.trim() })} />
       {Object.keys(filter).length > 0 && <a href={href("transactions")}>Clear</a>}
-      {error && (
-        <div class="txs-error">
-          <span class="muted">Only with the error</span>
-          <code>{error}</code>
-          <Button
-            kind="quiet"
-            small
-            aria-label="Remove the filter by error"
-            onClick={() => change({ error: undefined })}
-          >
-            <Icon name="cross" />
-          </Button>
-        </div>
-      )}
+      <div class="toolbar txs-filter-line">
+        <TimeFilter range={filter} onChange={change} />
+        <LabelFilter labels={filter.label ?? []} onChange={(label) => change({ label })} />
+      </div>
+      {error && <ErrorFilter error={error} />}
+    </div>
+  );
+}
+
+function ErrorFilter({ error }: { error: string }) {
+  return (
+    <div class="txs-error">
+      <span class="muted">Only with the error</span>
+      <code>{error}</code>
+      <Button
+        kind="quiet"
+        small
+        aria-label="Remove the filter by error"
+        onClick={() => change({ error: undefined })}
+      >
+        <Icon name="cross" />
+      </Button>
     </div>
   );
 }

@@ -1,13 +1,14 @@
 // The live list of transactions. Its filters and its page are in the address.
 
-import { GroupActions } from "../../actions";
-import { type TransactionLine, type TransactionPage, useLive } from "../../api";
+import { type Filter, GroupActions } from "../../actions";
+import { type CurrentStep, type TransactionLine, type TransactionPage, useLive } from "../../api";
 import { href, setQuery, useRoute } from "../../router";
 import {
   Badge,
   Card,
   type Column,
   Empty,
+  Labels,
   Loaded,
   Notice,
   PageHeader,
@@ -17,10 +18,10 @@ import {
   Table,
   Time,
 } from "../../ui";
-import { bareAnswer, named } from "../transaction/facts";
+import { bareAnswer, callName, named } from "../transaction/facts";
 import { Sentence } from "../transaction/Sentence";
 import { awaited } from "../transaction/waits";
-import { type Filter, filterOf, Filters } from "./Filters";
+import { filterOf, Filters } from "./Filters";
 import "./transactions.css";
 
 const RESOURCES_MAX = 6;
@@ -32,6 +33,16 @@ function State({ line }: { line: TransactionLine }) {
     <span class="txs-state">
       <StateBadge state={line.state} />
       {line.stuck && <StateBadge state="stuck" />}
+      {!line.stuck && line.steps?.[0]?.failure && (
+        <Badge tone="warn" icon="warning">
+          Failing
+        </Badge>
+      )}
+      {line.restarted && (
+        <Badge tone="info" icon="loop">
+          Restarted
+        </Badge>
+      )}
       {line.waiting?.[0] && (
         <Badge tone="info" icon="pause">
           Waiting
@@ -61,39 +72,80 @@ function Waits({
   );
 }
 
-/** Where it is stuck or waits; for any other transaction, its resources. */
-function Where({ line }: { line: TransactionLine }) {
-  const [first, ...others] = line.stuck_at ?? [];
-  if (!first && line.waiting?.length) return <Waits waiting={line.waiting} />;
-  if (!first) {
-    const names = [...new Set(line.resources)];
-    const more = names.splice(RESOURCES_MAX).length;
-    return <span class="muted">{names.join(", ") + (more > 0 ? ` and ${more} more` : "")}</span>;
-  }
+const nameOf = (step: CurrentStep): string => callName(step.failure ?? step);
+
+function Trouble(props: { name: string; failures?: number; answer: string; others: number }) {
+  const { name, failures, answer, others } = props;
   return (
-    <div class="txs-stuck" title={first.last_answer}>
-      <strong>
-        {first.branch ?? "Asking back"}
-        {first.resource && ` at ${first.resource}`}
-        {others.length > 0 && ` and ${others.length} more`}:
-      </strong>{" "}
-      {bareAnswer(first.last_answer)}
-    </div>
+    <>
+      <div class="txs-stuck" title={answer}>
+        <strong>
+          {name}
+          {!!failures && `, failed ${plural(failures, "time")}`}:
+        </strong>{" "}
+        {bareAnswer(answer)}
+      </div>
+      {others > 0 && <span class="muted small">and {others} more</span>}
+    </>
+  );
+}
+
+/** Where it is stuck, fails, waits or works; for any other transaction, its resources. */
+function Where({ line }: { line: TransactionLine }) {
+  const { steps = [] } = line;
+  const [stuck, ...otherStuck] = line.stuck_at ?? [];
+  if (stuck) {
+    const step = steps.find(({ branch }) => branch === stuck.branch);
+    const name = step ? nameOf(step) : (stuck.branch ?? "Asking back");
+    return (
+      <Trouble
+        name={stuck.resource ? `${name} at ${stuck.resource}` : name}
+        failures={step?.failure?.failed_attempts}
+        answer={stuck.last_answer}
+        others={otherStuck.length}
+      />
+    );
+  }
+  const [failure, ...otherFailures] = steps.flatMap((step) => step.failure ?? []);
+  if (failure) {
+    return (
+      <Trouble
+        name={callName(failure)}
+        failures={failure.failed_attempts}
+        answer={failure.message}
+        others={otherFailures.length}
+      />
+    );
+  }
+  if (line.waiting?.length) return <Waits waiting={line.waiting} />;
+  if (steps.length > 0) return <span>At {steps.map(nameOf).join(", ")}</span>;
+  const names = [...new Set(line.resources)];
+  const more = names.splice(RESOURCES_MAX).length;
+  return <span class="muted">{names.join(", ") + (more > 0 ? ` and ${more} more` : "")}</span>;
+}
+
+/** The gid and the labels, each of which narrows the present filter. */
+function Name({ line }: { line: TransactionLine }) {
+  const filter = filterOf(useRoute());
+  const narrowed = (added: string) => {
+    const label = [...new Set([...(filter.label ?? []), added])];
+    return href("transactions", undefined, { ...filter, label });
+  };
+  return (
+    <>
+      <a class="mono txs-gid" href={addressOf(line)}>
+        {line.gid}
+      </a>
+      <Labels labels={line.labels} addressOf={narrowed} />
+    </>
   );
 }
 
 const COLUMNS: Column<TransactionLine>[] = [
-  {
-    title: "Transaction",
-    cell: (line) => (
-      <a class="mono txs-gid" href={addressOf(line)}>
-        {line.gid}
-      </a>
-    ),
-  },
+  { title: "Transaction", cell: (line) => <Name line={line} /> },
   { title: "State", cell: (line) => <State line={line} /> },
   { title: "Saga", optional: true, cell: ({ saga }) => saga && <span class="nowrap">{saga}</span> },
-  { title: "Resources", cell: (line) => <Where line={line} /> },
+  { title: "Step or resources", cell: (line) => <Where line={line} /> },
   { title: "Changed", align: "right", cell: (line) => <Time ms={line.changed_at_ms} /> },
 ];
 
@@ -121,20 +173,19 @@ function Nothing({ filter, after, next }: { filter: Filter; after?: string; next
 }
 
 export function TransactionsPage() {
-  const { query } = useRoute();
-  const { after, limit } = query;
-  const filter = filterOf(query);
+  const route = useRoute();
+  const { after, limit } = route.query;
+  const filter = filterOf(route);
   const live = useLive<TransactionPage>("v1/transactions", { ...filter, after, limit });
   const [shown, next] = [live.data?.transactions.length ?? 0, live.data?.next];
   const unchecked = live.data?.unchecked ?? [];
   const isEmpty = shown === 0 && !next && !after;
-  const isOver = filter.state === "committed" || filter.state === "aborted";
   return (
     <>
       <PageHeader
         title="Transactions"
         description="All that are open, and the finished ones until the retention period ends."
-        actions={!isEmpty && !isOver && <GroupActions filter={filter} onDone={live.refresh} />}
+        actions={!isEmpty && <GroupActions filter={filter} onDone={live.refresh} />}
       />
       <Filters filter={filter} />
       {unchecked.length > 0 && (

@@ -11,6 +11,7 @@ import {
   PageHeader,
   Table,
 } from "../../ui";
+import { Failures } from "./Failures";
 import { OVERDUE, Queues } from "./Queues";
 
 const COLUMNS: Column<WorkerLine>[] = [
@@ -27,6 +28,7 @@ const COLUMNS: Column<WorkerLine>[] = [
     cell: ({ running, capacity }) => `${count(running)} of ${count(capacity)}`,
   },
   OVERDUE,
+  { title: "Failures", align: "right", cell: ({ failures = 0 }) => count(failures) },
   { title: "Sagas", cell: ({ sagas }) => <span class="mono">{sagas.join(", ")}</span> },
 ];
 
@@ -59,6 +61,7 @@ export function WorkersPage() {
                 empty={empty}
               />
             </Card>
+            <Failures workers={workers} />
           </>
         )}
       </Loaded>
