@@ -18,7 +18,7 @@ export const ORDER = {
   name: "order",
   version: 1,
   description: "Reserves the goods, charges the card and books a courier.",
-  labels: { customer: "{{input.customer}}" },
+  labels: { number: "{{input.order}}" },
   input: {
     type: "object",
     required: ["order", "customer", "item", "cents", "card", "courier"],
