@@ -40,7 +40,7 @@ public final class LocalTransaction implements AutoCloseable {
   private LocalTransaction(BorrowedConnection borrowed, LocalScope scope) {
     this.borrowed = borrowed;
     this.scope = scope;
-    this.sql = new SharedSql(borrowed.raw(), borrowed.dialect());
+    this.sql = new SharedSql(borrowed.forOwnSql(), borrowed.dialect());
     this.guard = new Guard(borrowed);
     if (!sql.isMysql()) {
       guard.beforeUnseenSql(() -> sql.execute(FORBID_COMMIT));

@@ -46,7 +46,7 @@ final class HiddenWork {
   private static boolean findsRow(
       BorrowedConnection connection, String sql, int parameters, Collection<String> names)
       throws SQLException {
-    try (PreparedStatement query = connection.raw().prepareStatement(sql)) {
+    try (PreparedStatement query = connection.forOwnSql().prepareStatement(sql)) {
       for (int parameter = 1; parameter <= parameters; parameter++) {
         query.setString(parameter, String.join(",", names));
       }

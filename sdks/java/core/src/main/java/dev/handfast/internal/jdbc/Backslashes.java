@@ -50,7 +50,7 @@ final class Backslashes {
     boolean isPostgres = connection.dialect() == Dialect.POSTGRES;
     // Unlike a query, SHOW takes no snapshot.
     String query = isPostgres ? "SHOW standard_conforming_strings" : "SELECT @@sql_mode";
-    try (Statement statement = connection.raw().createStatement();
+    try (Statement statement = connection.forOwnSql().createStatement();
         ResultSet rows = statement.executeQuery(query)) {
       return rows.next() && rows.getString(1).contains(isPostgres ? "off" : "NO_BACKSLASH_ESCAPES");
     }

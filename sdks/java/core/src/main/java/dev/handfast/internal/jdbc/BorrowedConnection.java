@@ -13,9 +13,12 @@ import javax.sql.DataSource;
  */
 public final class BorrowedConnection {
   private static final String HIKARI = "com.zaxxer.hikari.HikariDataSource";
+  private static final Class<?> DRUID_CONNECTION =
+      findClass("com.alibaba.druid.pool.DruidPooledConnection");
 
   private final DataSource pool;
   private final Connection raw;
+  private Connection behindFilters;
   private Dialect dialect;
   private boolean hadAutoCommit;
   private int isolation = Connection.TRANSACTION_NONE;
@@ -57,10 +60,28 @@ public final class BorrowedConnection {
       }
       taken.dialect = Dialect.find(raw);
       taken.hadAutoCommit = raw.getAutoCommit();
+      if (DRUID_CONNECTION != null) {
+        // Some wrappers cannot unwrap.
+        succeeds(taken::unwrapDruid);
+      }
       return taken;
     } catch (SQLException | RuntimeException e) {
       taken.destroy();
       throw e;
+    }
+  }
+
+  private static Class<?> findClass(String name) {
+    try {
+      return Class.forName(name, false, BorrowedConnection.class.getClassLoader());
+    } catch (ClassNotFoundException e) {
+      return null;
+    }
+  }
+
+  private void unwrapDruid() throws SQLException {
+    if (raw.isWrapperFor(DRUID_CONNECTION)) {
+      behindFilters = ((Connection) raw.unwrap(DRUID_CONNECTION)).unwrap(Connection.class);
     }
   }
 
@@ -75,6 +96,21 @@ public final class BorrowedConnection {
 
   public Connection raw() {
     return raw;
+  }
+
+  /**
+   * The connection for the SDK's own statements. Druid's wall filter cannot parse them, so they go
+   * to the driver directly. The application's statements must use {@link #raw}.
+   */
+  public Connection forOwnSql() {
+    return behindFilters == null || hasEnded ? raw : behindFilters;
+  }
+
+  /** Lets Druid's filters refuse a text of the application, before the SDK sends a part of it. */
+  void checkWithFilters(String sql) throws SQLException {
+    if (behindFilters != null) {
+      raw.prepareStatement(sql).close();
+    }
   }
 
   public Dialect dialect() {
@@ -105,7 +141,7 @@ public final class BorrowedConnection {
 
   /** Runs statements without parameters. */
   public void send(List<String> statements) throws SQLException {
-    try (Statement statement = raw.createStatement()) {
+    try (Statement statement = forOwnSql().createStatement()) {
       statement.setEscapeProcessing(false);
       if (dialect == Dialect.POSTGRES) {
         // One round trip. The drivers for MySQL refuse several statements in one text by default.

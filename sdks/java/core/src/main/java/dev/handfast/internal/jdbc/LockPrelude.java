@@ -97,6 +97,7 @@ final class LockPrelude {
     }
     Start next = startOf(sql);
     if (!next.locks.isEmpty()) {
+      connection.checkWithFilters(sql);
       lockFirst(next);
     }
     if (!next.isWholeText) {
@@ -181,7 +182,7 @@ final class LockPrelude {
   }
 
   private Settings readSettings() throws SQLException {
-    try (Statement statement = connection.raw().createStatement();
+    try (Statement statement = connection.forOwnSql().createStatement();
         ResultSet row = statement.executeQuery(SETTINGS)) {
       row.next();
       return new Settings(row.getString(1), row.getString(2), row.getString(3));
