@@ -26,12 +26,16 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <druid.version>1.2.27</druid.version>
+    <dynamic-datasource.version>4.3.1</dynamic-datasource.version>
     <feign.version>13.6</feign.version>
     <hikari.version>7.1.0</hikari.version>
     <jackson2.version>2.23.0</jackson2.version>
     <jackson3.version>3.3.0</jackson3.version>
     <junit.version>5.14.5</junit.version>
     <mariadb.version>3.5.11</mariadb.version>
+    <mybatis.version>3.5.19</mybatis.version>
+    <mybatis-spring.version>3.0.5</mybatis-spring.version>
     <mysql.version>9.7.0</mysql.version>
     <opentelemetry.version>1.68.0</opentelemetry.version>
     <postgresql.version>42.7.15</postgresql.version>

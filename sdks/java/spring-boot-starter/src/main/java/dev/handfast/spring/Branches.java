@@ -45,7 +45,7 @@ final class Branches {
   private final PoolWaits waits = new PoolWaits();
   private final Savepoints savepoints = new Savepoints();
   private Map<ManagedDataSource, Connection> sessions = new LinkedHashMap<>();
-  private Map<Connection, DataSource> routerTargets = new IdentityHashMap<>();
+  private Map<Connection, Object> routerTargets = new IdentityHashMap<>();
   private Map<ManagedDataSource, List<String>> wrapperSettings = new HashMap<>();
 
   /** The transaction of the only local connection, if that belongs to a resource. */
@@ -83,6 +83,8 @@ final class Branches {
     branches.locals.put(source, connection);
     if (source.router() != null) {
       branches.noteTarget(connection.handle(), source.router().choose());
+    } else {
+      branches.noteTarget(connection.handle(), source.dynamicTarget());
     }
     return branches;
   }
@@ -105,6 +107,11 @@ final class Branches {
 
   Savepoints savepoints() {
     return savepoints;
+  }
+
+  /** Only a global transaction has one. */
+  String gid() {
+    return global.gid();
   }
 
   boolean isGlobal() {
@@ -188,7 +195,7 @@ final class Branches {
   }
 
   /** Returns the router's target that was first noted for the connection. */
-  DataSource noteTarget(Connection connection, DataSource target) {
+  Object noteTarget(Connection connection, Object target) {
     return routerTargets.computeIfAbsent(connection, unknown -> target);
   }
 

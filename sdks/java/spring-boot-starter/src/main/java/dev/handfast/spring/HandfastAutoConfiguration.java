@@ -339,6 +339,23 @@ public final class HandfastAutoConfiguration {
           : new BeanPostProcessor() {};
     }
 
+    @Bean
+    static CallCaches handfastCallCaches(BeanFactory beans, HandfastTransactionManager manager) {
+      return new CallCaches(manager, later(beans, Handfast.class));
+    }
+
+    @Bean
+    static CachePostProcessor handfastCacheAnnotations(BeanFactory beans, Environment environment) {
+      return new CachePostProcessor(beans, isCalledService(environment));
+    }
+
+    @Bean
+    @ConditionalOnClass(name = "org.apache.ibatis.session.SqlSessionFactory")
+    static SmartInitializingSingleton handfastMyBatisCaches(
+        CallCaches caches, ListableBeanFactory beans) {
+      return () -> MyBatisCaches.addTo(caches, beans);
+    }
+
     /** A request without a ticket may be asynchronous here. */
     @Bean
     static FilterRegistrationBean<JoinFilter> handfastOptionalJoinFilter(

@@ -8,6 +8,7 @@ import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaDialect;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -57,10 +58,23 @@ final class IgnoredEntityManager implements ThreadResource, TransactionSynchroni
     }
   }
 
+  static String routerRefusal(EntityManagerFactory factory) {
+    return "The persistence unit `"
+        + ((EntityManagerFactoryInfo) factory).getPersistenceUnitName()
+        + "` would commit alone, because its DataSource is ignored, but that routes to a "
+        + "DataSource in Handfast's transactions: make the router a bean that is not in "
+        + "`handfast.ignored-data-sources`, or list its targets there too";
+  }
+
   private void begin() {
     if (local == null && transaction.outcome() == null) {
       local = entities.getTransaction();
+      long requests = transaction.connectionRequests();
       local.begin();
+      if (transaction.connectionRequests() != requests) {
+        // Its own commit would fail on the transaction's connection, after the work is saved.
+        transaction.fail(new IllegalTransactionStateException(routerRefusal(factory)));
+      }
       dialectState =
           dialect.prepareTransaction(entities, transaction.branches().isReadOnly(), null);
     }

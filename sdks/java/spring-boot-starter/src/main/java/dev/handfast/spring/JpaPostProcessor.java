@@ -2,16 +2,24 @@ package dev.handfast.spring;
 
 import jakarta.persistence.EntityManagerFactory;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
+import javax.sql.DataSource;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 
 /** Makes each persistence unit of a managed DataSource take part in the transactions. */
-final class JpaPostProcessor implements BeanPostProcessor {
+final class JpaPostProcessor implements BeanPostProcessor, SmartInitializingSingleton {
   private final Supplier<HandfastTransactionManager> manager;
   private final boolean isCalledService;
+
+  /** The units on an ignored router with a managed target, which need a manager of their own. */
+  private final Set<EntityManagerFactory> unitsWithoutManager = ConcurrentHashMap.newKeySet();
 
   JpaPostProcessor(Supplier<HandfastTransactionManager> manager, boolean isCalledService) {
     this.manager = manager;
@@ -49,11 +57,39 @@ final class JpaPostProcessor implements BeanPostProcessor {
     } else if (bean instanceof LocalContainerEntityManagerFactoryBean unit) {
       EntityManagerFactory factory = unit.getObject();
       manager.get().manage(transaction -> new IgnoredEntityManager(factory, transaction));
+      if (leadsToManagedSource(unit.getDataSource())) {
+        unitsWithoutManager.add(factory);
+      }
     } else if (bean instanceof JpaTransactionManager other
         && ManagedDataSource.wrappedBy(other.getDataSource()) != null) {
       throw DataSourcePostProcessor.secondManager(name);
+    } else if (bean instanceof JpaTransactionManager own) {
+      unitsWithoutManager.remove(own.getEntityManagerFactory());
     }
     return bean;
+  }
+
+  @Override
+  public void afterSingletonsInstantiated() {
+    if (!unitsWithoutManager.isEmpty()) {
+      throw new IllegalStateException(
+          IgnoredEntityManager.routerRefusal(unitsWithoutManager.iterator().next()));
+    }
+  }
+
+  private static boolean leadsToManagedSource(DataSource source) {
+    var router = source == null ? null : Router.unwrap(source, AbstractRoutingDataSource.class);
+    if (router == null || ManagedDataSource.isBehind(source)) {
+      return ManagedDataSource.wrappedBy(source) != null;
+    }
+    try {
+      return leadsToManagedSource(router.getResolvedDefaultDataSource())
+          || router.getResolvedDataSources().values().stream()
+              .anyMatch(JpaPostProcessor::leadsToManagedSource);
+    } catch (IllegalStateException e) {
+      // A router that finds its targets itself lists none, so each transaction checks instead.
+      return false;
+    }
   }
 
   private static boolean hasSharedCache(EntityManagerFactory factory) {

@@ -12,18 +12,25 @@ import javax.sql.DataSource;
 import org.springframework.core.InfrastructureProxy;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.util.ClassUtils;
 
 /**
  * Takes the place of a DataSource bean, and gives out the connection of the thread's transaction.
  */
 final class ManagedDataSource extends DelegatingDataSource
     implements LocalScope, ThreadResource.Factory {
+  private static final boolean HAS_DYNAMIC_DATASOURCE =
+      ClassUtils.isPresent(
+          "com.baomidou.dynamic.datasource.DynamicRoutingDataSource",
+          ManagedDataSource.class.getClassLoader());
+
   private final HandfastTransactionManager manager;
   private final String beanName;
   private final String resource;
   private final boolean isLocalFirst;
   private final TenantVariables tenantVariables;
   private final Router router;
+  private final DynamicRouter dynamicRouter;
   private final Set<DataSource> lateWrappers = ConcurrentHashMap.newKeySet();
 
   ManagedDataSource(
@@ -38,6 +45,8 @@ final class ManagedDataSource extends DelegatingDataSource
     this.isLocalFirst = properties.localFirst().contains(beanName);
     this.tenantVariables = new TenantVariables(properties.tenantVariables());
     this.router = Router.behind(manager, this);
+    this.dynamicRouter =
+        HAS_DYNAMIC_DATASOURCE && router == null ? DynamicRouter.behind(this) : null;
   }
 
   /** Returns the managed DataSource that this one is, or passes its calls on to; or null. */
@@ -106,6 +115,11 @@ final class ManagedDataSource extends DelegatingDataSource
   /** Returns null unless the pool is a routing DataSource, or wraps one. */
   Router router() {
     return router;
+  }
+
+  /** Returns the target that dynamic-datasource would choose now, or null if it has no say. */
+  Object dynamicTarget() {
+    return dynamicRouter == null || manager.isChosenByHibernate() ? null : dynamicRouter.choose();
   }
 
   /** The wrappers that choose at the first statement, without the check of {@link WrapperKey}. */

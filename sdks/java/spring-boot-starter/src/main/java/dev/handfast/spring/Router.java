@@ -49,7 +49,7 @@ final class Router {
     return router == null ? null : new Router(manager, source, router);
   }
 
-  private static <T> T unwrap(DataSource source, Class<T> type) {
+  static <T> T unwrap(DataSource source, Class<T> type) {
     try {
       return source.isWrapperFor(type) ? source.unwrap(type) : null;
     } catch (SQLException | RuntimeException e) {

@@ -18,6 +18,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class RouterChoices {
   private final ManagedTransaction transaction;
   private final Map<ManagedDataSource, DataSource> chosen = new HashMap<>();
+  private final Map<ManagedDataSource, Object> dynamicTargetsAtBegin = new HashMap<>();
   private boolean isInMethod;
   private boolean isCommitting;
 
@@ -28,6 +29,7 @@ final class RouterChoices {
   void beginMethod(List<ManagedDataSource> sources) {
     isInMethod = true;
     for (ManagedDataSource source : sources) {
+      dynamicTargetsAtBegin.put(source, source.dynamicTarget());
       if (source.router() != null && !source.router().isLazy()) {
         chosen.put(source, source.router().choose());
       }
@@ -37,6 +39,7 @@ final class RouterChoices {
   void endMethod() {
     isInMethod = false;
     chosen.clear();
+    dynamicTargetsAtBegin.clear();
   }
 
   /** The last flush of a block comes after its code has cleared the key. */
@@ -49,12 +52,14 @@ final class RouterChoices {
     Router router = source.router();
     DataSource target = router == null ? null : target(source);
     if (target == null) {
-      return branches.connection(source, source::pool, timeLeft);
+      Connection connection = branches.connection(source, source::pool, timeLeft);
+      checkDynamicTarget(source, connection);
+      return connection;
     }
     Connection connection =
         branches.connection(
             source, () -> router.poolFor(target, branches.refusesWrites()), timeLeft);
-    DataSource connected = branches.noteTarget(connection, target);
+    Object connected = branches.noteTarget(connection, target);
     if (connected != target && !isPrimaryOfReader(router, connected)) {
       throw new IllegalTransactionStateException(
           "The router `"
@@ -65,10 +70,33 @@ final class RouterChoices {
     return connection;
   }
 
+  /**
+   * A statement may go to the target that its {@code @DS} names, or to that of its method's begin,
+   * where Spring's own managers would send it.
+   */
+  private void checkDynamicTarget(ManagedDataSource source, Connection connection) {
+    Object target = source.dynamicTarget();
+    if (target == null || isBlockFlush()) {
+      return;
+    }
+    Object connected = transaction.branches().noteTarget(connection, target);
+    if (connected != target && connected != dynamicTargetsAtBegin.get(source)) {
+      throw new IllegalTransactionStateException(
+          "The DynamicRoutingDataSource `"
+              + source.beanName()
+              + "` has chosen a second target, but the transaction has one connection for it: use "
+              + "one @DS for the whole method, block or called request, or REQUIRES_NEW to commit "
+              + "alone, or give each database its own bean in `handfast.resources`");
+    }
+  }
+
+  private boolean isBlockFlush() {
+    return isCommitting && !isInMethod;
+  }
+
   private DataSource target(ManagedDataSource source) {
     DataSource target = chosen.get(source);
-    boolean isBlockFlush = isCommitting && !isInMethod;
-    if (target == null && transaction.isSharedByMethods() && !isBlockFlush) {
+    if (target == null && transaction.isSharedByMethods() && !isBlockFlush()) {
       target = source.router().choose();
       if (isInMethod) {
         chosen.put(source, target);
@@ -78,7 +106,7 @@ final class RouterChoices {
   }
 
   /** A read-only method may do without its replica, and so sees the writes of earlier methods. */
-  private static boolean isPrimaryOfReader(Router router, DataSource connected) {
+  private static boolean isPrimaryOfReader(Router router, Object connected) {
     if (!TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
       return false;
     }
