@@ -57,6 +57,18 @@ fn a_day_of_failures_does_not_fill_the_log() {
 }
 
 #[test]
+fn further_failures_do_not_move_a_stuck_run_in_the_list() {
+    let mut world = after("begin r1 A:step@x B:step@y; A does done; B does refused");
+    world.step(input("A raises undo KeyError"));
+    world.step(input("A answers broken"));
+    assert!(world.saved.known.as_ref().unwrap().is_stuck());
+    let records = world.records.len();
+    world.step(input("A raises undo ValueError"));
+    assert_eq!(world.records.len(), records);
+    assert_eq!(failures(&world)[0].to_string(), "#0 undo 2 times, at 0: ValueError");
+}
+
+#[test]
 fn a_failure_is_bounded_and_never_shows_an_older_text() {
     let mut world = after("begin r1 A:step@x; A raises do KeyError");
     let first = failures(&world).remove(0);

@@ -3,8 +3,7 @@
 import { transfer } from "./orders.js";
 import { MARKUP } from "./stage.js";
 
-/** Each recorded failure moves its run to the top of the list, so no retry comes during a test. */
-const ONCE = { attempts: 1, first_ms: 300_000, cap_ms: 300_000 };
+const QUICKLY = { attempts: 2, first_ms: 20 };
 
 export const LONG_ANSWER = `${MARKUP} ${"at com.shop.Ledger.post(Ledger.java:71) ".repeat(40)}`;
 
@@ -32,14 +31,14 @@ export async function fillShapes(stage) {
   payments.answer("POST /confirm", 500, { error: "try later" });
   const seat = { name: "seat", resource: "payments", try: "PUT /seat", cancel: "DELETE /seat" };
   const tell = { name: "tell", resource: "mail", kind: "deliver", do: "POST /tell" };
-  const wide = steps(63, { after: [], undo_retry: ONCE });
+  const wide = steps(63, { after: [], undo_retry: QUICKLY });
   const undo = { call: "POST /confirm/{{input.id}}", body: { note: "{{input.note}}" } };
   await Promise.all([
     begin(stage, "wide", "stuck", {
       branches: [...wide, refused({ after: wide.map(({ name }) => name) })],
     }),
     begin(stage, "chain", "stuck", {
-      branches: [...steps(63, { undo_retry: ONCE }), refused()],
+      branches: [...steps(63, { undo_retry: QUICKLY }), refused()],
     }),
     begin(stage, "no-undo", "aborted", {
       branches: [step("mail", { undo: undefined }), refused()],
@@ -49,7 +48,7 @@ export async function fillShapes(stage) {
     }),
     begin(stage, "by-hand", "stuck", {
       input: { id: "a b", note: MARKUP },
-      branches: [step("pay", { resource: "payments", undo, undo_retry: ONCE }), refused()],
+      branches: [step("pay", { resource: "payments", undo, undo_retry: QUICKLY }), refused()],
     }),
     transfer(stage, "voted", 100, { hold: true, timeout_ms: 300_000 }),
     transfer(stage, "applied", 100, { ack: "applied" }),

@@ -3,7 +3,7 @@
 //! Failures are only shown to users. They change no limit, timer or effect, so their records are
 //! lazy. A call that keeps failing is recorded ever more rarely: once a second for a day makes
 //! about 50 records. The rest is written when a branch or the run comes to a result, so only a
-//! crash loses anything, and then less than a fifth of a count.
+//! crash loses anything: less than a fifth of a count, or the attempts since the run got stuck.
 
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 
@@ -128,7 +128,10 @@ impl Step<'_> {
         }
         let recorded_count = recorded.map_or(0, |recorded| recorded.count);
         let has_grown = failure.count - recorded_count >= recorded_count.div_ceil(4);
-        if failure.count <= ALWAYS_RECORDED || has_grown {
+        // A record moves its run to the top of the list, so a program that pages through the stuck
+        // runs would miss it.
+        let keeps_its_place = recorded.is_some() && known.is_stuck();
+        if !keeps_its_place && (failure.count <= ALWAYS_RECORDED || has_grown) {
             self.out.note(Record::Failed { failure });
         } else {
             self.live.unwritten_failures.push(*failure);
