@@ -10,6 +10,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
+import java.sql.SQLException;
 import java.util.Set;
 import java.util.function.Supplier;
 import org.springframework.web.filter.OncePerRequestFilter;
@@ -83,8 +84,13 @@ final class JoinFilter extends OncePerRequestFilter {
     }
     CallRefusedException refusal = joined.refusal().orElse(null);
     if (failure != null && refusal != null) {
+      if (refusal.status() >= 500) {
+        logger.error(refusal.getMessage());
+      }
       respond(response, refusal.status(), refusal.body());
-    } else if (failure instanceof ErrorResponse && held.getStatus() < 400) {
+    } else if (failure instanceof ErrorResponse error
+        && !error.isPrepared
+        && held.getStatus() < 400) {
       endHandledException(joined, request, response, held);
     } else if (failure == null || failure instanceof ErrorResponse) {
       if (failure == null || hasRoute(request)) {
@@ -136,18 +142,19 @@ final class JoinFilter extends OncePerRequestFilter {
     return handled == null || !NO_ROUTE.contains(handled.getClass().getName());
   }
 
-  private static Void handle(AsyncRefusal request, HeldResponse held, FilterChain chain)
-      throws IOException, ServletException, ErrorResponse {
+  private Void handle(AsyncRefusal request, HeldResponse held, FilterChain chain)
+      throws IOException, ServletException, SQLException, ErrorResponse {
     chain.doFilter(request, held);
     request.check();
     if (held.getStatus() >= 400) {
-      throw new ErrorResponse();
+      throw new ErrorResponse(false);
     } else if (held.getStatus() / 100 == 3 && held.containsHeader("Location")) {
       throw redirectRefusal();
     } else if (held.isCommitted()) {
       throw new IllegalStateException("The response was sent before the work was prepared");
     } else if (request.getAttribute(MVC_EXCEPTION) != null) {
-      throw new ErrorResponse();
+      boolean isSuccess = held.getStatus() < 300 && hasRoute(request);
+      throw new ErrorResponse(isSuccess && manager.scope().service().prepareEmpty());
     }
     return null;
   }
@@ -219,8 +226,12 @@ final class JoinFilter extends OncePerRequestFilter {
   private static final class ErrorResponse extends Exception {
     private static final long serialVersionUID = 1L;
 
-    ErrorResponse() {
+    /** Whether the request's sessions are prepared without its work. */
+    private final boolean isPrepared;
+
+    ErrorResponse(boolean isPrepared) {
       super("The handler has responded with an error");
+      this.isPrepared = isPrepared;
     }
   }
 }

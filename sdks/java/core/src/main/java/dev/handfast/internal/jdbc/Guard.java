@@ -45,6 +45,7 @@ public final class Guard {
   private volatile Precaution restart;
   private volatile StaleReads staleReads;
   private volatile boolean mayHaveFailed;
+  private volatile boolean mayHaveWritten;
   // It is held while a statement runs. A monitor would pin a virtual thread before Java 24.
   private final ReentrantLock turn = new ReentrantLock();
   private final Set<Statement> statements = Collections.newSetFromMap(new IdentityHashMap<>());
@@ -142,6 +143,11 @@ public final class Guard {
   /** Whether a statement has failed, or the application may have sent one unseen. */
   public boolean mayHaveFailed() {
     return mayHaveFailed;
+  }
+
+  /** Whether {@link #refuseWrites} would have allowed all since the first {@link #noteMethod}. */
+  public boolean hasOnlyRead() {
+    return staleReads != null && !mayHaveWritten;
   }
 
   /** The connection as the application sees it. */
@@ -355,6 +361,7 @@ public final class Guard {
           }
           if (staleReads != null) {
             staleReads.check(sql, statement);
+            mayHaveWritten = mayHaveWritten || sql == null || !Reads.onlyReads(sql, dialect());
           }
           if (effect.kind() == SqlEffect.Kind.OPAQUE) {
             takePrecaution();
