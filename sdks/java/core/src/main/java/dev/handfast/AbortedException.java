@@ -20,7 +20,7 @@ public final class AbortedException extends HandfastException {
         "transaction "
             + gid
             + " has aborted: "
-            + ProblemException.withCure(reason.text("message"), reason.text("cure"))
+            + describe(reason)
             + (cause == null ? "" : " (" + cause + ")"),
         cause);
     this.gid = gid;
@@ -28,6 +28,17 @@ public final class AbortedException extends HandfastException {
     branch = reason.get("branch") instanceof String name ? name : null;
     body = reason.get("body") == null ? null : Json.write(reason.get("body"));
     retryable = hasConflict || reason.flag("retryable");
+  }
+
+  /** The node's cure for `own_deadlock` speaks of branches, which a caller never declares. */
+  private static String describe(JsonObject reason) {
+    if (!reason.text("code").equals("own_deadlock")) {
+      return ProblemException.withCure(reason.text("message"), reason.text("cure"));
+    }
+    return ProblemException.withCure(
+        reason.text("message") + " (`own_deadlock`)",
+        "Put the statements that access this row or table into one branch. Each call to a service"
+            + " has branches of its own, so do that work in one call.");
   }
 
   /** For an abort that is certain, although the node has not confirmed it. */

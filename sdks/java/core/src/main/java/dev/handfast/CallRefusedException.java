@@ -4,8 +4,9 @@ import dev.handfast.internal.Json;
 import java.util.Map;
 
 /**
- * A call cannot join its transaction: it has no valid ticket, is repeated, or comes too late.
- * Respond with its status and body, as {@code application/problem+json}.
+ * A call cannot join its transaction: it has no valid ticket, is repeated, comes too late, or needs
+ * a lock of its own transaction. Respond with its status and body, as {@code
+ * application/problem+json}.
  */
 public final class CallRefusedException extends HandfastException {
   private static final long serialVersionUID = 1;
@@ -38,7 +39,10 @@ public final class CallRefusedException extends HandfastException {
     return status;
   }
 
-  /** {@code bad_call}, {@code bad_ticket}, {@code repeated_call} or {@code late_call}. */
+  /**
+   * {@code bad_call}, {@code bad_ticket}, {@code repeated_call}, {@code late_call} or {@code
+   * own_deadlock}.
+   */
   public String code() {
     return code;
   }

@@ -105,7 +105,19 @@ final class Callee implements Member {
   void abort(boolean hasOtherWork, boolean hasConflict) {
     // Otherwise a duplicate of a call would abort the work of its first run.
     if ((hasOtherWork || !added.isEmpty()) && !isRepeated(refusal())) {
-      client.calls.askForAbort(gid, headers(), hasConflict);
+      Outcome seen = client.calls.askForAbort(gid, headers(), hasConflict);
+      if (seen.isAborted()) {
+        noteOwnDeadlock(seen.abort(false, null));
+      }
+    }
+  }
+
+  /** The handler has only seen its connection end, which looks like an outage of the database. */
+  private void noteOwnDeadlock(AbortedException abort) {
+    if (abort.code().equals("own_deadlock")) {
+      String title = "Two branches of the transaction need the same lock";
+      refusal.compareAndSet(
+          null, new CallRefusedException(500, abort.code(), title, abort.getMessage()));
     }
   }
 

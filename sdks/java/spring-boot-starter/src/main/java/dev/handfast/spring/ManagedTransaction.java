@@ -197,10 +197,14 @@ final class ManagedTransaction {
   }
 
   Transaction global() {
+    // A circuit breaker's thread may be here while the caller's runs a fallback.
+    connecting.lock();
     try {
       return branches.giveOut(timeLeft());
     } catch (RuntimeException e) {
       throw fail(e);
+    } finally {
+      connecting.unlock();
     }
   }
 
@@ -428,6 +432,8 @@ final class ManagedTransaction {
   RuntimeException explainRollback() {
     if (aborted == null) {
       return failure == timedOut ? timedOut : null;
+    } else if (aborted.code().equals("own_deadlock")) {
+      return new UnexpectedRollbackException(aborted.getMessage(), aborted);
     } else if (failure == null && branches.cutOff() == null) {
       return null;
     }
