@@ -20,6 +20,7 @@
     <module>tests</module>
     <module>spring-boot-starter</module>
     <module>spring-boot3-tests</module>
+    <module>spring-cloud-tests</module>
     <module>benchmark</module>
   </modules>
 

@@ -308,6 +308,20 @@ public final class HandfastAutoConfiguration {
   }
 
   @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(name = "org.springframework.web.service.registry.ImportHttpServices")
+  static final class HttpServices {
+    @Bean
+    static HttpServiceConfigurer handfastInnerHttpServices(JoinInterceptor interceptor) {
+      return new HttpServiceConfigurer(interceptor, false);
+    }
+
+    @Bean
+    static HttpServiceConfigurer handfastOuterHttpServices(JoinInterceptor interceptor) {
+      return new HttpServiceConfigurer(interceptor, true);
+    }
+  }
+
+  @Configuration(proxyBeanMethods = false)
   @ConditionalOnClass(name = "feign.Capability")
   static final class FeignClients {
     @Bean

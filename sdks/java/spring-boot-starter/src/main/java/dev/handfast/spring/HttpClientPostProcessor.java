@@ -7,7 +7,6 @@ import java.util.List;
 import java.util.Set;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.config.BeanPostProcessor;
-import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 import org.springframework.web.client.RestClient;
@@ -33,12 +32,12 @@ final class HttpClientPostProcessor implements BeanPostProcessor {
   @SuppressWarnings({"deprecation", "removal"}) // Applications still have RestTemplates.
   public Object postProcessAfterInitialization(Object bean, String name) {
     if (bean instanceof RestClient.Builder builder) {
-      builder.requestInterceptors(this::addLast);
+      builder.requestInterceptors(interceptor.get()::addLast);
     } else if (bean instanceof RestClient client) {
-      return client.mutate().requestInterceptors(this::addLast).build();
+      return client.mutate().requestInterceptors(interceptor.get()::addLast).build();
     } else if (bean instanceof RestTemplate template) {
       var interceptors = new ArrayList<>(template.getInterceptors());
-      addLast(interceptors);
+      interceptor.get().addLast(interceptors);
       template.setInterceptors(interceptors);
     } else if (TEMPLATE_BUILDERS.contains(bean.getClass().getName())) {
       Method add =
@@ -46,11 +45,5 @@ final class HttpClientPostProcessor implements BeanPostProcessor {
       return ReflectionUtils.invokeMethod(add, bean, List.of(interceptor.get()));
     }
     return bean;
-  }
-
-  /** Last, so that an interceptor that logs requests does not see the ticket. */
-  private void addLast(List<ClientHttpRequestInterceptor> interceptors) {
-    interceptors.removeIf(JoinInterceptor.class::isInstance);
-    interceptors.add(interceptor.get());
   }
 }

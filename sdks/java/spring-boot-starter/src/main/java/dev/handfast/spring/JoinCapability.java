@@ -1,9 +1,9 @@
 package dev.handfast.spring;
 
 import dev.handfast.JoinCall;
-import dev.handfast.Transaction;
 import feign.Capability;
 import feign.Client;
+import feign.InvocationHandlerFactory;
 import feign.Request;
 import feign.Response;
 import java.io.IOException;
@@ -13,6 +13,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
 
 /**
  * Is {@link JoinInterceptor} for Feign. Spring Cloud adds this bean to each Feign client; give it
@@ -30,11 +31,19 @@ public final class JoinCapability implements Capability {
     return (request, options) -> {
       // Feign leaves signs in a query that URI refuses.
       URI target = URI.create(request.url().split("\\?", 2)[0]);
-      Transaction global = services.transactionFor(target);
-      return global == null
+      Function<String, JoinCall> callFactory = WaitingCaller.callFactory(services.manager());
+      return callFactory == null || !services.isListed(target)
           ? client.execute(request, options)
-          : send(client, global.call(request.httpMethod().name()), request, options);
+          : send(client, callFactory.apply(request.httpMethod().name()), request, options);
     };
+  }
+
+  @Override
+  public InvocationHandlerFactory enrich(InvocationHandlerFactory factory) {
+    if (services.addresses().isEmpty()) {
+      return factory;
+    }
+    return (target, methods) -> new FeignHandler(services.manager(), factory, target, methods);
   }
 
   private static Response send(

@@ -1,13 +1,13 @@
 package dev.handfast.spring;
 
 import dev.handfast.JoinCall;
-import dev.handfast.Transaction;
 import java.io.IOException;
 import java.util.List;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.client.ClientHttpRequestExecution;
 import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
+import org.springframework.http.client.support.HttpRequestWrapper;
 
 /**
  * Sends the transaction's ticket to the services in {@code handfast.join.services}, so that they
@@ -23,24 +23,41 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
   private final JoinedServices services;
 
   /** An earlier interceptor may repeat its request, as after a gateway's 503. */
-  private record UnjoinedCall(Transaction transaction, JoinCall call) {}
+  private record UnjoinedCall(ManagedTransaction transaction, JoinCall call) {}
 
   JoinInterceptor(JoinedServices services) {
     this.services = services;
   }
 
+  JoinedServices services() {
+    return services;
+  }
+
+  /** Last, so that an interceptor that logs requests does not see the ticket. */
+  void addLast(List<ClientHttpRequestInterceptor> interceptors) {
+    interceptors.removeIf(JoinInterceptor.class::isInstance);
+    interceptors.add(this);
+  }
+
+  /** A load balancer wraps the request, to replace the service's name with an instance's. */
+  private boolean isListed(HttpRequest request) {
+    return services.isListed(request.getURI())
+        || request instanceof HttpRequestWrapper wrapper && isListed(wrapper.getRequest());
+  }
+
   @Override
   public ClientHttpResponse intercept(
       HttpRequest request, byte[] body, ClientHttpRequestExecution execution) throws IOException {
-    Transaction global = services.transactionFor(request.getURI());
-    if (global == null) {
+    var callFactory = WaitingCaller.callFactory(services.manager());
+    if (callFactory == null || !isListed(request)) {
       return execution.execute(request, body);
     }
+    ManagedTransaction transaction = services.manager().active();
     JoinCall call =
         request.getAttributes().remove(UNJOINED) instanceof UnjoinedCall earlier
-                && earlier.transaction() == global
+                && earlier.transaction() == transaction
             ? earlier.call()
-            : global.call(request.getMethod().name());
+            : callFactory.apply(request.getMethod().name());
     call.headers().forEach(request.getHeaders()::set);
     request.getHeaders().set(METHOD_HEADER, request.getMethod().name());
     ClientHttpResponse response = null;
@@ -49,7 +66,7 @@ public final class JoinInterceptor implements ClientHttpRequestInterceptor {
       List<String> joined = response.getHeaders().getValuesAsList(JoinCall.JOINED_HEADER);
       call.responded(response.getStatusCode().value(), joined);
       if (joined.isEmpty()) {
-        request.getAttributes().put(UNJOINED, new UnjoinedCall(global, call));
+        request.getAttributes().put(UNJOINED, new UnjoinedCall(transaction, call));
       }
       return response;
     } catch (IOException | RuntimeException e) {

@@ -1,6 +1,5 @@
 package dev.handfast.spring;
 
-import dev.handfast.Transaction;
 import java.net.URI;
 import java.util.List;
 import org.springframework.util.StringUtils;
@@ -17,13 +16,7 @@ record JoinedServices(HandfastTransactionManager manager, List<URI> addresses) {
     }
   }
 
-  /** Returns the transaction that a request to this address joins, or null. */
-  Transaction transactionFor(URI target) {
-    ManagedTransaction transaction = manager.active();
-    return transaction == null || !isListed(target) ? null : transaction.global();
-  }
-
-  private boolean isListed(URI target) {
+  boolean isListed(URI target) {
     return addresses.stream()
         .anyMatch(s -> origin(s).equalsIgnoreCase(origin(target)) && isBelow(s, target));
   }
