@@ -107,6 +107,8 @@ async def test_a_connection_with_work_cannot_join(app):
         else contextlib.nullcontext()
     ):
         await app.run("BEGIN" if "autocommit" in app.library else "SELECT 1")
+        if app.database.kind == "postgres" and "session" in app.library:
+            await app.insert()
         with pytest.raises(ValueError, match="in a transaction already"):
             async with app.joined():
                 pytest.fail("it has joined")

@@ -1,5 +1,6 @@
 """Handfast: transactions over databases and services, locks, and events."""
 
+from ._serving.call_hook import CallInfo
 from .barrier import LATER, Call, Refused
 from .branches import Branches, sql
 from .cancellation import Cancellation, Cancelled, current_cancellation
@@ -59,6 +60,7 @@ __all__ = [
     "Broken",
     "Busy",
     "Call",
+    "CallInfo",
     "Cancellation",
     "Cancelled",
     "Committed",

@@ -126,6 +126,9 @@ class Call:
     body: bytes = field(default=b"", repr=False)
     keep_ms: int = 0
     """How long the run may wait before the branch gets its next call."""
+    traceparent: str | None = field(default=None, compare=False)
+    """With `tracestate`, the W3C trace context of the run's caller."""
+    tracestate: str | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         if self.kind not in get_args(Kind):
@@ -160,11 +163,16 @@ class Call:
             Fence.from_header(one(found, "handfast-fence")) if has_fence else None,
             body,
             _keep_ms(found),
+            dict(found).get("traceparent"),
+            ",".join(value for name, value in found if name == "tracestate") or None,
         )
 
     def dumps(self) -> str:
         """The call as JSON text, to store it with a job."""
-        return json.dumps({**vars(self), "body": self.body.decode()})
+        fields = {**vars(self), "body": self.body.decode()}
+        # An older process may take the job, and its `loads` refuses further fields.
+        del fields["traceparent"], fields["tracestate"]
+        return json.dumps(fields)
 
     @classmethod
     def loads(cls, text: str | bytes) -> Call:

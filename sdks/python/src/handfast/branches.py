@@ -9,9 +9,9 @@ from decimal import Decimal
 from typing import Any, Generic, TypedDict, TypeVar, cast
 
 from . import wire
-from ._fields import durations
+from ._fields import durations, keywords, starts
 from ._link.node_calls import present
-from .template import Template
+from .template import Template, literal
 
 R = TypeVar("R")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -56,9 +56,11 @@ def _reports_failure(method: F) -> F:
 
 
 class Delivers(Generic[R]):
-    """The method that adds a delivery."""
+    """The methods that add a delivery."""
 
     _deliveries = 0
+    _starts = 0
+    _is_definition = False
 
     def _add_branch(self, branch: wire.Branch) -> R:
         raise NotImplementedError
@@ -99,7 +101,44 @@ class Delivers(Generic[R]):
             name = f"delivery-{self._deliveries}"
         return self._add(name, resource, kind="deliver", responses=responses, **fields)
 
+    @_reports_failure
+    def start_saga(
+        self,
+        saga: str | starts.SagaInCode,
+        input: Any = None,
+        gid: str | Template | None = None,
+        *,
+        version: int | None = None,
+        labels: starts.StartLabels | None = None,
+        name: str | None = None,
+        **fields: Any,
+    ) -> R:
+        """Starts a run of a stored saga if and only if this transaction commits, shortly after it.
+
+        `gid` is required, and is that of the new run. Plain strings are always text.
+        Further keywords are those of `deliver`. Without `name`, starts are numbered: `start-1`.
+        """
+        if misplaced := fields.keys() & {"wait", "ack"}:
+            raise TypeError(f"the run starts only after the commit: remove `{min(misplaced)}`")
+        keywords.check(fields, keywords.OF_BRANCH, "`start_saga`", keywords.OF_RUN)
+        body = {"gid": gid, "input": input, "version": version, "labels": labels}
+        try:
+            call = starts.call_of(saga, body, is_in_definition=self._is_definition)
+        except Exception as error:
+            self._failed(error)
+            raise
+        if name is None:
+            self._starts += 1
+            name = f"start-{self._starts}"
+        # A definition's strings are text already, and it warns of those with braces.
+        do = call if self._is_definition else literal(call)
+        return self._add(name, starts.RESOURCE, kind="deliver", do=do, **fields)
+
     def _add(self, name: str, resource: str | None, **fields: Any) -> R:
+        if fields.get("concurrency") is not None:
+            raise ValueError(f"`concurrency` of `{name}` is for a function in a worker: remove it")
+        payload = "data" if fields.get("kind") == "deliver" else "body"
+        keywords.check(fields, keywords.OF_BRANCH, f"`{name}`", [payload])
         fields = durations.in_api_form(fields, durations.OF_BRANCH)
         for field, names in _DURATIONS_IN.items():
             if isinstance(fields.get(field), Mapping):

@@ -12,14 +12,17 @@ from . import outcome, wire
 from ._blocks.called_service import Called
 from ._blocks.join_headers import Headers
 from ._blocks.leased_transaction import Leasable
+from ._blocks.open_blocks import warn_of_start
 from ._blocks.open_transaction import Sessions
 from ._blocks.outbox import OpenOutbox
+from ._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
 from ._client.run_list import RunList
 from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
+from ._link import test_mode
 from ._link.client_bases import BlockingClient
 from ._link.node_calls import link_to, millis, present
 from ._link.session_leases import Leases
@@ -91,6 +94,8 @@ class Handfast(BlockingClient):
         """
         fields = {"deadline": deadline, "input": input, "locks": locks, "labels": labels, **fields}
         fields["isolation"] = isolation
+        if test_mode.active:
+            return Transaction(RecordedBlock(self._link, gid, traceparent, sessions, **fields))
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return Transaction(run)
 
@@ -147,7 +152,8 @@ class Handfast(BlockingClient):
             "traceparent": traceparent,
             **fields,
         }
-        return Outbox(OpenOutbox(self._link, gid, db, is_async=False, **fields))
+        kind = RecordedOutbox if test_mode.active else OpenOutbox
+        return Outbox(kind(self._link, gid, db, is_async=False, **fields))
 
     def submit(
         self,
@@ -202,6 +208,7 @@ class Handfast(BlockingClient):
         A `Saga` runs with its own version, and a name with the last one. `within` is 60, but a
         `Saga` in workers is awaited without limit, also through its waits and the node's restarts.
         """
+        warn_of_start(name)
         fields = {"gid": gid, "input": input, "labels": labels, **fields}
         return block_until_cancelled(
             outcome.run_to_commit(self._link, name, within, traceparent, **fields)
@@ -232,7 +239,11 @@ class Handfast(BlockingClient):
         traceparent: str | None = None,
         **fields: Any,
     ) -> Run:
-        """As `run_saga`, but returns as soon as the node has the run."""
+        """As `run_saga`, but returns as soon as the node has the run.
+
+        The run is no part of a block around this call: for that, use `tx.start_saga`.
+        """
+        warn_of_start(name)
         fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = block(outcome.run_saga(self._link, name, 0, traceparent, **fields))
         return Run(self._link, outcome.unless_aborted(seen))

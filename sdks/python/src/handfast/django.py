@@ -13,13 +13,16 @@ from django.db import connections
 from django.db.transaction import atomic, non_atomic_requests
 from django.http import HttpRequest, HttpResponse
 from django.urls import Resolver404, get_urlconf, path, resolve
+from django.utils.deprecation import MiddlewareMixin
 from django.views.decorators.csrf import csrf_exempt
 
 from ._call import Call
+from ._frameworks import retry_later
 from ._frameworks.django_joins import RequestAtomic, mark_error_response, read_body
 from ._frameworks.joined_request import respond
 from ._http import Request, Response, declared_length, of_asgi, of_wsgi
 from ._io import block
+from ._serving.call_hook import CallHook
 from ._serving.database import GuardedWork
 from ._steps.handlers import BODY_BYTES_MAX, STEPS_ATTRIBUTE, BaseSteps, Work
 from ._waiting import own_steps
@@ -29,7 +32,7 @@ from .joining import require_kind
 from .saga import Saga
 from .signature import Secrets, Verifier
 
-__all__ = ["Steps", "joins"]
+__all__ = ["ErrorMiddleware", "Steps", "joins"]
 
 View = Callable[..., HttpResponse]
 
@@ -43,14 +46,18 @@ class Steps(BaseSteps):
         *,
         secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
+        around_call: CallHook | None = None,
     ) -> None:
         """`database` is the alias of the database that the handlers change.
 
         `secret` is the resource's signing secret, or `False` if only Handfast can reach the
         service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
+        `around_call` makes a context manager from each call's `CallInfo`, as in a worker.
         """
-        super().__init__(database, secret=secret, body_bytes_max=body_bytes_max)
+        super().__init__(
+            database, secret=secret, body_bytes_max=body_bytes_max, around_call=around_call
+        )
         own_steps.add_route(self)
 
     def _is_in_request(self) -> bool:
@@ -131,6 +138,18 @@ def _body(request: HttpRequest, limit: int) -> bytes | None:
             length = len(request.body)
         return request.body if length <= limit else None
     except RequestDataTooBig:
+        return None
+
+
+class ErrorMiddleware(MiddlewareMixin):
+    """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
+
+    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    """
+
+    def process_exception(self, request: HttpRequest, error: Exception) -> HttpResponse | None:
+        if isinstance(error, retry_later.ERRORS):
+            return _response(retry_later.response_to(error))
         return None
 
 

@@ -86,7 +86,15 @@ class Aborted(HandfastError):
         self.body: Any = reason.get("body")
         self.retryable: bool = reason.get("retryable", False)
         where = f" at `{self.branch}`" if self.branch else ""
-        super().__init__(f"`{self.gid}` has aborted{where}: {self.message} ({self.code})")
+        self._summary = f"`{self.gid}` has aborted{where}: {self.message} ({self.code})"
+        super().__init__(self._summary)
+        # Without a timeline, the node dates only the abort that a repeated begin has met.
+        if "decided_at_ms" in transaction and "timeline" not in transaction:
+            self._mark_as_earlier("a new gid")
+
+    def _mark_as_earlier(self, cure: str) -> None:
+        earlier = f"This is the gid's earlier answer, and nothing ran again: to retry, use {cure}"
+        self.args = (f"{self._summary}. {earlier}",)
 
 
 class JoinRefused(HandfastError):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from . import json
 from ._call import Fence
+from ._fields.event_ids import GeneratedId
 from ._io import Backoff, Flow, block
 from ._link.client_bases import AsyncClient, BlockingClient
 from ._link.lease_renewal import may_pass
@@ -37,14 +38,17 @@ class NewEvent:
     type: str
     data: Any = None
     tags: Sequence[str] = ()
-    id: str = field(default_factory=lambda: str(uuid.uuid4()))
+    id: str = field(default_factory=lambda: GeneratedId(uuid.uuid4()))
     metadata: Any = None
     personal: Mapping[str, Any] | None = None
     schema_version: int | None = None
     time: str | None = None
 
     def wire(self) -> dict[str, Any]:
-        """The event as the API takes it, also in a branch of a transaction."""
+        """The event as the API takes it, also in a branch.
+
+        A saga's definition leaves out an id that you have not given, so each run has its own.
+        """
         return present(**vars(self))
 
 

@@ -18,7 +18,7 @@ from starlette.types import Message
 from . import _http
 from ._call import Call
 from ._db.connection import is_async_source
-from ._frameworks import lazy_values, streamed_body
+from ._frameworks import lazy_values, retry_later, streamed_body
 from ._frameworks.fastapi_joins import Background, mark_error_response, read_body, tasks_of
 from ._frameworks.joined_request import respond
 from ._http import declared_length, of_asgi
@@ -28,7 +28,7 @@ from .client import AsyncHandfast, Handfast
 from .joining import require_kind
 from .saga import Saga
 
-__all__ = ["Steps", "joins"]
+__all__ = ["Steps", "handle_errors", "joins"]
 
 Endpoint = Callable[..., Awaitable[Response]]
 _Exchange = tuple[Request, Response, BackgroundTasks]
@@ -164,6 +164,19 @@ async def _body(request: Request, limit: int) -> bytes | None:
         return None
     finally:
         request._receive = receive
+
+
+def handle_errors(app: FastAPI) -> None:
+    """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
+
+    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    """
+
+    async def handle(_: Request, error: Exception) -> Response:
+        return _response(retry_later.response_to(error))
+
+    for kind in retry_later.ERRORS:
+        app.add_exception_handler(kind, handle)
 
 
 def joins(hf: Handfast | AsyncHandfast) -> Callable[[Callable[..., Any]], Callable[..., Any]]:

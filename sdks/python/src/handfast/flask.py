@@ -12,7 +12,7 @@ import flask
 from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from ._blocks.late_work import LateWork
-from ._frameworks import streamed_body
+from ._frameworks import retry_later, streamed_body
 from ._frameworks.joined_request import respond
 from ._frozen.results import has_error_status
 from ._http import Request, Response, declared_length, of_wsgi
@@ -24,7 +24,7 @@ from .client import Handfast
 from .joining import require_kind
 from .saga import Saga
 
-__all__ = ["Steps", "joins"]
+__all__ = ["Steps", "handle_errors", "joins"]
 
 _LATE_WORK = "handfast.late_work"
 _HAS_RESPONDED = "handfast.has_responded"
@@ -124,6 +124,15 @@ def _body(limit: int) -> bytes | None:
         return request.get_data() if length <= limit else None
     except RequestEntityTooLarge:
         return None
+
+
+def handle_errors(app: flask.Flask) -> None:
+    """Responds to `LockHeld` with 409, and to `Busy` with 429, so that a retry can work.
+
+    An idempotency key stores neither, so the retry also repeats the request's earlier work.
+    """
+    for kind in retry_later.ERRORS:
+        app.register_error_handler(kind, lambda error: _response(retry_later.response_to(error)))
 
 
 def joins(hf: Handfast) -> Callable[[Callable[..., Any]], Callable[..., flask.Response]]:

@@ -12,11 +12,13 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast, overload
 
 from . import json, wire
+from ._fields import keywords
 from ._fields.durations import seconds_of
 from ._fields.labels import with_label_texts
 from ._fields.templates import DefinitionStrings, Strings
 from ._frozen import nothing
 from ._io import Backoff, ReceivedResponse
+from ._link import test_mode
 from ._link.node_calls import Call, Link, escape, present
 from ._sagas import values
 from ._waiting import own_steps
@@ -34,6 +36,7 @@ from .errors import (
     Unreachable,
 )
 from .saga import Saga, Step
+from .template import literal
 
 T = TypeVar("T")
 
@@ -293,6 +296,8 @@ async def run_saga(
 ) -> wire.Transaction:
     if isinstance(name, Saga):
         return await _run_own_version(link, name, within, traceparent, fields)
+    # This also converts a framework's values, as for `tx.start_saga`.
+    fields["input"] = literal(fields["input"])
     return await _run_stored(link, name, fields, headers=trace(traceparent), own=within)
 
 
@@ -333,9 +338,13 @@ async def _run_stored(
     link: Link, name: str, fields: dict[str, Any], repeats: Backoff | None = None, **options: Any
 ) -> wire.Transaction:
     """With `repeats`, a request that may have arrived is sent until the node responds to it."""
+    keywords.check(fields, keywords.OF_RUN, f"a run of `{name}`", ["within", "traceparent"])
     refuse_rounded(fields["input"], "input")
     gid, is_made = gid_or_new(link, fields["gid"]), fields["gid"] is None
     body = {**with_label_texts(present(**fields)), "gid": gid}
+    if test_mode.active and body.get("wait") == "none":
+        test_mode.active._add_start(name, json.loads(json.dumps(body)))
+        return {"gid": gid, "outcome": "unknown", "state": "running"}
     path = f"/v1/sagas/{escape(name)}:run"
     gid, call = await begin(link, path, body, is_made, **options)
     while True:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from .client import Handfast
-from .testing import Node, SagaTest
+from .testing import Node, Recorded, SagaTest, recording
 
 
 @pytest.fixture
@@ -56,3 +56,10 @@ def handfast_sagas(
         yield lambda *served, **options: stack.enter_context(
             SagaTest(served, handfast_resources, handfast_settings, **options)
         )
+
+
+@pytest.fixture
+def handfast_recorded() -> Iterator[Recorded]:
+    """Turns the test mode on: the application's clients record their work, and call no node."""
+    with recording() as recorded:
+        yield recorded

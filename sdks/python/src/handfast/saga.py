@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import Any, Generic, Optional, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _types, json, wire
-from ._fields import durations
+from ._fields import durations, keywords, starts
 from ._fields.templates import DefinitionStrings
 from ._link.node_calls import present
 from ._sagas import losses, values
@@ -35,6 +35,7 @@ _RETRY = {"attempts": 10, "within_ms": 900_000}
 _DEFAULT_PREFIX = "/handfast/sagas"
 _ROUTE_TIMEOUT_SECONDS_MAX = 60
 _WORKER_TIMEOUT_SECONDS_MAX = 86_400
+_FUNCTION_OPTIONS = keywords.OF_BRANCH | {"concurrency", "body", "data"}
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,63}")
 _PREFIX = re.compile(r"(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
@@ -166,6 +167,8 @@ class Saga(Adds[None]):
     are always text.
     """
 
+    _is_definition = True
+
     def __init__(
         self,
         name: str,
@@ -192,6 +195,8 @@ class Saga(Adds[None]):
         """
         if not _NAME.fullmatch(name):
             raise ValueError("a saga's name is 1 to 64 letters, digits and . _ -")
+        named = ["resource", "workers", "prefix", "on_exhausted", "release_locks"]
+        keywords.check(fields, keywords.OF_SAGA, f"the saga `{name}`", named)
         if type(version) is not int or version < 1:
             raise ValueError("`version` is a whole number from 1")
         if not _PREFIX.fullmatch(prefix):
@@ -261,8 +266,6 @@ class Saga(Adds[None]):
         if any(other["name"] == name for other in self._branches):
             raise ValueError(f"`{self}` has a branch `{name}` already: give this one a `name`")
         fields: dict[str, Any] = dict(branch)
-        if "concurrency" in fields:
-            raise ValueError(f"`concurrency` of `{name}` is for a function in a worker: remove it")
         if (on_exhausted := fields.pop("on_exhausted", None)) is not None:
             check_choice(on_exhausted, wire.OnExhausted, f"`on_exhausted` of `{name}`")
             if fields.get("kind", "step") != "step":
@@ -315,6 +318,7 @@ class Saga(Adds[None]):
             work, name = earlier._functions["do"].work, name or earlier.name
             database = database or earlier._database
         name = name or work.__name__
+        keywords.check(options, _FUNCTION_OPTIONS, f"`{name}`", ["timeout", "database"])
         has_items, is_after_abort = options.get("for_each") is not None, kind == "aborted"
         sources = self._sources(has_items, is_after_abort, "only_if" in options or "if" in options)
         is_external, in_workers = kind == "external", self._in_workers
@@ -394,6 +398,14 @@ class Saga(Adds[None]):
     def _headers(self) -> dict[str, str]:
         """Tells the node that only responses with `Handfast-Answer` are those of its functions."""
         return {} if self._in_workers else {"handfast-marked-route": self.prefix}
+
+    def _input_of_start(self, value: Any, *, is_in_definition: bool) -> Any:
+        if starts.has_template(value):
+            # Only the node can check it, once it has filled in the values.
+            return _types.as_input(_types.plain(value), self._library_schema)
+        written = self._write_input(value)
+        # A default such as a new id must not become part of a definition.
+        return written.given if is_in_definition else written.sent
 
     def _write_input(self, value: Any) -> values.Input:
         try:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from . import json
+from . import _framework_values, json
 
 __all__ = ["Template", "TemplateWarning", "literal"]
 
@@ -81,7 +81,7 @@ def escape(text: str) -> str:
 
 
 def map_strings(value: Any, change: Callable[[str | Template], Any]) -> Any:
-    """A copy of a value that `json.dumps` takes, with each string changed. Keys stay."""
+    """A copy of a value, in the types of `json.dumps`, with each string changed. Keys stay."""
     if isinstance(value, enum.Enum):
         return map_strings(value.value, change)
     if isinstance(value, (str, Template)):
@@ -92,7 +92,9 @@ def map_strings(value: Any, change: Callable[[str | Template], Any]) -> Any:
         value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if isinstance(value, Mapping):
         return {key: map_strings(item, change) for key, item in value.items()}
-    return value
+    converted = _framework_values.converted(value)
+    # A model usually holds a user's request, so its strings are text with every client.
+    return value if converted is value else map_strings(literal(converted), change)
 
 
 def _as_text(value: object) -> str:

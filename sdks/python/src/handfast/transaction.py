@@ -48,6 +48,7 @@ class Joins(_Calls[W]):
         """Makes all further work of a session or connection a branch, and returns `db`.
 
         `db` is connected to the database of `resource`, and is not in a transaction yet.
+        On PostgreSQL, a session of SQLAlchemy may have read already.
         The branch has the name of the resource, unless `name` is given.
         """
         block(self._run.join(name or resource, resource, db, is_async=False))

@@ -8,10 +8,11 @@ import math
 from collections.abc import Callable, Sequence
 from typing import Any, TypedDict
 
-from ._fields import durations
+from ._fields import durations, keywords
 from ._io import block
 from ._link.node_calls import Link
 from ._sagas.options import check_concurrency
+from ._serving.call_hook import CallHook
 from ._workers import decided_runs, health
 from ._workers.dispatcher import Dispatcher
 from ._workers.functions import Functions
@@ -37,6 +38,8 @@ class Options(TypedDict, total=False):
     """Makes a context manager for each call, as Flask's `app.app_context` does."""
     health_address: str | None
     """The `HOST:PORT` at which it serves `GET /livez` and `GET /readyz`."""
+    around_call: CallHook | None
+    """Makes a context manager from each call's `CallInfo`, for tracing and error reporting."""
 
 
 class _Base:
@@ -50,8 +53,12 @@ class _Base:
         grace: Duration | None = None,
         context: Callable[[], Any] | None = None,
         health_address: str | None = None,
+        around_call: CallHook | None = None,
+        **unknown: object,
     ) -> None:
-        self._functions = Functions(sagas, database, context)
+        if unknown:
+            raise keywords.unknown(min(unknown), Options.__annotations__, "a worker")
+        self._functions = Functions(sagas, database, context, around_call)
         if concurrency is None:
             concurrency = _THREADS if self._functions.has_blocking else _TASKS
         check_concurrency(concurrency, "`concurrency`")

@@ -66,6 +66,8 @@ class Open(Work):
         self.has_other_owner = False
         self._traceparent = traceparent
         self._fields = self._strings.request(present(**fields))
+        # Objects that were loaded before the block would look as if its locks protected them.
+        self._may_adopt = not (self._fields.get("locks") or "isolation" in self._fields)
         # The owner tells a repeat of a request from another run under the same gid.
         self._owner = os.urandom(16).hex()
         self._declared: dict[str, str] = (
@@ -96,6 +98,15 @@ class Open(Work):
         return call
 
     async def _note_begin(self, call: Call) -> None:
+        try:
+            await self._read_begin(call)
+        except Aborted as aborted:
+            if self.has_other_owner or "decided_at_ms" in aborted.transaction:
+                is_outbox = "ask" in self._fields
+                aborted._mark_as_earlier("a new gid" if is_outbox else "`hf.retry(gid, work)`")
+            raise
+
+    async def _read_begin(self, call: Call) -> None:
         problem = call.problem()
         # With `differs`, the gid is not that of another run of this block, and `seen_in` raises.
         if problem and problem["code"] == "other_content" and not problem.get("differs"):

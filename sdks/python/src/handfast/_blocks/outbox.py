@@ -26,7 +26,7 @@ class OpenOutbox(Open):
         self._local = local_of(db, is_async)
 
     async def enter(self) -> None:
-        await self._local.check()
+        await self._local.check(may_adopt=self._may_adopt)
         await super().enter()
         self._locals[""] = self._local
         try:

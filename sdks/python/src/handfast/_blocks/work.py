@@ -23,6 +23,7 @@ from ..errors import Aborted, AlreadyCommitted, HandfastError, Unknown
 from ..outcome import Committed, gid_or_new, path_of, seen_in, step_time, unknown, wait
 from .added_branch import Addition, can_be_held
 from .join_headers import JOIN, JOIN_METHOD
+from .open_blocks import note_entered
 from .service_calls import CallNotJoined, Calls
 
 log = logging.getLogger("handfast")
@@ -42,6 +43,7 @@ class Work:
         self.outcome: wire.Outcome = "unknown"
         self._strings = Strings(link.literal_strings)
         self._was_entered = self._is_open = False
+        self._may_adopt = True
         # Branches that the node may or may not have: committing would do an unknown amount.
         self._doubtful: set[str] = set()
         self._locals: dict[str, Local] = {}
@@ -106,6 +108,7 @@ class Work:
         if self._was_entered:
             raise RuntimeError("this block has run already: ask the client for a new one")
         self._was_entered = True
+        note_entered(self)
 
     async def _outcome(self, seen: wire.Transaction | None = None) -> Committed:
         try:
@@ -277,7 +280,7 @@ class Work:
 
     async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
         """Returns the adapter that has begun."""
-        await local.check()
+        await local.check(may_adopt=self._may_adopt)
         session = await self._session({"name": name, "resource": resource, "kind": "session"})
         if local.database != session["database"]:
             cure = f"join a connection to `{resource}`, which is {session['database']}"
@@ -300,7 +303,7 @@ class Work:
     async def _block(self, local: Local) -> None:
         """Code that catches the error of a join must not commit by itself instead."""
         with contextlib.suppress(Exception):
-            await local.check()
+            await local.check(may_adopt=self._may_adopt)
             self._blocked.append(local)
             unseal(local.db)
             await local.begin(None)

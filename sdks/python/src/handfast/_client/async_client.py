@@ -12,11 +12,14 @@ from .. import outcome, wire
 from .._blocks.called_service import Called
 from .._blocks.join_headers import Headers
 from .._blocks.leased_transaction import Leasable
+from .._blocks.open_blocks import warn_of_start
 from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
+from .._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from .._blocks.retry import retry
 from .._fields.labels import Labels
 from .._io import AsyncIo
+from .._link import test_mode
 from .._link.client_bases import AsyncClient
 from .._link.node_calls import link_to, millis, present
 from .._link.session_leases import Leases
@@ -73,6 +76,8 @@ class AsyncHandfast(AsyncClient):
         """As `Handfast.transaction`."""
         fields = {"deadline": deadline, "input": input, "locks": locks, "labels": labels, **fields}
         fields["isolation"] = isolation
+        if test_mode.active:
+            return AsyncTransaction(RecordedBlock(self._link, gid, traceparent, sessions, **fields))
         run = Leasable(self._leases, self._link, gid, traceparent, sessions, **fields)
         return AsyncTransaction(run)
 
@@ -115,7 +120,8 @@ class AsyncHandfast(AsyncClient):
             "traceparent": traceparent,
             **fields,
         }
-        return AsyncOutbox(OpenOutbox(self._link, gid, db, is_async=True, **fields))
+        kind = RecordedOutbox if test_mode.active else OpenOutbox
+        return AsyncOutbox(kind(self._link, gid, db, is_async=True, **fields))
 
     async def submit(
         self,
@@ -159,6 +165,7 @@ class AsyncHandfast(AsyncClient):
         **fields: Any,
     ) -> Committed:
         """As `Handfast.run_saga`."""
+        warn_of_start(name)
         fields = {"gid": gid, "input": input, "labels": labels, **fields}
         return await outcome.run_to_commit(self._link, name, within, traceparent, **fields)
 
@@ -188,6 +195,7 @@ class AsyncHandfast(AsyncClient):
         **fields: Any,
     ) -> AsyncRun:
         """As `Handfast.start_saga`."""
+        warn_of_start(name)
         fields = {"gid": gid, "input": input, "labels": labels, **fields, "wait": "none"}
         seen = await outcome.run_saga(self._link, name, 0, traceparent, **fields)
         return AsyncRun(self._link, outcome.unless_aborted(seen))

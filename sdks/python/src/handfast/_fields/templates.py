@@ -13,7 +13,8 @@ from urllib.parse import quote
 from .. import wire
 from .._warnings import warn
 from ..template import LiteralText, Template, TemplateWarning, escape, map_strings
-from . import durations
+from . import durations, keywords
+from .event_ids import has_generated_id
 from .labels import with_label_texts
 
 Encode = Callable[[str], str]
@@ -52,6 +53,7 @@ class Strings:
 
     def request(self, fields: dict[str, Any]) -> dict[str, Any]:
         """The fields of a request that begins a transaction."""
+        keywords.check(fields, keywords.OF_REQUEST, "a transaction", ["traceparent"])
         fields = self._with_durations(with_label_texts(fields), durations.OF_REQUEST)
         ask = fields.get("ask")
         if not isinstance(ask, Mapping) or "call" not in ask:
@@ -154,6 +156,13 @@ class DefinitionStrings(Strings):
 
     def branch(self, branch: wire.Branch) -> wire.Branch:
         return cast(wire.Branch, self._names(super().branch(branch), str(branch.get("name"))))
+
+    def _event(self, event: Any, place: str) -> Any:
+        sent = super()._event(event, place)
+        if has_generated_id(sent):
+            # All runs would share it. Without an id, the node makes one for each run.
+            del sent["id"]
+        return sent
 
     def _names(self, value: Any, place: str) -> Any:
         if isinstance(value, (list, tuple)):

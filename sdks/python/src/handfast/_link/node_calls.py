@@ -24,6 +24,7 @@ from .. import cancellation, json, wire
 from .._io import AsyncIo, Backoff, BlockingIo, Fault, Io, ReceivedResponse, Request
 from .._lean_http import LeanRequest
 from ..errors import HandfastError, NotHandfast, Unknown, Unreachable, error_of
+from . import test_mode
 from .bearer_token import Token
 
 # After this time without an answer, the node is asked whether it runs at all.
@@ -267,6 +268,8 @@ class Link:
         lean: bool = False,
     ) -> Request:
         """A request for the address with the index `at`."""
+        if test_mode.active:
+            raise test_mode.needs_node(f"`{method} {path}`")
         sent = self.headers(headers)
         if content is not None:
             sent.setdefault("content-type", "application/json")

@@ -15,6 +15,7 @@ from .._db.connection import adapt
 from .._db.driver_errors import is_mysql_disconnect
 from .connection_settings import Settings, read_settings, restore_settings
 from .interface import (
+    IN_TESTS,
     AskOutcome,
     Local,
     as_one_query,
@@ -28,6 +29,7 @@ from .interface import (
 from .running import RunningStep, address
 from .watch import ENDED, Watch
 
+_LEAVE_ATOMIC = "leave `atomic` first; with ATOMIC_REQUESTS, use `non_atomic_requests`"
 # By alias: those of a new connection. While the application adds none, nothing must connect early.
 _usual_settings: dict[str, Settings | None] = {}
 
@@ -68,17 +70,19 @@ class _Django:
         self._driver: Any = None
         self._session: wire.Session | None = None
         self._atomic: transaction.Atomic | None = None
+        self._savepoints_at_begin = 0
         self._on_commit: list[Any] = []
         self._must_close = self._may_roll_back = False
 
-    async def check(self) -> None:
+    async def check(self, *, may_adopt: bool = False) -> None:
         if self.db.in_atomic_block or not self.db.get_autocommit():
-            raise in_use("leave `atomic` first; with ATOMIC_REQUESTS, use `non_atomic_requests`")
+            raise in_use(f"{_LEAVE_ATOMIC}; {IN_TESTS}")
 
     async def begin(self, session: wire.Session | None) -> None:
         atomic = transaction.atomic(self.db.alias)
         atomic.__enter__()
         self._atomic, self._session = atomic, session
+        self._savepoints_at_begin = len(self.db.savepoint_ids)
         self._driver, self._must_close = self.db.connection, bool(session and session["close"])
         # First, because `execute_wrapper` removes the last one, whoever has added it.
         self.db.execute_wrappers.insert(0, self._execute)
@@ -129,7 +133,7 @@ class _Django:
         # `atomic` would roll back without a word.
         if self.db.needs_rollback or self.db.connection is not self._driver:
             raise RuntimeError(ENDED)
-        if self.db.savepoint_ids:
+        if len(self.db.savepoint_ids) > self._savepoints_at_begin:
             raise RuntimeError("an `atomic` is still open: end it inside the block")
         return False
 
@@ -193,8 +197,7 @@ class _Django:
             return
         self.db.execute_wrappers.remove(self._execute)
         self._rollback_hook.close()
-        # Keep the `on_commit` callbacks until Handfast has decided.
-        self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
+        self._take_callbacks()
         settings = None
         try:
             if self._must_close:
@@ -205,6 +208,25 @@ class _Django:
         if settings and settings != _usual_settings.get(self.db.alias):
             _usual_settings[self.db.alias] = restore_settings(settings, self._connect)
 
+    def _take_callbacks(self) -> None:
+        """Keeps the `on_commit` callbacks until Handfast has decided."""
+        self._on_commit, self.db.run_on_commit = self.db.run_on_commit, []
+
     def _connect(self) -> Any:
         self.db.ensure_connection()
         return self.db.connection
+
+
+class InSavepoint(_Django):
+    """A block of the test mode, as an inner `atomic`."""
+
+    async def begin(self, session: wire.Session | None) -> None:
+        if not all(getattr(one, "_from_testcase", True) for one in self.db.atomic_blocks):
+            why = (
+                "a block joins inside an `atomic`, which fails in production unless it is a test's"
+            )
+            logging.getLogger("handfast").warning("%s: %s", why, _LEAVE_ATOMIC)
+        await super().begin(session)
+
+    def _take_callbacks(self) -> None:
+        """They stay where `captureOnCommitCallbacks` looks for them."""

@@ -16,6 +16,8 @@ from .watch import Watch
 
 _log = logging.getLogger("handfast")
 
+IN_TESTS = "in a test that rolls back, use `handfast.testing.recording()`"
+
 AskOutcome = Callable[[], Awaitable[bool]]
 """Whether a transaction has committed. Raises while that is not known."""
 
@@ -35,8 +37,11 @@ class Local(Protocol):
     def watch(self) -> Watch:
         """Its savepoints, and whether it has ended."""
 
-    async def check(self) -> None:
-        """Raises `ValueError` if a transaction is open already."""
+    async def check(self, *, may_adopt: bool = False) -> None:
+        """Raises `ValueError` if a transaction is open already.
+
+        With `may_adopt`, an adapter may accept one that has only read, and `begin` continues it.
+        """
 
     async def begin(self, session: wire.Session | None) -> None:
         """Begins a transaction that the application cannot commit, as a branch if given."""

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from .._db.connection import _libraries
 from .interface import Local
 
 
@@ -36,3 +37,19 @@ def local_of(db: Any, is_async: bool) -> Local:
         kind, client = ("asyncio", "AsyncHandfast") if found[1] else ("blocking", "Handfast")
         raise TypeError(f"this {type(db).__name__} is {kind}: use it with `{client}`")
     return found[0]
+
+
+def savepoint_in(local: Local) -> Local:
+    """The test mode's adapter for a session or connection whose transaction is open."""
+    libraries = _libraries(local.db)
+    if "sqlalchemy" in libraries:
+        from . import sqlalchemy_savepoint
+
+        return sqlalchemy_savepoint.InSavepoint(local.db)
+    if "psycopg" in libraries:
+        from . import psycopg
+
+        return psycopg.InSavepoint(local.db)
+    from . import django
+
+    return django.InSavepoint(local.db)

@@ -224,7 +224,7 @@ class _Psycopg:
         self.watch = Watch(self.database)
         self._unhook_rollback: Callable[[], None] | None = None
 
-    async def check(self) -> None:
+    async def check(self, *, may_adopt: bool = False) -> None:
         if not self.db.closed and self.db.pgconn.transaction_status != TransactionStatus.IDLE:
             raise in_use("commit or roll it back first")
 
@@ -359,3 +359,10 @@ class _Psycopg:
         if block is not None:
             leave = block.__aexit__ if self._is_async else block.__exit__
             await _done(leave(error and type(error), error, None))
+
+
+class InSavepoint(_Psycopg):
+    """A block of the test mode, as an inner `transaction()`."""
+
+    async def roll_back(self) -> None:
+        await self._leave(psycopg.Rollback())

@@ -30,11 +30,11 @@ from .interface import (
     as_one_query,
     has_reset,
     has_rolled_back,
-    in_use,
     send_begin,
     send_undo,
     table_locks_of,
 )
+from .late_join import has_work, require_adoptable
 from .session_hooks import ignore, run_logged
 from .sqlalchemy_guards import Guards
 from .watch import ENDED, Watch
@@ -63,10 +63,6 @@ def _commits_itself(connection: Connection) -> bool:
     if ask := getattr(pooled.driver_connection, "get_autocommit", None):
         return bool(ask())
     return getattr(pooled.dbapi_connection, "autocommit", None) is True
-
-
-def _has_work(session: Session) -> bool:
-    return bool(session.new or session.dirty or session.deleted)
 
 
 def _take_late_work(session: Session) -> list[object]:
@@ -125,6 +121,9 @@ class _SqlAlchemy:
         self._session: wire.Session | None = None
         self._connection: Connection | None = None
         self._root: RootTransaction | None = None
+        self._adopted: object = None
+        self._savepoint: Any = None
+        """The savepoint that stands for the transaction in test mode."""
         self._guards: Guards | None = None
         self._settings: Settings | None = None
         self._must_close = self._ran_before_commit = self._ran_after_commit = False
@@ -137,12 +136,13 @@ class _SqlAlchemy:
         else:
             await self.db.run_sync(lambda _: work())
 
-    async def check(self) -> None:
+    async def check(self, *, may_adopt: bool = False) -> None:
         bind = self._bind
         if self._target.in_transaction() or (
             isinstance(bind, Connection) and bind.in_transaction()
         ):
-            raise in_use("call `commit()` or `rollback()` first, or use a new session")
+            await self._run(partial(require_adoptable, self._target, bind, may_adopt))
+            self._adopted = self._target.get_transaction()
         if isinstance(self._target, Session) and (hooks := session_hooks.postponed(self._target)):
             try:
                 is_committed = await hooks.ask()
@@ -159,7 +159,7 @@ class _SqlAlchemy:
         if self._session and isinstance(target, Session) and target.twophase:
             raise ValueError("the session prepares by itself: do not use `twophase=True`")
         self._restore_settings()
-        target.begin()
+        self._begin_in_library()
         connection = target.connection() if isinstance(target, Session) else target
         self._connection, self._root = connection, connection.get_transaction()
         if _commits_itself(connection):
@@ -173,6 +173,10 @@ class _SqlAlchemy:
         self._may_roll_back = True
         self.watch.table_locks = table_locks_of(self._session, connection, is_first=is_first)
 
+    def _begin_in_library(self) -> None:
+        if not self._adopted or self._adopted is not self._target.get_transaction():
+            self._target.begin()
+
     async def undo_begin(self) -> None:
         connection = self._connection
         if self._session and self._must_close and connection and not connection.invalidated:
@@ -180,6 +184,9 @@ class _SqlAlchemy:
             self._must_close = False
 
     def has_lost_settings(self, error: Exception) -> bool:
+        if self._adopted:
+            # A new transaction would lack what the application has set with `SET LOCAL`.
+            return True
         return isinstance(self._bind, Connection) and self._bind.invalidated
 
     def _restore_settings(self) -> None:
@@ -287,9 +294,9 @@ class _SqlAlchemy:
         if not (self._root and self._root.is_active):
             raise RuntimeError(ENDED)
         target = self._target
-        if target.in_nested_transaction():
+        if target.get_nested_transaction() is not self._savepoint:
             raise RuntimeError("a savepoint is still open: end it inside the block")
-        if not isinstance(target, Session) or (self._ran_before_commit and not _has_work(target)):
+        if not isinstance(target, Session) or (self._ran_before_commit and not has_work(target)):
             return False
         await self._run(partial(self._flush, target))
         return True

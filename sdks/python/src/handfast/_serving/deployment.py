@@ -7,8 +7,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, cast
 
 from .. import wire
+from .._fields.event_ids import has_generated_id
+from .._fields.starts import started_saga
 from .._link.node_calls import Link, escape, present
-from ..errors import BadRequest, MissingHandlers, NotFound, OpenRuns
+from ..errors import BadRequest, MissingHandlers, NotFound, NotHandfast, OpenRuns, ProblemError
 from ..saga import Saga
 
 _log = logging.getLogger("handfast")
@@ -27,12 +29,13 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
     lines = await link.json("GET", "/v1/sagas")
     stored = {(line["name"], version) for line in lines for version in line["versions"]}
     known = {resource["name"] for resource in await link.json("GET", "/v1/resources")}
+    to_store: list[Saga] = []
     for saga in sagas:
         is_stored = (saga.name, saga.version) in stored
         # A token may run a stored saga without seeing its resources.
         _check_resources(saga, known, is_certain=not (is_stored and link.has_token))
-        if is_stored:
-            await _compare(link, saga)
+        if not is_stored or await _needs_replacing(link, saga):
+            to_store.append(saga)
     missing: list[OpenRuns] = []
     elsewhere: list[OpenRuns] = []
     for name, version in sorted(stored - {(saga.name, saga.version) for saga in sagas}):
@@ -48,15 +51,15 @@ async def register(link: Link, sagas: Sequence[Saga], ignore: Sequence[str]) -> 
         raise MissingHandlers(missing)
     for runs in elsewhere:
         _log.warning("%s; other instances must serve them", runs)
-    for saga in sagas:
-        if (saga.name, saga.version) not in stored:
-            await _store(link, saga)
+    for saga in to_store:
+        await _store(link, saga)
     return elsewhere
 
 
 def _check_resources(saga: Saga, known: set[str], *, is_certain: bool) -> None:
     for branch in saga._branches:
-        if "resource" not in branch or (resource := branch["resource"]) in known:
+        resource = branch.get("resource")
+        if resource is None or resource in known or started_saga(branch):
             continue
         detail = (
             f"`{branch['name']}` of `{saga}` needs the resource `{resource}`, which the node "
@@ -70,14 +73,61 @@ def _check_resources(saga: Saga, known: set[str], *, is_certain: bool) -> None:
         raise BadRequest(cast(wire.Problem, {**problem, "detail": detail, "cure": cure}), 422)
 
 
-async def _compare(link: Link, saga: Saga) -> None:
+async def _needs_replacing(link: Link, saga: Saga) -> bool:
+    """Raises if the stored version has other content, unless the node is for development."""
+    try:
+        await _compare(link, saga, {})
+    except BadRequest as error:
+        if error.code != "saga_version_taken":
+            raise
+        if await _is_for_development(link):
+            return True
+        if not (branches := await _with_stored_event_ids(link, saga)):
+            raise
+        await _compare(link, saga, {"branches": branches})
+        _log.warning(
+            "`%s` is stored with one event id for all its runs, so only the first run can append "
+            "that event: raise the saga's version, and each run has its own id",
+            saga,
+        )
+    return False
+
+
+async def _compare(link: Link, saga: Saga, changes: Mapping[str, Any]) -> None:
     path = f"/v1/sagas/{escape(saga.name)}:compare"
     try:
-        await link.json("POST", path, saga.definition())
+        await link.json("POST", path, {**saga.definition(), **changes})
     except BadRequest as error:
         if error.code != "saga_version_taken" or not (earlier := saga._earlier_definition()):
             raise
-        await link.json("POST", path, earlier)
+        await link.json("POST", path, {**earlier, **changes})
+
+
+async def _is_for_development(link: Link) -> bool:
+    try:
+        return bool((await link.json("GET", "/v1/login")).get("dev"))
+    except (ProblemError, NotHandfast):
+        return False
+
+
+async def _with_stored_event_ids(link: Link, saga: Saga) -> list[wire.Branch] | None:
+    """Earlier SDKs have stored the generated id of a `NewEvent`. `None` if the saga has none."""
+    places = [
+        (branch_index, event_index)
+        for branch_index, branch in enumerate(saga._branches)
+        for event_index, event in enumerate(branch.get("events", ()))
+        if has_generated_id(event)
+    ]
+    if not places:
+        return None
+    stored = (await _stored(link, saga.name, saga.version))["branches"]
+    branches = saga.definition()["branches"]
+    try:
+        for branch, event in places:
+            branches[branch]["events"][event]["id"] = stored[branch]["events"][event]["id"]
+    except LookupError:
+        return None
+    return branches
 
 
 async def _store(link: Link, saga: Saga) -> None:

@@ -18,11 +18,13 @@ from .._db.connection import (
     blocking,
     finish,
     is_async_source,
+    resolved,
 )
 from .._http import Request, Response
 from .._io import block
 from .._sagas.functions import Function
 from .._serving import abandoned_threads, deployment
+from .._serving.call_hook import CallHook, around
 from .._serving.database import GuardedWork, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
 from .._warnings import warn
@@ -73,6 +75,7 @@ class BaseSteps:
         *,
         secret: Secrets | Verifier | Literal[False] | None,
         body_bytes_max: int = BODY_BYTES_MAX,
+        around_call: CallHook | None = None,
     ) -> None:
         """`database` is an engine, session maker or scoped session of SQLAlchemy, the alias of a
         Django database, a pool of psycopg, or a function that opens a connection.
@@ -80,8 +83,10 @@ class BaseSteps:
         `secret` is the resource's signing secret, or `False` if only Handfast can reach the
         service. `None`, as from an unset variable, also checks no signature, and warns.
         A body above `body_bytes_max` is not read, and gets 413.
+        `around_call` makes a context manager from each call's `CallInfo`, as in a worker.
         """
         self._database, self._body_bytes_max = database, body_bytes_max
+        self._around_call = around_call
         self._verifier = _verifier_of(secret)
         self._sagas: dict[str, Saga] = {}
         # Adding a listener is not safe while other threads run queries.
@@ -197,7 +202,7 @@ class BaseSteps:
 
     async def _respond_step(self, call: Call, step: Step[..., Any], path: str) -> Response:
         def work(db: Any, output: bytes | None) -> object:
-            return self._run_function(step._functions[call.kind], call, db, output)
+            return self._run_in_hook(step, call, db, output)
 
         source = step._database or self._database
         try:
@@ -219,7 +224,7 @@ class BaseSteps:
                     watch = abandoned_threads.waited_for_after_error(_THREAD_WAIT_SECONDS_MAX)
                     await stack.enter_async_context(watch)
                 return await run_outside_barrier(
-                    function, source, lambda db: self._run_function(function, own, db, output)
+                    function, source, lambda db: self._run_in_hook(step, own, db, output)
                 )
 
         undo = functools.partial(run, "undo") if "undo" in step._functions else None
@@ -230,6 +235,12 @@ class BaseSteps:
         """The framework's context for work that shares no connection with the request."""
         return contextlib.nullcontext()
 
+    async def _run_in_hook(
+        self, step: Step[..., Any], call: Call, db: Any, output: bytes | None
+    ) -> bytes:
+        with around(self._around_call, call, step):
+            return await self._run_function(step._functions[call.kind], call, db, output)
+
     async def _run_function(
         self, function: Function, call: Call, db: Any, output: bytes | None
     ) -> bytes:
@@ -238,11 +249,16 @@ class BaseSteps:
     def _run(self, call: Call, work: Work | None) -> barrier.Settled:
         if is_async_source(self._database):
             raise TypeError(USE_ASYNC)
-        run = blocking(lambda db, _: work and work(call, db))
-        return finish(self._run_guarded(call, self._database, run))
+        return finish(self._run_async(call, None if work is None else blocking(work)))
 
     async def _run_async(self, call: Call, work: Work | None) -> barrier.Settled:
-        return await self._run_guarded(call, self._database, lambda db, _: work and work(call, db))
+        async def run(db: Any, _: bytes | None) -> object:
+            if work is None:
+                return None
+            with around(self._around_call, call):
+                return await resolved(work(call, db))
+
+        return await self._run_guarded(call, self._database, run)
 
     async def _run_guarded(self, call: Call, source: Any, work: GuardedWork) -> barrier.Settled:
         return await run_behind_barrier(call, source, work)

@@ -51,6 +51,8 @@ class Attempt:
             fence=Fence.from_header(fence) if fence else None,
             body=fields["body"].encode(),
             keep_ms=_keep_ms([*self.headers.items()]),
+            traceparent=self.headers.get("traceparent"),
+            tracestate=self.headers.get("tracestate"),
         )
 
     def report(self) -> Result:

@@ -14,6 +14,7 @@ from .._call import Call
 from .._db.connection import _enter, adapt, is_async_source, transaction_async
 from .._sagas.functions import BadInput, Function
 from .._sagas.values import OMITTED, is_omitted
+from .._serving.call_hook import CallHook, around
 from .._serving.database import is_scoped_session, run_behind_barrier, run_outside_barrier
 from .._serving.guards import watch_other_connections
 from ..saga import Saga, Step
@@ -41,12 +42,17 @@ class Functions:
     """Raises `TypeError` or `ValueError` if one worker cannot serve these sagas."""
 
     def __init__(
-        self, sagas: Sequence[Saga], database: Any, context: Callable[[], Any] | None
+        self,
+        sagas: Sequence[Saga],
+        database: Any,
+        context: Callable[[], Any] | None,
+        around_call: CallHook | None = None,
     ) -> None:
         _check_sagas(sagas)
         self.sagas = sagas
         self.run_function: _RunFunction = Function.run
         """Tests put their failures in here."""
+        self._around_call = around_call
         self._context = context or contextlib.nullcontext
         self._served = {
             (str(saga), step.name, verb): _Served(step, one, _source(saga, step, one, database))
@@ -113,11 +119,17 @@ class Functions:
                 attempt.log(logging.ERROR, "has failed", error)
             return results.failed(error, reason)
 
+    async def _run_in_hook(
+        self, served: _Served, call: Call, db: Any, output: bytes | None
+    ) -> bytes:
+        with around(self._around_call, call, served.step):
+            return await self.run_function(served.function, _without_omitted(call), db, output)
+
     async def _run_transaction(self, served: _Served, call: Call) -> Result:
         async def work(db: Any, output: bytes | None) -> bytes:
             # It may have waited long for a connection, or for the row of an earlier attempt.
             cancellation.current_cancellation().check()
-            result = await self.run_function(served.function, _without_omitted(call), db, output)
+            result = await self._run_in_hook(served, call, db, output)
             cancellation.current_cancellation().check()
             return result
 
@@ -127,7 +139,7 @@ class Functions:
         output, may_have_acted = b"", True
 
         async def work(db: Any) -> bytes:
-            return await self.run_function(served.function, _without_omitted(call), db, None)
+            return await self._run_in_hook(served, call, db, None)
 
         async def run() -> None:
             nonlocal output, may_have_acted

@@ -1,0 +1,46 @@
+"""Refuses the keywords that the node would refuse, and names the right one as Python spells it."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from .. import wire
+
+OF_BRANCH = frozenset([*wire.Branch.__annotations__, "only_if"])
+OF_REQUEST = frozenset(wire.BeginTransaction.__annotations__)
+OF_RUN = frozenset(wire.RunSaga.__annotations__)
+OF_SAGA = frozenset(wire.SagaDefinition.__annotations__)
+
+_INNER = {
+    "retry": wire.Retry.__annotations__,
+    "undo_retry": wire.Retry.__annotations__,
+    "poll": wire.Poll.__annotations__,
+    "defaults": wire.Defaults.__annotations__,
+}
+# For these, the keyword with the nearest spelling means something else.
+_IN_RETRY = {"timeout": "call", "attempts": "attempts", "max_attempts": "attempts"}
+
+
+def check(
+    fields: Mapping[str, Any], known: Collection[str], place: str, named: Iterable[str] = ()
+) -> None:
+    """Raises `TypeError`. `named` are the method's own parameters, which are only suggested."""
+    for name, value in fields.items():
+        # A keyword that is `None` is never sent.
+        if name not in known and value is not None:
+            raise unknown(name, {*known, *named}, place)
+        if name in _INNER and isinstance(value, Mapping):
+            check(value, _INNER[name], f"`{name}` of {place}")
+
+
+def unknown(name: str, known: Collection[str], place: str) -> TypeError:
+    choices = sorted({*known} - {name, "if", "try"})
+    if "retry" in known and name in _IN_RETRY:
+        cure = f'write `retry={{"{_IN_RETRY[name]}": ...}}`'
+    elif nearest := difflib.get_close_matches(str(name), choices, 1):
+        cure = f"did you mean `{nearest[0]}`?"
+    else:
+        cure = f"it takes {', '.join(one for one in choices if not one.endswith('_ms'))}"
+    return TypeError(f"{place} has no option `{name}`: {cure}")
