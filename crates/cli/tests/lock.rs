@@ -1,6 +1,6 @@
 //! `lock` against a real node.
 
-mod terminal;
+pub mod terminal;
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},

@@ -96,6 +96,12 @@ function useSamples(filter: Filter, verb: Verb): Sample[] | string {
 const NO_EDIT_COMMAND =
   "No single command does the same: `tx edit` with this filter would give these calls also to transactions that have other ones. Edit each by its gid.";
 
+const SEVERAL_SAGAS =
+  "These are runs of several sagas. If one has started another under a gid made from its own, restarting both does that work twice. Restart only the starting saga.";
+
+const sagaCount = ({ gidUses }: GroupPlan) =>
+  new Set(Object.keys(gidUses).map((saga) => saga.split("@")[0])).size;
+
 async function exampleOf(gid: string, command: Command) {
   if (command.verb === "restart") return <RestartPlan dry={await dryRestart(gid, command)} />;
   return <Plan dry={await dryRun(gid, command)} />;
@@ -130,6 +136,7 @@ function stepsOf(
           plan.isPartial &&
             `Only the newest ${count(GROUP_MAX)} were looked at.${original ? "" : " The command line reaches all."}`,
           plan.unchecked && `Not checked: ${plan.unchecked}.`,
+          sagaCount(plan) > 1 && SEVERAL_SAGAS,
           ...losses,
         ),
       };

@@ -59,11 +59,13 @@ export function PlanReport({ plan, example }: { plan: GroupPlan; example?: Compo
         </p>
       )}
       {plan.already > 0 && <p>It is done already for {plural(plan.already, "transaction")}.</p>}
-      {Object.entries(plan.gidUses).map(([saga, places]) => (
-        <p key={saga}>
-          <span class="mono">{saga}</span> uses the new gid in <code>{places.join(", ")}</code>.
-        </p>
-      ))}
+      {Object.entries(plan.gidUses)
+        .filter(([, places]) => places.length > 0)
+        .map(([saga, places]) => (
+          <p key={saga}>
+            <span class="mono">{saga}</span> uses the new gid in <code>{places.join(", ")}</code>.
+          </p>
+        ))}
       {example && (
         <>
           <p class="muted">

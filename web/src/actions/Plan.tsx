@@ -45,7 +45,7 @@ export function RestartPlan({ dry }: { dry: Restarted }) {
         lines={[`${dry.restarted_as} of ${dry.saga}, with new idempotency keys${condition}`]}
       />
       <Lines title="It cancels" lines={dry.cancelled?.map((name) => `the delivery ${name}`)} />
-      <Lines title="New gid in" lines={dry.gid_uses} />
+      <Lines title="New gid in" lines={[...(dry.gid_uses ?? []), "any function in code"]} />
     </dl>
   );
 }

@@ -3,7 +3,7 @@
  * them by gid: a bulk request would also reach those that have come to match the filter since.
  */
 
-import { type BulkRestarted, get, path, type Transaction } from "../api";
+import { get, path, type Transaction } from "../api";
 import { isRefusal, messageOf, NotKnownYet } from "./action";
 import { mayBeLost } from "./applies";
 import { type Command, dryRestart, dryRun, dryRunAll, type Filter, give, restart } from "./command";
@@ -25,7 +25,7 @@ export interface GroupPlan {
   refused: Notes;
   /** The runs that a restart leaves out, by the node's word for the reason. */
   leftOut: Record<string, string[]>;
-  /** Where the sagas of a restart use `{{gid}}`, by saga and version. */
+  /** Where the sagas of a restart use `{{gid}}`, by saga and version. Each saga has a list. */
   gidUses: Record<string, string[]>;
   /** How many have the wanted outcome already. */
   already: number;
@@ -57,19 +57,6 @@ async function each(gids: string[], goesOn: () => boolean, work: (gid: string) =
   await Promise.all(Array.from({ length: AT_ONCE }, worker));
 }
 
-/** The restarted runs whose next try is missing, as after `lock_held`. A repeat begins it. */
-async function interruptedRestarts(page: BulkRestarted, signal: AbortSignal): Promise<string[]> {
-  const interrupted: string[] = [];
-  const check = async (gid: string) => {
-    const next = page.restarted_as?.[gid];
-    if (!next) return;
-    // The command is safe to repeat, so a try that cannot be read counts as missing.
-    await get(path`v1/transactions/${next}`).catch(() => interrupted.push(gid));
-  };
-  await each(page.already ?? [], () => !signal.aborted, check);
-  return interrupted;
-}
-
 /** The dry run. `tell` hears how many transactions it has looked at. */
 export async function planGroup(
   filter: Filter,
@@ -89,8 +76,7 @@ export async function planGroup(
   do {
     signal.throwIfAborted();
     const page = await dryRunAll({ ...filter, limit: PAGE, after }, command);
-    const interrupted = await interruptedRestarts(page, signal);
-    for (const gid of [...page.taken, ...interrupted]) taken.add(gid);
+    for (const gid of page.taken) taken.add(gid);
     for (const [gid, text] of Object.entries(page.warnings ?? {})) warnings.set(gid, text);
     for (const [gid, text] of Object.entries(page.refused ?? {})) refused.set(gid, text);
     for (const gid of page.unknown ?? []) refused.set(gid, "its node did not answer");
@@ -99,7 +85,7 @@ export async function planGroup(
     }
     Object.assign(gidUses, page.gid_uses);
     unchecked ??= page.unchecked?.[0];
-    already += (page.already?.length ?? 0) - interrupted.length;
+    already += page.already?.length ?? 0;
     looked = taken.size + refused.size + already + Object.values(leftOut).flat().length;
     tell(looked);
     after = page.next;

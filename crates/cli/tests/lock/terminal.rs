@@ -22,7 +22,7 @@ const PROMPT: &str = "exec </dev/tty; stty -echo; echo password:; read word; stt
                       echo letters: ${#word}.";
 
 /// A shell with a terminal of its own.
-struct Session {
+pub struct Session {
     shell: Child,
     terminal: File,
     shown: String,
@@ -30,7 +30,7 @@ struct Session {
 
 impl Session {
     /// In the script, `run` runs [`PROMPT`] under a lock.
-    fn start(node: &Node, script: &str) -> Self {
+    pub fn start(node: &Node, script: &str) -> Self {
         let (mut near, mut far) = (0, 0);
         // SAFETY: the call fills in two new descriptors, and each gets one owner.
         let (terminal, far) = unsafe {
@@ -54,7 +54,7 @@ impl Session {
         Self { shell: shell.spawn().unwrap(), terminal, shown: String::new() }
     }
 
-    fn shows(&mut self, text: &str) {
+    pub fn shows(&mut self, text: &str) {
         let mut byte = [0];
         while !self.shown.ends_with(text) {
             assert!(self.terminal.read_exact(&mut byte).is_ok(), "no {text:?}: {}", self.shown);
@@ -62,7 +62,7 @@ impl Session {
         }
     }
 
-    fn types(&mut self, keys: &str) {
+    pub fn types(&mut self, keys: &str) {
         self.terminal.write_all(keys.as_bytes()).unwrap();
     }
 }

@@ -6,7 +6,7 @@ use handfast_client::{Error, Handfast, Open, template, wire::RunSaga};
 use serde_json::{Value, json};
 
 use super::{SHOWN_STACK, STACK, poll, report, shown, take, words};
-use crate::{live::Node, tx::holds};
+use crate::{live::Node, lock::terminal::Session, tx::holds};
 
 const ANN: &str = "--label=customer=ann+1@example.test";
 const START: &str = r#"saga run order --gid o --input {"customer":"ann+1@example.test"}"#;
@@ -121,6 +121,28 @@ async fn a_restarted_order_commits_once_and_its_caller_learns_that() {
     holds(&page, &["o  aborted", "RESTARTED as o:try2"]);
     assert!(!page.contains("new gid") && !page.contains("tx restart"), "{page}");
     holds(&exits(&node, 0, "tx ls"), &["aborted, restarted"]);
+}
+
+#[test]
+fn only_the_previewed_runs_are_restarted_and_several_sagas_get_a_caution() {
+    let node = node_with_order();
+    end_calls(&node, &["failed", "failed", "done"]);
+    await_abort(&node, "o");
+    assert!(!exits(&node, 0, "tx show o").contains("may succeed under a new gid"));
+    holds(&exits(&node, 2, "tx restart --error KeyError --yes"), &["bad_query", "Select by"]);
+    let mut session = Session::start(&node, r#""$0" tx restart --since 1h; read end"#);
+    session.shows("Functions in code get the new gid");
+    session.shows("restart 1 runs? [y/N] ");
+
+    let other = SAGA.replace("name: order", "name: other").replace("{{gid}}", "none");
+    assert_eq!(node.run(&["saga", "apply", &node.file("other.yaml", &other)]).0, 0);
+    exits(&node, 0, &START.replace("order --gid o", "other --gid late"));
+    end_calls(&node, &["failed", "failed", "done"]);
+    await_abort(&node, "late");
+    holds(&exits(&node, 0, "tx restart --since 1h --dry-run"), &["2 would", "several sagas"]);
+    session.types("y\n");
+    session.shows("o as o:try2");
+    assert_eq!(listed(&node, "--prefix late"), ["late"]);
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Restarts aborted runs. A restart is the next try of the run's gid.
 //!
 //! Three steps are each durable before the next: the saga is marked, so that its starts look for
-//! later tries; the old run records its next try; that try begins. After a crash, a repeat of the
-//! command or of the start does the last one.
+//! later tries; the old run records its next try; that try begins. After a crash or a refusal, the
+//! owner does the last one, unless a repeat of the command or of the start comes first.
 
 mod begin_try;
 mod bulk;
+mod pending;
 mod repeated_start;
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::begin_try::BeginTry;
-pub(super) use self::repeated_start::WantedResponse;
+pub(super) use self::{pending::PendingRestarts, repeated_start::WantedResponse};
 use super::Definitions;
 use crate::{
     coordinator::{
@@ -54,10 +55,11 @@ struct RestartResult {
     left_out: Option<String>,
 }
 
-/// Lets the owner store that a saga has had a restart.
+/// Lets the owner store that a saga has had a restart, and see to it that the next try begins.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MarkRestarted {
     saga: String,
+    gid: String,
 }
 
 impl Call for RestartRun {
@@ -99,21 +101,26 @@ impl Definitions {
     }
 
     /// Returns when every later start of this saga looks for restarts, on all nodes.
-    async fn mark_restarted(&self, saga: &str) -> Result<(), Problem> {
-        // The document alone does not show that all shares have seen it.
-        let mut announced = self.announced_restarts.lock().await;
-        if !announced.contains(saga) {
-            let call = || MarkRestarted { saga: saga.into() };
-            self.transactions.coordinator().role().run_at_owner(call(), call().at(self)).await?;
-            announced.insert(saga.into());
-        }
-        Ok(())
+    async fn mark_restarted(&self, saga: &str, gid: &str) -> Result<(), Problem> {
+        let call = || MarkRestarted { saga: saga.into(), gid: gid.into() };
+        self.transactions.coordinator().role().run_at_owner(call(), call().at(self)).await
     }
 }
 
 impl MarkRestarted {
     /// Carries it out at the owner.
     pub(crate) async fn at(self, definitions: &Definitions) -> Result<(), Problem> {
+        // The document alone does not show that all shares have seen it.
+        let mut announced = definitions.announced_restarts.lock().await;
+        if !announced.contains(&self.saga) {
+            self.announce(definitions).await?;
+            announced.insert(self.saga);
+        }
+        definitions.pending_restarts.add(self.gid);
+        Ok(())
+    }
+
+    async fn announce(&self, definitions: &Definitions) -> Result<(), Problem> {
         definitions.ownership().check_confirmed().await?;
         let sagas = Arc::clone(&definitions.sagas);
         let name = self.saga.clone();
@@ -146,14 +153,17 @@ impl RestartRun {
         let transactions = definitions.transactions.within(&self.scope);
         let mut check = Box::pin(transactions.check_restart(&self.gid)).await?;
         if let Some(next) = check.known.next_try() {
-            if !self.dry_run {
+            let saga = saga_of(&check.known)?.0;
+            let is_due = definitions.is_try_due(&self.gid, next).await?;
+            if is_due && !self.dry_run {
+                definitions.mark_restarted(saga, &self.gid).await?;
                 // The machine's response shows that the record is durable, which a look does not.
                 let reason = (&*self.reason, &*self.by);
                 let known = transactions.record_restart(&self.gid, next, reason).await?;
                 Box::pin(definitions.complete_restart(&self.gid, &known)).await?;
             }
-            let mut restarted = self.response(saga_of(&check.known)?.0, next);
-            restarted.already = true;
+            let mut restarted = self.response(saga, next);
+            restarted.already = !is_due;
             return Ok(RestartResult { restarted, left_out: None });
         }
         check.objections.retain(|it| !self.again || *it != Objection::RestartedBefore);
@@ -188,7 +198,7 @@ impl RestartRun {
         coordinator.api().check_next_try(begin).await?;
         let mut restarted = self.response(saga, &wanted);
         if !self.dry_run {
-            definitions.mark_restarted(saga).await?;
+            definitions.mark_restarted(saga, &self.gid).await?;
             let transactions = definitions.transactions.within(&self.scope);
             let reason = (&*self.reason, &*self.by);
             let stored = transactions.record_restart(&self.gid, &wanted, reason).await?;

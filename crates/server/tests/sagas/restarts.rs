@@ -190,3 +190,47 @@ async fn a_first_try_that_the_log_lacks_does_not_run_again() {
     assert_eq!(world.post("/v1/sagas/order:run", other).await.code(), "other_content");
     assert!(service.heard().iter().all(|heard| heard.gid != "o"));
 }
+
+#[tokio::test]
+async fn the_node_begins_a_try_that_a_lock_has_refused() {
+    let locks = json!({ "locks": ["stock"], "lock_wait": "50ms" });
+    let (world, service) = shop(with(order(json!([charge()])), locks)).await;
+    aborted(&world, "o").await;
+    service.answer(repaired);
+    let lock = json!({ "ttl_ms": 600_000, "wait_ms": 20_000 });
+    expect(world.post("/v1/locks/stock:acquire", lock).await, 200, "");
+    expect(restart(&world, "o").await, 409, "lock_held");
+    assert_eq!(restart_all(&world, json!({ "dry_run": true })).await["taken"], json!(["o"]));
+    expect(tell(&world, "o", "abort", json!({})).await, 409, "wrong_state");
+
+    let released = world.post("/v1/locks/stock:release", json!({ "reason": "it hangs" })).await;
+    assert!(released.status.is_success(), "{}", released.body);
+    ended(&world, "o:try2", "committed").await;
+    assert_eq!(restart_all(&world, json!({})).await["already"], json!(["o"]));
+    expect(tell(&world, "o", "abort", json!({})).await, 409, "wrong_state");
+}
+
+#[tokio::test]
+async fn the_abort_of_a_restarted_run_is_refused_until_its_newest_try_has_aborted() {
+    let (world, service) = shop(order(json!([charge(), payment()]))).await;
+    aborted(&world, "o").await;
+    expect(restart(&world, "o").await, 200, "");
+    ended(&world, "o:try2", "aborted").await;
+    service.answer(repaired);
+    expect(restart(&world, "o:try2").await, 200, "");
+    for verb in ["abort", "abort?dry_run=true"] {
+        let refusal = expect(tell(&world, "o", verb, json!({})).await, 409, "wrong_state");
+        assert!(refusal["detail"].as_str().unwrap().contains("`o:try3`"), "{refusal}");
+        // An SDK would take an aborted transaction in the refusal for a success.
+        assert_eq!(refusal["transaction"], Json::Null);
+    }
+    let abort_all =
+        |filter: Json| world.post("/v1/transactions:abort", json!({ "filter": filter }));
+    let done = abort_all(json!({ "state": "aborted" })).await.body;
+    assert!(done["refused"]["o"].is_string(), "{done}");
+    let done = abort_all(json!({ "saga": "order" })).await.body;
+    assert_eq!(done["taken"], json!(["o:try3"]), "{done}");
+    assert_eq!(done["already"].as_array().unwrap().len(), 2, "{done}");
+    ended(&world, "o:try3", "aborted").await;
+    expect(tell(&world, "o", "abort", json!({})).await, 200, "");
+}

@@ -26,6 +26,8 @@ import { Tries } from "./Tries";
 import { verdictOf } from "./verdict";
 
 const TROUBLES_MAX = 3;
+const RESTART_HINT =
+  "Another try may succeed: use `handfast tx restart`. Starting it anew as well does the work twice.";
 
 function Cure({ text }: { text: string }) {
   return (
@@ -49,7 +51,9 @@ function Reason({ tx, reason }: { tx: Transaction; reason: AbortReason }) {
       {stack && <Code block text={stack} />}
       {reason.cure && <Cure text={reason.cure} />}
       {reason.retryable && !tx.restarted_as && (
-        <p class="muted">The same work may succeed under a new gid.</p>
+        <p class="muted">
+          <Sentence text={tx.saga ? RESTART_HINT : "The same work may succeed under a new gid."} />
+        </p>
       )}
     </>
   );

@@ -1,7 +1,8 @@
 //! `handfast tx restart`: the next try of an aborted saga, or of all that match a filter.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
+use futures_util::{StreamExt as _, stream};
 use handfast_client::{
     Error, Handfast,
     wire::{self, BulkRestart, BulkRestarted, Restarted, Selection},
@@ -14,6 +15,14 @@ use crate::{
     exit::{Exit, Failure},
     output::{Output, clean, table},
 };
+
+/// The maximum number of confirmed runs that are restarted at the same time.
+const AT_ONCE: usize = 16;
+const GID_IN_CODE: &str =
+    "  Functions in code get the new gid; Handfast cannot see how they use it.\n";
+const SEVERAL_SAGAS: &str = "  Caution: these are runs of several sagas. If one has started \
+    another under a gid made from its own, restarting both does that work twice. Select only the \
+    starting saga with --saga.\n";
 
 pub async fn run(hf: &Handfast, args: Restart, output: &Output) -> Result<Exit, Failure> {
     let hf = hf.with_timeout(many::PATIENCE);
@@ -55,20 +64,76 @@ async fn restart_many(hf: &Handfast, args: Restart, output: &Output) -> Result<E
     bulk.filter = filter;
     bulk.version = version;
     bulk.again = again;
-    if !whom.yes {
-        let mut dry = bulk.clone();
-        dry.dry_run = Some(true);
-        let preview = pages(hf, dry, &selection, output).await?;
-        let question = match preview.done.taken.len() {
-            _ if whom.dry_run => return Ok(report(&preview, output)),
-            0 if preview.done.already.is_empty() => return Ok(report(&preview, output)),
-            // A restart may be recorded although its try has not begun. A repeat begins it.
-            0 => "complete the earlier restarts, if any was interrupted".into(),
-            count => format!("restart {count} runs"),
-        };
-        ask(&(counts(&preview) + &remarks(&preview)), &question, output)?;
+    if whom.yes {
+        return Ok(report(&pages(hf, bulk, &selection, output).await?, output));
     }
-    Ok(report(&pages(hf, bulk, &selection, output).await?, output))
+    bulk.dry_run = Some(true);
+    let preview = pages(hf, bulk, &selection, output).await?;
+    if whom.dry_run || preview.done.taken.is_empty() {
+        return Ok(report(&preview, output));
+    }
+    let question = format!("restart {} runs", preview.done.taken.len());
+    ask(&(counts(&preview) + &remarks(&preview)), &question, output)?;
+    let mut restart = wire::Restart::default();
+    restart.reason.push_str(&reason);
+    restart.version = version;
+    Ok(report(&restart_previewed(hf, preview, &restart, output).await?, output))
+}
+
+/// Restarts the runs of a preview by their gids, because the filter may match more by now.
+async fn restart_previewed(
+    hf: &Handfast,
+    mut all: BulkRestarted,
+    restart: &wire::Restart,
+    output: &Output,
+) -> Result<BulkRestarted, Failure> {
+    all.done.dry_run = false;
+    let results = std::mem::take(&mut all.done.taken).into_iter().map(|gid| async move {
+        // By its gid, the node also restarts a run that a filter would now leave out.
+        let result = match hf.dry_restart(&gid, restart).await {
+            Ok(dry) if dry.cautions.is_empty() => hf.restart(&gid, restart).await,
+            other => other,
+        };
+        (gid, result)
+    });
+    let mut results = stream::iter(results).buffered(AT_ONCE);
+    let mut ticker = Ticker::new(output);
+    while let Some((gid, result)) = results.next().await {
+        all.restarted_as.remove(&gid);
+        let warning = all.done.warnings.remove(&gid);
+        match result.map_err(unconfirmed) {
+            Ok(restarted) => add_result(&mut all, restarted, warning),
+            Err(failure) => match failure.code.as_deref() {
+                Some("unknown") => all.done.unknown.push(gid),
+                Some(_) => drop(all.done.refused.insert(gid, failure.message)),
+                None => {
+                    let count = all.done.taken.len();
+                    output.talk(&format!("at least {count} were restarted before this error"));
+                    return Err(failure);
+                }
+            },
+        }
+        let _ = ticker.tick(|| format!("restarting: {} runs", all.done.taken.len()));
+    }
+    ticker.finish();
+    Ok(all)
+}
+
+/// `warning` is the preview's. The result of a dry run stands for a run that has a new caution.
+fn add_result(all: &mut BulkRestarted, restarted: Restarted, warning: Option<String>) {
+    let Restarted { gid, restarted_as, cautions, dry_run, already, .. } = restarted;
+    if let Some(word) = cautions.first().filter(|_| dry_run) {
+        all.left_out.entry(word.clone()).or_default().push(gid);
+        return;
+    }
+    all.restarted_as.insert(gid.clone(), restarted_as);
+    if already {
+        all.done.already.push(gid);
+        return;
+    }
+    let warning = cautions.first().map(|word| meaning(word).to_owned()).or(warning);
+    all.done.warnings.extend(warning.map(|text| (gid.clone(), text)));
+    all.done.taken.push(gid);
 }
 
 fn ask(preview: &str, question: &str, output: &Output) -> Result<(), Failure> {
@@ -107,7 +172,12 @@ async fn pages(
             if is_dry { Failure::from(error) } else { unconfirmed(error) }
         })?;
         all.restarted_as.extend(page.restarted_as);
-        all.gid_uses.extend(page.gid_uses);
+        for (saga, places) in page.gid_uses {
+            let known = all.gid_uses.entry(saga).or_default();
+            if known.is_empty() {
+                *known = places;
+            }
+        }
         for (word, gids) in page.left_out {
             all.left_out.entry(word).or_default().extend(gids);
         }
@@ -133,6 +203,9 @@ fn text_of_one(restarted: &Restarted) -> String {
         let _ = writeln!(text, "  Its pending delivery {branch} {tense} cancelled.");
     }
     text.push_str(&gid_uses(saga, &restarted.gid_uses));
+    if restarted.dry_run && !restarted.already {
+        text.push_str(GID_IN_CODE);
+    }
     for word in &restarted.cautions {
         let _ = writeln!(text, "  Caution: {} [{word}]", meaning(word));
     }
@@ -177,7 +250,15 @@ fn counts(all: &BulkRestarted) -> String {
 
 /// Where the sagas use their gid, and why runs are left out.
 fn remarks(all: &BulkRestarted) -> String {
-    let uses: String = all.gid_uses.iter().map(|(saga, places)| gid_uses(saga, places)).collect();
+    let mut uses: String =
+        all.gid_uses.iter().map(|(saga, places)| gid_uses(saga, places)).collect();
+    if all.done.dry_run && !all.done.taken.is_empty() {
+        uses.push_str(GID_IN_CODE);
+    }
+    let sagas = BTreeSet::from_iter(all.gid_uses.keys().filter_map(|it| it.split('@').next()));
+    if sagas.len() > 1 {
+        uses.push_str(SEVERAL_SAGAS);
+    }
     if all.left_out.is_empty() {
         return uses;
     }

@@ -1,6 +1,6 @@
 //! The node dies after it has recorded a restart, and before the next try has begun.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Site, at_each, same};
 use crate::kill::{Result, node::Way};
@@ -9,14 +9,17 @@ const RESTART: &str = "transactions/order:restart";
 const START: &str = "sagas/order:run";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_command_or_start_begins_the_recorded_try() {
-    for (path, body, status) in [(RESTART, json!({}), 200), (START, json!({ "gid": "order" }), 202)]
-    {
+async fn the_recorded_try_begins_once_with_or_without_a_repeat() {
+    let command = (RESTART, json!({}), 200);
+    let start = (START, json!({ "gid": "order" }), 202);
+    for repeat in [None, Some(command), Some(start)] {
         let story = async |site: &mut Site| {
+            abort_order(site, &[]).await?;
             interrupt_restart(site).await?;
             let payment = json!({ "name": "payment" });
-            site.post("transactions/order:signal", &payment, 503).await?;
-            site.post(path, &body, status).await?;
+            if let Some((path, body, status)) = &repeat {
+                site.post(path, body, *status).await?;
+            }
             site.waiting("order:try2", "paid").await?;
             site.tell("order:signal", &payment, "taken").await?;
             site.post(START, &json!({ "gid": "order" }), 200).await?;
@@ -29,26 +32,38 @@ async fn a_repeated_command_or_start_begins_the_recorded_try() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_try_that_may_have_been_forgotten_does_not_begin() {
     let story = async |site: &mut Site| {
+        abort_order(site, &["stock"]).await?;
+        // The lock keeps the node from beginning the try in time.
+        let lock = json!({ "ttl_ms": 600_000, "wait_ms": 20_000 });
+        site.post("locks/stock:acquire", &lock, 200).await?;
         interrupt_restart(site).await?;
         site.post("clock:advance", &json!({ "by_ms": 4 * 86_400_000 }), 200).await?;
         let refusal = site.post(RESTART, &json!({}), 409).await?;
         same("the command", &refusal["code"], "wrong_state")?;
         let problem = site.post(START, &json!({ "gid": "order" }), 500).await?;
         same("the start", &problem["code"], "unknown")?;
-        same("the try", site.ask("GET", "transactions/order:try2", &Value::Null).await?.0, 404)
+        // A signal is `busy` while the log lacks the try.
+        site.post("transactions/order:signal", &json!({ "name": "payment" }), 503).await.map(drop)
     };
     at_each((&Way::Restart, &[]), &["restart_recorded"], story).await;
 }
 
-async fn interrupt_restart(site: &mut Site) -> Result<()> {
-    let saga = json!({ "name": "order", "version": 1, "branches": [
+async fn abort_order(site: &mut Site, locks: &[&str]) -> Result<()> {
+    let mut saga = json!({ "name": "order", "version": 1, "branches": [
         { "name": "paid", "kind": "wait", "signal": "payment", "within_ms": 1_800_000 },
         { "name": "ship", "resource": "mailer", "kind": "step", "do": "POST /ship" },
     ] });
+    if !locks.is_empty() {
+        saga["locks"] = json!(locks);
+        saga["lock_wait_ms"] = json!(50);
+    }
     same("the saga", site.ask("PUT", "sagas/order", &saga).await?.0, 200)?;
     site.post(START, &json!({ "gid": "order" }), 202).await?;
     site.ask("POST", "transactions/order:abort", &json!({})).await?;
-    site.comes_to("order", "aborted").await?;
+    site.comes_to("order", "aborted").await.map(drop)
+}
+
+async fn interrupt_restart(site: &mut Site) -> Result<()> {
     same("the response", site.ask_once("POST", RESTART, &json!({})).await.ok(), None)?;
     let shown = site.comes_to("order", "aborted").await?;
     same("the next try", &shown["restarted_as"], "order:try2")

@@ -211,7 +211,13 @@ async fn run(
 ) -> Result<wire::BulkDone, Problem> {
     let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
     let options = to.bulk_options(&filter, selection)?;
-    let page = without_details(to.list_with(filter, options).await?);
+    let mut page = to.list_with(filter, options).await?;
+    let mut restarted = Vec::new();
+    if matches!(bulk, Bulk::Same(Command::Abort)) {
+        let lines = page.transactions.extract_if(.., |line| line.extra.restarted);
+        restarted.extend(lines.map(|line| line.base.gid));
+    }
+    let page = without_details(page);
     let (bulk, why) = (&bulk, (reason.as_str(), by));
     let (next, unchecked) = (page.next, page.unchecked);
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
@@ -236,6 +242,13 @@ async fn run(
             }
             Err(problem) if problem.wire().code == codes::UNKNOWN.name => done.unknown.push(gid),
             Err(problem) => drop(done.refused.insert(gid, problem.line())),
+        }
+    }
+    // These come last, because the command may have aborted their newest tries too.
+    for gid in restarted {
+        match to.api.check_newest_aborted(&gid, &done.taken).await {
+            Ok(()) => done.already.push(gid),
+            Err(rejected) => drop(done.refused.insert(gid, Problem::from(rejected).line())),
         }
     }
     Ok(done)

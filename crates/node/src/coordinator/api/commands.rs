@@ -72,9 +72,19 @@ impl Api {
         // call no worker may take afterwards.
         Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
         let detail = ResponseDetail::WithTimeline;
+        let is_abort = command.is_abort();
         let shown = self.send_command(gid, command, (reason, by), detail, wait_ms).await;
         Box::pin(self.withdraw_from_workers(gid, changed.as_deref())).await;
-        shown
+        let shown = shown?;
+        // This follows the machine's response, so it sees every restart that came before the abort.
+        if is_abort && shown.saga.is_some() {
+            match Box::pin(self.check_not_restarted(gid)).await {
+                Ok(()) => {}
+                Err(refusal @ Rejected::WrongState(_)) => return Err(refusal),
+                Err(_) => return Ok(view::unknown(gid)),
+            }
+        }
+        Ok(shown)
     }
 
     /// The next try of a block begins once its undos are resolved, and an undo that is still under
@@ -322,7 +332,7 @@ impl Api {
             let ago_s = self.runs.now_ms().saturating_sub(decided.at_ms) / 1000;
             reason.cure = Some(format!(
                 "This was decided {ago_s} s ago, and the gid keeps this answer. Fix the cause, \
-                 then send the same request under a new gid."
+                 then send the same request under a new gid, or run the block with `retry`."
             ));
         }
     }

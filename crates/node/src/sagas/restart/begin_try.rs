@@ -17,6 +17,7 @@ use crate::{
         checks::Trace,
         encode_response,
         next_try::restart::{Objection, marked_route, restart_of},
+        starts::keep_terms_of_try,
     },
     platform::{
         backoff::Backoff, cluster::node_calls::Call, context::Unlimited, retry_gids::without_try,
@@ -52,9 +53,17 @@ impl Definitions {
     /// Begins the next try of a run that was restarted earlier, unless that try has begun.
     pub(super) async fn complete_restart(&self, gid: &str, known: &Known) -> Result<(), Problem> {
         let Some(next) = known.next_try() else { return Ok(()) };
+        if self.is_try_due(gid, next).await? {
+            self.begin_try(gid, next).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a recorded try has yet to begin. Fails with `wrong_state` if it never may.
+    pub(super) async fn is_try_due(&self, gid: &str, next: &NextTry) -> Result<bool, Problem> {
         let coordinator = self.transactions.coordinator();
         if let Some(stored) = coordinator.api().stored_run(&next.gid).await? {
-            return check_is_restart(&stored, gid);
+            return check_is_restart(&stored, gid).map(|()| false);
         }
         let age_ms = coordinator.transaction_time_ms().saturating_sub(next.at_ms);
         if age_ms > coordinator.api().retention_ms() / 2 {
@@ -67,7 +76,7 @@ impl Definitions {
                 "Look at its participants. If the work is not done, start it under a new gid.";
             return Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure));
         }
-        self.begin_try(gid, next).await
+        Ok(true)
     }
 
     /// Returns when the log has the next try of `gid`.
@@ -81,8 +90,8 @@ impl Definitions {
         if problem.wire().code == codes::OTHER_CONTENT.name {
             return Objection::Superseded.check(gid);
         }
-        problem.wire_mut().detail += "; the restart is recorded, and a repeat completes it";
-        Err(problem.cure("Repeat the command when the cause has passed: it starts only one try."))
+        problem.wire_mut().detail += "; the restart is recorded, and the node keeps trying";
+        Err(problem.cure("The try begins when the cause has passed. Do not start the work anew."))
     }
 
     async fn begin_try_here(&self, gid: &str) -> Result<(), Problem> {
@@ -146,6 +155,8 @@ impl Definitions {
             terms.input.clone_from(&plan.terms.input);
         }
         terms.labels = known.labels().to_vec();
+        keep_terms_of_try(&mut begin, known);
+        self.transactions.within(&self.scope).fix_new_starts(&mut begin, 0).await?;
         Ok(begin)
     }
 }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The maximum number of runs that are restarted at the same time.
-const AT_ONCE: usize = 32;
+pub(super) const AT_ONCE: usize = 32;
 
 impl Definitions {
     /// Restarts one page of the aborted runs in scope. `by` is the operator.
@@ -28,6 +28,13 @@ impl Definitions {
         if wanted.version.is_some() && wanted.filter.saga.as_ref().is_none_or(String::is_empty) {
             let detail = "`version` needs `filter.saga`, because each saga has its own versions";
             return Err(Problem::new(&codes::BAD_QUERY, detail).cure("Name the saga."));
+        }
+        if wanted.filter.error.as_ref().is_some_and(|error| !error.is_empty()) {
+            let detail = "`error` selects only runs that are stuck, mixed or retrying, so it \
+                          misses those that can be restarted";
+            let cure = "Select by `saga`, `label` and time. `handfast saga status` shows the \
+                        failing steps.";
+            return Err(Problem::new(&codes::BAD_QUERY, detail).cure(cure));
         }
         let command = RestartRun {
             gid: String::new(),
@@ -71,8 +78,10 @@ fn add_result(all: &mut wire::BulkRestarted, gid: String, result: Result<Restart
         }
         Ok(RestartResult { restarted, .. }) => {
             all.done.warnings.extend(warning(&restarted).map(|text| (gid.clone(), text)));
-            if !restarted.gid_uses.is_empty() {
-                all.gid_uses.insert(restarted.saga, restarted.gid_uses);
+            // Each saga has a list, so that a preview can warn of several.
+            let places = all.gid_uses.entry(restarted.saga).or_default();
+            if places.is_empty() {
+                *places = restarted.gid_uses;
             }
             all.restarted_as.insert(gid.clone(), restarted.restarted_as);
             all.done.taken.push(gid);

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use handfast_core::{
     plan::Kind,
-    transaction::{AckWhen, Answer, Command, Index, Known, Live, NextTry, RestartRefusal},
+    transaction::{
+        AckWhen, Answer, Command, Decision, Index, Known, Live, NextTry, RestartRefusal,
+    },
     tries::{TryState, TryVerdict, judge},
 };
 use handfast_log::LogReader;
@@ -32,6 +34,7 @@ use crate::{
 const CALL_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// How often it asks for that result.
 const ASKS_EVERY: Duration = Duration::from_millis(10);
+const NOT_BEGUN: &str = "the log does not have: abort that try once it has begun";
 
 impl Scoped<'_> {
     /// At the holder of a run: whether it can be restarted. Nothing changes.
@@ -161,6 +164,35 @@ impl Api {
         Ok(Some(newest))
     }
 
+    /// At the holder of an aborted run: refuses its abort if its work goes on in a later try.
+    pub(crate) async fn check_not_restarted(&self, gid: &str) -> Result<(), Rejected> {
+        let known = self.runs.look(gid).await?.and_then(|(saved, _)| saved.known);
+        let Some(next) = known.as_ref().and_then(Known::next_try) else { return Ok(()) };
+        // Memory may be ahead of the log.
+        if self.stored_run(&next.gid).await?.is_none() {
+            return Err(abort_refusal(gid, &next.gid, NOT_BEGUN));
+        }
+        self.check_newest_aborted(gid, &[]).await
+    }
+
+    /// Refuses the abort of a restarted run, unless its newest try has aborted or is in `aborted`.
+    pub(crate) async fn check_newest_aborted(
+        &self,
+        gid: &str,
+        aborted: &[String],
+    ) -> Result<(), Rejected> {
+        let Some(newest) = self.newest_try(gid).await? else { return Ok(()) };
+        if let Some(next) = newest.known.next_try().filter(|_| newest.lacks_next_try) {
+            return Err(abort_refusal(gid, &next.gid, NOT_BEGUN));
+        }
+        match newest.known.decision {
+            Some(Decision::Abort(_)) => Ok(()),
+            Some(Decision::Commit) => Err(abort_refusal(gid, &newest.gid, "has committed")),
+            None if aborted.contains(&newest.gid) => Ok(()),
+            None => Err(abort_refusal(gid, &newest.gid, "is running: abort that try")),
+        }
+    }
+
     /// The checks of a start that no repeat would pass. They precede the record of a restart,
     /// which cannot be taken back.
     pub(crate) async fn check_next_try(&self, mut begin: Begin) -> Result<(), Problem> {
@@ -205,6 +237,10 @@ fn check_undone(gid: &str, known: &Known, live: &Live, tries: &StoredTries) -> R
         TryState::Stuck => "Finish it with `handfast tx retry` or `tx resolve`, and restart again.",
         _ => "Repeat the command when that try has ended.",
     }))
+}
+
+fn abort_refusal(gid: &str, newest: &str, state: &str) -> Rejected {
+    Rejected::WrongState(format!("`{gid}` was restarted as `{newest}`, which {state}"))
 }
 
 fn not_aborted(gid: &str) -> Problem {
