@@ -12,12 +12,16 @@ use crate::{
         kept::Keeper,
         lease::{self, Start},
     },
+    start::in_block,
     wire::BeginTransaction,
 };
 
 /// With this header, a node that has leases for the client responds with [`TAKE_LEASE`].
 const LEASE_HEADER: &str = "handfast-lease";
 const TAKE_LEASE: &str = "take_lease";
+
+const EARLIER_ANSWER: &str = "This is the gid's earlier answer, and the block did not run. To try \
+                              again, use `run_with_retries`, or a new gid.";
 
 /// The result of [`Transaction::run_with`](crate::Transaction::run_with).
 #[derive(Debug)]
@@ -96,7 +100,12 @@ async fn read_opening(
     // With `differs`, another kind of work has the gid, whose outcome says nothing about a block.
     if problem.is_some_and(|problem| problem.code == REUSED && problem.differs.is_empty()) {
         let outcome = handfast.wait(gid, handfast.link.timeout).await;
-        return Ok(Opening::Taken(or_unknown(handfast, gid, outcome)));
+        let mut outcome = or_unknown(handfast, gid, outcome);
+        if let Outcome::Aborted(abort) = &mut outcome {
+            let first_cure = abort.cure.take().map(|cure| format!(" {cure}")).unwrap_or_default();
+            abort.cure = Some(format!("{EARLIER_ANSWER}{first_cure}"));
+        }
+        return Ok(Opening::Taken(outcome));
     }
     Ok(match Open::of(handfast.clone(), begin, handfast.outcome_of(gid, call)?) {
         Ok(open) => Opening::of(open),
@@ -128,7 +137,9 @@ impl Opening {
         let abandoned = AbortOnDrop::new(&open);
         let returned = tokio::select! {
             biased;
-            returned = Box::pin(block(&open)) => returned.inspect_err(|e| on_error(&open, e)),
+            returned = in_block(Box::pin(block(&open))) => {
+                returned.inspect_err(|e| on_error(&open, e))
+            }
             never = open.watch_pools() => match never {},
         };
         let outcome = match returned.is_ok() {

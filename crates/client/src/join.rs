@@ -22,6 +22,7 @@ use crate::{
     block::AbortOnDrop,
     http::Call,
     open::Role,
+    start::in_block,
     wire::{
         header::{BadCall, one},
         join::{JOIN, JOINED, JoinHeader, NO_BRANCHES, OWNER},
@@ -108,7 +109,7 @@ impl Handfast {
         block: impl AsyncFnOnce(&Callee) -> Result<T, E>,
     ) -> Result<(HeaderMap, T), Error<E>> {
         let run = HandlerRun::start(self, headers).map_err(Error::BadHeader)?;
-        let returned = block(&run.callee).await;
+        let returned = in_block(block(&run.callee)).await;
         run.finish(returned).await
     }
 }

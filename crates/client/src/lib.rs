@@ -73,6 +73,7 @@ mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
 mod sql_file;
+mod start;
 mod strings;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -98,6 +99,7 @@ pub use outcome::{Abort, Error, NoOutput, Outcome, Unknown};
 pub use params::{Value, bytes, output};
 pub use saga::Sagas;
 pub use shard::{Shard, ShardValue};
+pub use start::start_branch;
 pub use strings::{path_segment, template};
 pub use transaction::Transaction;
 pub use wire::{Call, Message, MessageFormat, Retry};

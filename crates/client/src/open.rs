@@ -15,9 +15,10 @@ use crate::{
     link::json,
     operate::word,
     session::{kept::Keeper, leased::Leased},
+    start,
     wire::{
         self, AbortTransaction, AckWhen, BeginTransaction, Branch, Call, CommitTransaction, KeyOp,
-        Message,
+        Message, RunSaga,
         join::{JoinHeader, Ticket},
     },
 };
@@ -93,7 +94,13 @@ impl Open {
         begin: &BeginTransaction,
         is_made: bool,
     ) -> Result<Self, NotDone> {
-        let outcome = handfast.begin_as(begin, is_made).await?;
+        let mut outcome = handfast.begin_as(begin, is_made).await?;
+        // In the response to a begin, only the abort of an earlier request has its time.
+        if let Outcome::Aborted(abort) = &mut outcome
+            && abort.transaction.decided_at_ms.is_some()
+        {
+            abort.message += " (this is the gid's earlier answer: to try again, use a new gid)";
+        }
         Self::of(handfast, begin, outcome)
     }
 
@@ -157,6 +164,12 @@ impl Open {
     /// Adds a call that is made after the decision to commit, and repeated until it succeeds.
     pub fn deliver(&self, branch: &str, resource: &str, act: impl Into<Call>) -> Adding<'_> {
         self.add(Branch::deliver(branch, resource, act))
+    }
+
+    /// Starts a stored saga if and only if the transaction commits; its run appears shortly after.
+    /// `run` needs a gid, and takes no `wait` or `ack`. Its plain strings are always literal.
+    pub fn start_saga(&self, branch: &str, saga: &str, run: &RunSaga) -> Adding<'_> {
+        self.add(start::literal_branch(branch, saga, run))
     }
 
     /// Adds a message that is sent after the decision to commit, and repeated until it arrives.

@@ -7,6 +7,7 @@ use hyper::Method;
 use crate::{
     Error, Handfast, Outcome,
     link::{escape, json},
+    start,
     wire::{Extended, RunSaga, Saga, SagaDefinition, SagaLine, SagaRuns, SagaRunsDetails, Wait},
 };
 
@@ -84,6 +85,24 @@ impl Sagas {
         link.parsed(link.call(Method::DELETE, path, None, link.timeout).await)
     }
 
+    /// Withdraws one version, so that a start without a version no longer chooses it. Its open
+    /// runs go on. Applying the same definition again brings it back.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`]: there is no such saga or version. [`Error::BadRequest`]: it is the only
+    /// version that is left. If the node did not answer, it may or may not be withdrawn.
+    pub async fn withdraw(&self, name: &str, version: u32) -> Result<SagaLine, Error> {
+        self.delete(&format!("{name}@{version}")).await
+    }
+
+    /// Checks what [`Sagas::withdraw`] would do. Nothing changes.
+    ///
+    /// # Errors
+    /// As for [`Sagas::withdraw`].
+    pub async fn dry_withdraw(&self, name: &str, version: u32) -> Result<SagaLine, Error> {
+        self.dry_delete(&format!("{name}@{version}")).await
+    }
+
     /// How many runs are at each branch now, and where the last ones failed. The counts may be a
     /// second old.
     ///
@@ -118,6 +137,7 @@ impl Sagas {
         run: &RunSaga,
         patience: Duration,
     ) -> Result<Outcome, Error> {
+        start::warn_if_in_block(name);
         let path = format!("/v1/sagas/{}:run", escape(name));
         let options = self.handfast.start_options()?;
         let send = |gid| {
@@ -130,6 +150,7 @@ impl Sagas {
     }
 
     /// Starts a saga without waiting for it, as [`Transaction::start`](crate::Transaction::start).
+    /// Inside a block it survives a rollback, unlike [`Open::start_saga`](crate::Open::start_saga).
     ///
     /// # Errors
     /// The transaction did not start, so nothing of it can happen.

@@ -63,6 +63,25 @@ pub(crate) fn has_template(text: &str) -> bool {
     OPENING.get().is_some_and(|opening| text.contains(opening))
 }
 
+/// Turns each string into a template value that keeps its plain text, whatever [`Strings`] says.
+pub(crate) fn make_literal(value: &mut Value) {
+    for_each_text(value, &|text| {
+        if text.contains("{{") {
+            *text = template(&escaped(text));
+        }
+    });
+}
+
+/// Keys are left out, since they are never templates.
+fn for_each_text(value: &mut Value, change: &dyn Fn(&mut String)) {
+    match value {
+        Value::String(text) => change(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| for_each_text(item, change)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| for_each_text(field, change)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
 /// What plain strings mean in the requests of a client.
 #[derive(Clone, Default)]
 pub(crate) struct Strings {
@@ -118,12 +137,7 @@ impl Strings {
     }
 
     fn encode_value(&self, value: &mut Value) {
-        match value {
-            Value::String(text) => self.encode_text(text),
-            Value::Array(items) => items.iter_mut().for_each(|item| self.encode_value(item)),
-            Value::Object(fields) => fields.values_mut().for_each(|field| self.encode_value(field)),
-            Value::Null | Value::Bool(_) | Value::Number(_) => {}
-        }
+        for_each_text(value, &|text| self.encode_text(text));
     }
 
     /// A parameter names a value as `{"output": …}`. The node refuses a string that looks like a

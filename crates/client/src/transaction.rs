@@ -9,10 +9,10 @@ use std::{
 use futures_util::FutureExt as _;
 
 use crate::{
-    Error, Handfast, NotDone, Open, Outcome, Ran, Value, block, retries,
+    Error, Handfast, NotDone, Open, Outcome, Ran, Value, block, retries, start,
     wire::{
-        AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, Scan,
-        Statement, TransactionIsolation, Wait,
+        AckWhen, Ask, BeginTransaction, Branch, Call, Decide, KeyOp, Message, ReadEvents, RunSaga,
+        Scan, Statement, TransactionIsolation, Wait,
     },
 };
 
@@ -128,6 +128,11 @@ impl Transaction {
     /// Adds a call that is made after the decision to commit, and repeated until it succeeds.
     pub fn deliver(self, branch: &str, resource: &str, act: impl Into<Call>) -> Self {
         self.with(Branch::deliver(branch, resource, act))
+    }
+
+    /// Starts a stored saga if and only if the transaction commits, as [`Open::start_saga`] does.
+    pub fn start_saga(self, branch: &str, saga: &str, run: &RunSaga) -> Self {
+        self.with(start::literal_branch(branch, saga, run))
     }
 
     /// Adds a message that is sent after the decision to commit, and repeated until it arrives.

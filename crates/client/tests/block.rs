@@ -1,8 +1,16 @@
 //! A block in an open transaction, when answers are lost.
 
-use handfast_client::{Error, Handfast, Outcome, Ran};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
-use crate::script::{Script, Step, answer, problem, transaction};
+use handfast_client::{Error, Handfast, Outcome, Ran, wire::RunSaga};
+
+use crate::{
+    script::{Script, Step, answer, problem, transaction},
+    strings::Warnings,
+};
 
 async fn run(hf: &Handfast) -> Ran<(), ()> {
     hf.transaction("t-1").run_with(async |_| Ok(())).await.unwrap()
@@ -77,4 +85,21 @@ async fn a_trace_goes_with_every_request_of_its_client() {
     let header = format!("traceparent: {TRACE}\r\n");
     let traced: Vec<_> = script.heard().iter().map(|one| one.head.contains(&header)).collect();
     assert_eq!(traced, [true, true, false, false]);
+}
+
+#[tokio::test]
+async fn a_direct_start_warns_once_for_each_saga_and_only_in_a_block() {
+    let warnings = Arc::new(AtomicUsize::new(0));
+    let _subscriber = tracing::subscriber::set_default(Warnings(Arc::clone(&warnings)));
+    let script = Script::new(vec![opened(), committed()]).await;
+    let hf = script.client();
+    let start = async |saga: &str| {
+        assert!(hf.sagas().start(saga, &RunSaga::default()).await.unwrap().is_committed());
+        warnings.load(Relaxed)
+    };
+    let ran = hf.transaction("t-1").run_with(async |_| {
+        Ok::<_, ()>([start("first").await, start("first").await, start("second").await])
+    });
+    assert_eq!(ran.await.unwrap().returned, Some(Ok([1, 1, 2])));
+    assert_eq!(start("third").await, 2);
 }

@@ -91,7 +91,7 @@ async fn a_parameter_cannot_imitate_or_contain_a_template() {
 }
 
 /// Counts the client's warnings.
-struct Warnings(Arc<AtomicUsize>);
+pub struct Warnings(pub Arc<AtomicUsize>);
 
 impl Subscriber for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {

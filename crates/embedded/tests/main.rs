@@ -6,6 +6,7 @@ mod life;
 mod service;
 mod sessions;
 mod settings;
+mod starts;
 mod waiting;
 
 use handfast_client::{

@@ -20,6 +20,7 @@ use tower_service::Service;
 use super::{Callee, Error, HandlerRun, JOIN_METHOD, JOINED_CALL};
 use crate::{
     Handfast,
+    start::in_block,
     wire::{
         axum::problem,
         header::BadCall,
@@ -75,7 +76,7 @@ where
         let started = started.map(|run| {
             request.extensions_mut().insert(reached.clone());
             request.extensions_mut().insert(run.callee.clone());
-            (run, self.service.call(request))
+            (run, in_block(self.service.call(request)))
         });
         Box::pin(async move {
             let (run, responding) = match started {

@@ -6,7 +6,7 @@ use super::NotJoined;
 use crate::{
     Adding, Call, Error, Message, NotDone, Open,
     session::{self, Connection, Database, Joined},
-    wire::Session,
+    wire::{RunSaga, Session},
 };
 
 /// The caller's transaction, as a called service has it. It takes sessions and deliveries, and
@@ -59,6 +59,11 @@ impl Callee {
     /// As [`Open::deliver`].
     pub fn deliver(&self, branch: &str, resource: &str, act: impl Into<Call>) -> Adding<'_> {
         self.0.deliver(branch, resource, act)
+    }
+
+    /// As [`Open::start_saga`].
+    pub fn start_saga(&self, branch: &str, saga: &str, run: &RunSaga) -> Adding<'_> {
+        self.0.start_saga(branch, saga, run)
     }
 
     /// As [`Open::message`].

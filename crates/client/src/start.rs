@@ -1,0 +1,63 @@
+//! Starts of sagas that happen if and only if a transaction commits.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::task::futures::TaskLocalFuture;
+
+use crate::{
+    Value, path_segment, strings,
+    wire::{Branch, Call, RunSaga},
+};
+
+/// Names may come from users, so the set of them needs a bound.
+const WARNED_SAGAS_MAX: usize = 1_000;
+
+static WARNED_SAGAS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+tokio::task_local! {
+    /// It is set while the code of a block or of a joined request runs.
+    static IN_BLOCK: ();
+}
+
+/// A branch of a definition that starts `saga` after the decision to commit. `run` needs a gid, and
+/// takes no `wait` or `ack`. Its strings are templates, like all of a definition: `ship-{{gid}}`.
+///
+/// For users' text, use [`Open::start_saga`](crate::Open::start_saga).
+pub fn start_branch(branch: &str, saga: &str, run: &RunSaga) -> Branch {
+    branch_with_body(branch, saga, json!(run))
+}
+
+/// A start whose plain strings arrive unchanged, as those of [`Sagas::run`](crate::Sagas::run) do.
+pub(crate) fn literal_branch(branch: &str, saga: &str, run: &RunSaga) -> Branch {
+    let mut body = json!(run);
+    strings::make_literal(&mut body);
+    branch_with_body(branch, saga, body)
+}
+
+fn branch_with_body(branch: &str, saga: &str, body: Value) -> Branch {
+    let call = format!("START /{}", path_segment(saga));
+    Branch::deliver(branch, "sagas", Call::from(call.as_str()).body(body))
+}
+
+/// Marks `block` as the code of a transaction, for [`warn_if_in_block`].
+pub(crate) fn in_block<F: Future>(block: F) -> TaskLocalFuture<(), F> {
+    IN_BLOCK.scope((), block)
+}
+
+/// Warns, once for each saga, of a start that would survive the rollback of the block around it.
+pub(crate) fn warn_if_in_block(saga: &str) {
+    if IN_BLOCK.try_with(|()| is_first_warning(saga)).unwrap_or(false) {
+        tracing::warn!(
+            saga,
+            "a saga is started inside a transaction's block, and runs even if the block rolls \
+             back. To start it only with the commit, use `tx.start_saga`"
+        );
+    }
+}
+
+fn is_first_warning(saga: &str) -> bool {
+    let mut warned = WARNED_SAGAS.lock();
+    warned.len() < WARNED_SAGAS_MAX && warned.insert(saga.into())
+}
