@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{names, read, sources};
 
 /// Texts in these sources that look like codes, but are neither codes nor fields of the API.
-const OTHERS: [&str; 5] = ["ce_", "exists_one", "half_down", "half_even", "half_up"];
+const OTHERS: [&str; 6] = ["ce_", "exists_one", "half_down", "half_even", "half_up", "max_retries"];
 
 /// The codes in the tables under a heading.
 fn listed(heading: &str) -> BTreeSet<String> {

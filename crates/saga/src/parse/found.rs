@@ -165,6 +165,7 @@ fn meant(found: &str, known: &[&'static str]) -> Option<&'static str> {
     let other_word = match found {
         "timeout" | "timeout_ms" => "within_ms",
         "when" | "condition" => "if",
+        "retries" | "max_retries" => "retry",
         _ => "",
     };
     let is_it = |field: &&str| *field == other_word || field.strip_suffix("_ms") == Some(found);

@@ -2,6 +2,7 @@
 //! wire type. Also writes the bodies of answers.
 
 mod extended;
+mod unknown_field;
 
 use std::{borrow::Cow, time::Duration};
 
@@ -17,7 +18,10 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::extended::{json_with_selection, parse_with_labels};
+pub(crate) use self::{
+    extended::{json_with_selection, parse_with_labels},
+    unknown_field::{explain_unknown, fields_of},
+};
 use super::{Problem, codes, door::Place};
 
 /// The time limit for receiving a body.

@@ -5,7 +5,13 @@ use handfast_client::wire;
 
 use crate::{
     api::Api,
-    http::{Problem, asked::Asked, auth::Scope, body::Json},
+    http::{
+        Problem,
+        asked::Asked,
+        auth::Scope,
+        body::{Json, explain_unknown, fields_of},
+        codes,
+    },
 };
 
 /// Lists transactions, the newest first.
@@ -36,10 +42,18 @@ fn read_filters(query: &str) -> Result<(wire::ListFilter, wire::Selection), Prob
             _ => others.push(pair),
         }
     }
-    let Asked(filter) = Asked::from_uri(&uri_with(&others))?;
+    let Asked(filter) = Asked::from_uri(&uri_with(&others))
+        .map_err(|problem| unknown_parameter(query).unwrap_or(problem))?;
     let Asked(mut selection) = Asked::<wire::Selection>::from_uri(&uri_with(&times))?;
     selection.label = labels;
     Ok((filter, selection))
+}
+
+fn unknown_parameter(query: &str) -> Option<Problem> {
+    let known = fields_of::<wire::ListFilter, wire::Selection>();
+    let mut pairs = form_urlencoded::parse(query.as_bytes());
+    let detail = pairs.find_map(|(name, _)| explain_unknown("", &name, &known))?;
+    Some(Problem::new(&codes::BAD_QUERY, detail))
 }
 
 fn uri_with(pairs: &[&str]) -> Uri {

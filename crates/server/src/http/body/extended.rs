@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
-use handfast_client::wire::{Labels, RawJson, Selection, StartOptions};
+use handfast_client::wire::{Labels, ListFilter, RawJson, Selection, StartOptions};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::{declared_json, decode, parse_text};
-use crate::http::Problem;
+use super::{declared_json, decode, explain_unknown, fields_of, parse_text};
+use crate::http::{Problem, codes};
 
 type Fields = BTreeMap<String, RawJson>;
 
@@ -28,11 +28,15 @@ struct WithSelection {
 /// Parses the body of a start.
 pub(crate) fn parse_with_labels<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, Labels), Problem> {
     let text = decode(bytes)?;
+    let explain = |problem: Problem| {
+        unknown_field("", &text, &fields_of::<T, StartOptions>()).unwrap_or(problem)
+    };
     // The search is much cheaper than a second parse.
     match text.contains("\"labels\"").then(|| split(&text, &["labels"])).flatten() {
-        None => Ok((parse_text(&text)?, Labels::new())),
+        None => Ok((parse_text(&text).map_err(explain)?, Labels::new())),
         Some(SplitBody { base, extra }) => {
-            Ok((parse_text(base.text())?, parse_text::<StartOptions>(extra.text())?.labels))
+            let base = parse_text(base.text()).map_err(explain)?;
+            Ok((base, parse_text::<StartOptions>(extra.text())?.labels))
         }
     }
 }
@@ -43,10 +47,25 @@ pub(crate) async fn json_with_selection<T: DeserializeOwned>(
 ) -> Result<(T, Selection), Problem> {
     let bytes = declared_json(request).await?;
     let text = decode(&bytes)?;
+    let explain = |problem: Problem| unknown_filter(&text).unwrap_or(problem);
     match without_selection(&text) {
-        None => Ok((parse_text(&text)?, Selection::default())),
-        Some(base) => Ok((parse_text(base.text())?, parse_text::<WithSelection>(&text)?.filter)),
+        None => Ok((parse_text(&text).map_err(explain)?, Selection::default())),
+        Some(base) => {
+            let base = parse_text(base.text()).map_err(explain)?;
+            Ok((base, parse_text::<WithSelection>(&text)?.filter))
+        }
     }
+}
+
+fn unknown_filter(text: &str) -> Option<Problem> {
+    let fields: Fields = handfast_saga::request(text).ok()?;
+    unknown_field("filter.", fields.get("filter")?.text(), &fields_of::<ListFilter, Selection>())
+}
+
+fn unknown_field(prefix: &str, object: &str, known: &[&str]) -> Option<Problem> {
+    let fields: Fields = handfast_saga::request(object).ok()?;
+    let detail = fields.keys().find_map(|name| explain_unknown(prefix, name, known))?;
+    Some(Problem::new(&codes::WRONG_SHAPE, detail))
 }
 
 /// The body of a bulk command without the fields of a [`Selection`]; `None` as for [`split`].

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use handfast_client::wire::{BeginTransaction, Labels};
+use handfast_node::nearest::nearest;
 use serde::{
     Deserialize, Deserializer,
     de::{
@@ -95,7 +96,12 @@ impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for KeyReader<S> {
     fn visit_str<E: de::Error>(self, key: &str) -> Result<Key<S, S::Value>, E> {
         match key {
             "labels" => Ok(Key::Labels { unused_seed: self.0 }),
-            _ => self.0.deserialize(StrDeserializer::<E>::new(key)).map(Key::Other),
+            _ => match self.0.deserialize(StrDeserializer::<E>::new(key)) {
+                Err(_) if nearest(key, ["labels"]).is_some() => {
+                    Err(E::custom("the field is unknown; did you mean `labels`?"))
+                }
+                read => read.map(Key::Other),
+            },
         }
     }
 }
