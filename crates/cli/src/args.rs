@@ -218,6 +218,10 @@ pub struct Serve {
     /// A database, service or shard that takes part; repeatable.
     #[arg(long, value_name = "NAME=URL")]
     pub resource: Vec<Pair>,
+    /// For development: a changed saga replaces its version. It needs a loopback address, and a
+    /// data directory that is new or was made with --dev.
+    #[arg(long)]
+    pub dev: bool,
     /// Let callers move the clock of transactions forward. For tests only.
     #[arg(long)]
     pub test_clock: bool,

@@ -1,5 +1,7 @@
 //! `handfast serve`: settings, and a graceful end.
 
+mod development;
+
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,

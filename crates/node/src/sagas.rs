@@ -7,13 +7,16 @@ mod counts;
 mod delete;
 mod failing_steps;
 mod messages;
+mod replace;
 mod restart;
 mod run;
 #[doc(hidden)]
 pub mod saga_test;
 mod scoped;
+mod starts;
 mod store;
 mod window;
+mod withdraw;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,6 +25,7 @@ use handfast_wire as wire;
 
 pub(crate) use self::restart::{BeginTry, MarkRestarted, RestartRun};
 use self::run::RunRequest;
+pub(crate) use self::starts::StartRun;
 pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredSaga, StoredSaga as Kept};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
 pub(crate) use self::{copies::SagasChanged, messages::Caused};
@@ -52,6 +56,7 @@ pub struct Definitions {
     freshness: Arc<copies::Freshness>,
     /// The sagas whose restarts all nodes are known to look for.
     announced_restarts: Arc<tokio::sync::Mutex<BTreeSet<String>>>,
+    pending_restarts: Arc<restart::PendingRestarts>,
 }
 
 impl Definitions {
@@ -67,6 +72,7 @@ impl Definitions {
             users: Arc::default(),
             freshness: Arc::default(),
             announced_restarts: Arc::default(),
+            pending_restarts: Arc::default(),
             scope: Scope::ALL,
             marked_route: None,
         }
@@ -80,7 +86,7 @@ impl Definitions {
     }
 
     /// Checks and stores a version of the saga `name`. If the same definition is stored already,
-    /// nothing changes.
+    /// that only ends a withdrawal.
     ///
     /// # Errors
     /// It is not stored. After `not_written` or `bug_here`, it may be.
@@ -98,18 +104,28 @@ impl Definitions {
         let this = self.clone();
         let kept = self.aside(move || this.keep(definition), "whether it is kept is not known");
         let kept = self.ownership().unless_down(kept).await.ok_or(NotAsked::Unknown)?;
-        let saga = kept??.saga.clone();
+        let (kept, is_replacement) = kept??;
+        let mut saga = kept.saga.clone();
         messages::name_destinations(self.transactions.coordinator(), &saga.definition);
         self.until_seen().await;
+        if is_replacement {
+            let warning = Box::pin(self.report_replacement(&saga.definition)).await;
+            saga.findings.push(warning);
+        }
         Ok(saga)
     }
 
-    /// Checks a definition and stores it. Blocks.
-    fn keep(&self, definition: wire::SagaDefinition) -> Result<Arc<StoredSaga>, Problem> {
+    /// Checks a definition and stores it. Also returns whether it has replaced another. Blocks.
+    fn keep(&self, definition: wire::SagaDefinition) -> Result<(Arc<StoredSaga>, bool), Problem> {
+        let name = definition.name.clone();
+        let store = |saga| {
+            let kept = self.sagas.keep_marked(saga, self.marked_route.clone());
+            kept.map_err(|why| self.not_kept(&name, why))
+        };
         // A version that was accepted under other limits can be sent again like any other.
         let there = self.sagas.get(&definition.name, Some(definition.version));
         if let Some(there) = there.as_ref().filter(|there| there.saga.definition == definition) {
-            return Ok(Arc::clone(there));
+            return Ok((store(there.saga.clone())?, false));
         }
         // This comes first, because the checks take longer for a longer definition.
         let bytes = serde_json::to_vec(&definition).expect("text keys only").len();
@@ -129,14 +145,12 @@ impl Definitions {
         let resources = self.transactions.coordinator().local_resources();
         let limit_ms = |name: &str| resources.iter().find(|it| it.name == name)?.call_timeout_ms;
         findings.extend(handfast_saga::call_limits(&definition, limit_ms));
-        if let Some(there) = there {
+        if let Some(there) = there.as_ref().filter(|_| !self.allows_replacing()) {
             return Err(compare::version_taken(&definition, &there.saga.definition));
         }
-        let saga = wire::Saga { definition, findings, applied_at_ms: now_ms() };
-        let name = saga.definition.name.clone();
-        self.sagas
-            .keep_marked(saga, self.marked_route.clone())
-            .map_err(|why| self.not_kept(&name, why))
+        let was_deleted = self.sagas.highest_deleted(&name) >= Some(definition.version);
+        let kept = store(wire::Saga { definition, findings, applied_at_ms: now_ms() })?;
+        Ok((kept, there.is_some() || was_deleted))
     }
 
     /// All sagas, sorted by name.

@@ -132,7 +132,10 @@ pub fn in_process_router(node: &Node, config: &Config) -> App {
     guarded(node, door(config, Auth::new(Vec::new(), false), room), routes(), room)
 }
 
-fn guarded(node: &Node, door: Door, routes: Routes<Api>, room: Room) -> App {
+fn guarded(node: &Node, door: Door, mut routes: Routes<Api>, room: Room) -> App {
+    if node.sagas().allows_replacing() {
+        routes = routes.replace(login::routes_in_development());
+    }
     node.coordinator().limit_queue(room.requests);
     let routes = audit::recorded(routes, &Part::Node(node.clone())).and(crate::console::routes());
     audit::witnessed(door, node).guard(routes, node.clone())

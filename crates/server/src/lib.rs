@@ -30,6 +30,7 @@ pub use self::{
     check::check,
     reload::Reloader,
     serve::{
-        ServeError, ServeNodeError, prepare_process, serve, serve_node, serve_on, serve_reloading,
+        ServeError, ServeNodeError, prepare_process, serve, serve_for_development, serve_node,
+        serve_on, serve_reloading,
     },
 };

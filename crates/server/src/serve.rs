@@ -66,17 +66,41 @@ pub async fn serve_reloading(
     reloader: Reloader,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    boxed::serve_until(shutdown, |shutdown| boxed_directory(reloader, shutdown)).await
+    boxed::serve_until(shutdown, |stop| boxed_directory(reloader, Mode::Production, stop)).await
+}
+
+/// As [`serve_reloading`], but a changed definition replaces its version. The caller checks that
+/// the address and the directory are for development.
+///
+/// # Errors
+/// As for [`serve`].
+#[doc(hidden)]
+pub async fn serve_for_development(
+    reloader: Reloader,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
+    boxed::serve_until(shutdown, |stop| boxed_directory(reloader, Mode::Development, stop)).await
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Production,
+    Development,
 }
 
 fn boxed_directory(
     reloader: Reloader,
+    mode: Mode,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), ServeError>> {
-    Box::pin(serve_directory(reloader, shutdown))
+    Box::pin(serve_directory(reloader, mode, shutdown))
 }
 
-async fn serve_directory(reloader: Reloader, shutdown: Shutdown) -> Result<(), ServeError> {
+async fn serve_directory(
+    reloader: Reloader,
+    mode: Mode,
+    shutdown: Shutdown,
+) -> Result<(), ServeError> {
     prepare_process();
     let config = reloader.config();
     for warning in &config.warnings {
@@ -91,6 +115,10 @@ async fn serve_directory(reloader: Reloader, shutdown: Shutdown) -> Result<(), S
     let (report, failure) = oneshot::channel();
     let node = Node::start(&config, storage, Vec::new(), |error| drop(report.send(error)))?;
     let failure = async { failure.await.ok() };
+    if mode == Mode::Development {
+        node.sagas().allow_replacing();
+        tracing::warn!("this node is for development only: a changed saga replaces its version");
+    }
     reloader.attach(&node, &config);
     let app = api::reloading_router(&node, &reloader);
     let ended = reloader.watching(run(listener, app, &node, &config, shutdown, failure)).await;

@@ -4,6 +4,8 @@ mod marks;
 mod outages;
 mod restarts;
 mod runs;
+mod unknown_fields;
+mod withdrawals;
 
 use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};
 
@@ -173,6 +175,22 @@ async fn a_repeated_run_is_found_whatever_later_versions_say() {
     assert_eq!(run(&other_input).await, (422, "other_content".into()));
     let new = json!({ "gid": "r2", "input": { "room": 7 } });
     assert_eq!(run(&new).await, (422, "bad_input".into()));
+}
+
+#[tokio::test]
+async fn each_run_gives_an_event_without_an_id_its_own() {
+    let world = World::new(&[]);
+    let event = json!({ "stream": "bookings", "type": "Booked", "data": {} });
+    let saga = json!({ "name": "booking", "version": 1,
+        "branches": [{ "name": "record", "resource": "events", "events": [event] }] });
+    assert_eq!(apply(&world, &saga).await.status, 200);
+    for _ in 0..2 {
+        let run = world.post("/v1/sagas/booking:run", json!({ "ack": "applied" })).await;
+        assert_eq!(run.body["outcome"], "committed", "{}", run.body);
+    }
+    let read = world.get("/v1/events").await.body;
+    assert_eq!(read["events"].as_array().map(Vec::len), Some(2), "{read}");
+    assert_ne!(read["events"][0]["id"], read["events"][1]["id"]);
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ pub struct Saga {
 
 #[derive(Subcommand)]
 pub enum SagaCommand {
-    /// Store a definition at the node. A stored version never changes.
+    /// Store a definition at the node. A stored version changes only with `serve --dev`.
     Apply {
         /// YAML or JSON; `-` for stdin.
         file: PathBuf,
@@ -48,10 +48,10 @@ pub enum SagaCommand {
     },
     /// Run a definition without a node or services, and print its calls and its outcome.
     Test(TestSaga),
-    /// Delete all versions of a saga. Its runs go on and stay readable.
+    /// Delete all versions of a saga, or withdraw one. Its runs go on and stay readable.
     #[command(alias = "delete")]
     Rm {
-        /// The saga's name.
+        /// The saga's name. `booking@2` withdraws version 2, so that starts by name get another.
         name: String,
         #[command(flatten)]
         destroy: Destroy,

@@ -47,7 +47,10 @@ pub async fn run(args: Saga, output: &Output) -> Result<Exit, Failure> {
             output.data(&hf()?.sagas().runs_detailed(&name).await?, status::text);
             Ok(Exit::Ok)
         }
-        SagaCommand::Rm { name, destroy } => delete(&hf()?, &name, &destroy, output).await,
+        SagaCommand::Rm { name, destroy } => match name.split_once('@') {
+            Some((name, version)) => withdraw(&hf()?, name, version, &destroy, output).await,
+            None => delete(&hf()?, &name, &destroy, output).await,
+        },
         SagaCommand::Lint { file, strict } => lint(hf().ok(), &file, strict, output).await,
         SagaCommand::Test(wanted) => test::run(wanted, output),
         SagaCommand::Run { name, input, gid, version, wait, labels } => {
@@ -121,6 +124,35 @@ async fn delete(
         output.data(&saga, |saga| {
             format!("the saga {name} is deleted (versions: {}); its runs go on", versions(saga))
         });
+    }
+    Ok(Exit::Ok)
+}
+
+async fn withdraw(
+    hf: &Handfast,
+    name: &str,
+    version: &str,
+    destroy: &Destroy,
+    output: &Output,
+) -> Result<Exit, Failure> {
+    let version: u32 = version.parse().map_err(|_| {
+        Failure::new(Exit::Usage, format!("the version {version:?} is not a number"))
+            .cure("write NAME@VERSION; `handfast saga ls` lists the versions")
+    })?;
+    let plan = async {
+        let saga = hf.sagas().dry_withdraw(name, version).await?;
+        Ok((saga, format!("withdraw {name}@{version}")))
+    };
+    if confirm::proceeds(destroy.confirm, plan, output).await? {
+        let failed = |error| Failure::of_change(error, "it was withdrawn", "handfast saga ls");
+        let saga =
+            hf.because(&destroy.reason).sagas().withdraw(name, version).await.map_err(failed)?;
+        let mut text = format!("{name}@{version} is withdrawn; its runs go on");
+        // The withdrawal is done, so a failure of this read does not fail the command.
+        if let Ok(last) = hf.sagas().get(name, None).await {
+            text = format!("{text}, and starts by name get version {}", last.definition.version);
+        }
+        output.data(&saga, |_| text.clone());
     }
     Ok(Exit::Ok)
 }

@@ -1,12 +1,14 @@
 //! `handfast serve`: runs a node.
 
+pub mod development;
+
 use std::fmt::Display;
 
 use handfast_server::{
     Reloader,
     cluster::{self, ClusterError},
     config::Source,
-    serve_reloading,
+    serve_for_development, serve_reloading,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -41,9 +43,14 @@ pub fn flags(args: Serve) -> Result<Vec<(String, String)>, Failure> {
 pub async fn run(args: Serve) -> Result<Exit, Failure> {
     handfast_server::set_commit(env!("BUILT_FROM"));
     let file = args.config.clone();
+    let is_development = args.dev;
     let flags = flags(args)?;
     let source = Source::new(file, super::settings(), flags);
     let loaded = source.load().map_err(|e| Failure::new(Exit::Usage, e.to_string()))?;
+    if is_development {
+        development::check(&loaded, Exit::Usage)?;
+        development::mark(&loaded.config.data_dir)?;
+    }
     handfast_server::logging::start(&loaded.config);
     let cluster = loaded.cluster.clone();
     let reloader = Reloader::new(source, loaded);
@@ -52,6 +59,9 @@ pub async fn run(args: Serve) -> Result<Exit, Failure> {
     let failed =
         |exit, error: &dyn Display| Failure::new(exit, format!("failed to serve: {error}"));
     match cluster {
+        None if is_development => {
+            serve_for_development(reloader, stop).await.map_err(|e| failed(Exit::No, &e))?
+        }
         None => serve_reloading(reloader, stop).await.map_err(|e| failed(Exit::No, &e))?,
         Some(cluster) => {
             cluster::serve_reloading(reloader, cluster, stop).await.map_err(|e| match e {

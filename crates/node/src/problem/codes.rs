@@ -68,7 +68,7 @@ codes! {
     BAD_QUERY "bad_query" 400 "The query string is invalid"
         "A parameter is unknown for this path, has the wrong type, or contradicts the body; or \
          `state`, `label` or the range of times is invalid."
-        "Use the parameters that /openapi.json describes.";
+        "Correct or remove the parameter that the message names.";
     BAD_BRANCH_ID "bad_branch_id" 400 "Not a branch id"
         "The text is not an id that Handfast assigns to a branch at a participant."
         "Use the branch's `id`, such as `hf1_bank_1_2s_0`.";
@@ -150,7 +150,7 @@ codes! {
     WRONG_SHAPE "wrong_shape" 422 "The JSON does not match the request's schema"
         "A field is unknown, missing, repeated or of the wrong type; the message names the field, \
          its value, and the allowed values. Or two fields are mutually exclusive."
-        "Compare the body with /openapi.json.";
+        "Correct the field that the message names.";
     BAD_LOCK "bad_lock" 422 "The lock request is invalid"
         "The lock's name, `owner`, `request` or the permits are invalid, or a transaction names \
          too many locks; the message says which."
@@ -324,7 +324,7 @@ codes! {
         "Repeat the command when `tx show` shows that the call has ended.";
     SAGA_VERSION_TAKEN "saga_version_taken" 409 "This saga version exists with different content"
         "A version is immutable, so that a run always uses the definition that was applied."
-        "Apply the definition as the next version.";
+        "Apply the definition as the next version; or, in development, use `handfast serve --dev`.";
     SAGAS_FULL "sagas_full" 409 "A limit on stored sagas is exceeded"
         "The definition is larger than 256 KiB; or all stored definitions together would exceed 16 \
          MiB, 1,000 versions, or 250,000 schema parts."

@@ -44,7 +44,8 @@ pub(super) fn version_taken(sent: &wire::SagaDefinition, stored: &wire::SagaDefi
     let path = difference(&sent, &stored).join(".");
     let detail =
         format!("`{name}@{version}` is stored with another definition, which differs at `{path}`");
-    let cure = "Raise the version, and keep the old one until its runs have ended.";
+    let cure = "Raise the version, and keep the old one until its runs have ended. In \
+                development, `handfast serve --dev` replaces a changed version.";
     Problem::new(&codes::SAGA_VERSION_TAKEN, detail).cure(cure)
 }
 

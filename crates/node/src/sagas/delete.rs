@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use handfast_wire as wire;
 use parking_lot::Mutex;
 
-use super::{Definitions, NotKept, no_such_saga};
+use super::{Definitions, NotKept, no_such_saga, store::line_of};
 use crate::{
     platform::partition_host::NotAsked,
     problem::{Problem, codes},
@@ -37,7 +37,7 @@ impl Definitions {
     /// There is no such saga, a subscription or a flow names it, or the node must not act.
     pub async fn dry_delete(&self, name: &str) -> Result<wire::SagaLine, Problem> {
         self.ownership().check_confirmed().await?;
-        let line = self.sagas.line(name).ok_or_else(|| no_such_saga(name, None))?;
+        let line = line_of(&self.sagas.versions(name)).ok_or_else(|| no_such_saga(name, None))?;
         for (kind, users) in &*self.users.lock() {
             if let Some((user, _)) = users.iter().find(|(_, saga)| saga == name) {
                 let detail = format!("the {kind} `{user}` runs the saga `{name}`");

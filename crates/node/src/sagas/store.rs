@@ -1,6 +1,7 @@
 //! Stores the definitions of sagas: one document for each version.
 //!
-//! A version is written once and never changed. It exists once its document is durable.
+//! A version is written once and never changed, except in development. It exists once its document
+//! is durable.
 //!
 //! A saga is deleted by one more document, its tombstone, which has its highest version. The
 //! versions up to that one exist no more, even if a crash left their documents, and their numbers
@@ -8,11 +9,14 @@
 //!
 //! A saga of which a run was ever restarted has an empty document that says so, and stays.
 
+mod development;
+mod withdrawn;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -55,12 +59,15 @@ pub struct StoredSaga {
     parts: usize,
     /// The schema, compiled for the first run.
     schema: OnceLock<Result<Schema, SagaFinding>>,
+    /// Whether a run needs this version's number to get it.
+    is_withdrawn: AtomicBool,
 }
 
 impl StoredSaga {
     fn new(saga: Saga, marked_route: Option<String>, bytes: usize) -> Arc<Self> {
         let parts = handfast_saga::parts(&saga.definition);
-        Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new() })
+        let is_withdrawn = AtomicBool::new(false);
+        Arc::new(Self { saga, marked_route, bytes, parts, schema: OnceLock::new(), is_withdrawn })
     }
 
     /// Whether [`StoredSaga::begin`] takes no longer than reading the input.
@@ -144,6 +151,8 @@ pub struct Sagas {
     /// Locked while a document is written, so that others need not wait for the disk.
     adding: Mutex<()>,
     heavy: Arc<Semaphore>,
+    /// Whether other content replaces a version.
+    allows_replacing: AtomicBool,
 }
 
 /// Why [`Sagas::aside`] did not finish the work.
@@ -194,8 +203,9 @@ impl Sagas {
 
     /// Has no saga before [`Sagas::read_again`].
     pub(super) fn unread(documents: Arc<dyn Documents>) -> Self {
-        let (kept, deleted, restarted, adding) = Default::default();
-        Self { documents, kept, deleted, restarted, adding, heavy: Arc::new(Semaphore::new(1)) }
+        let (kept, deleted, restarted, adding, allows_replacing) = Default::default();
+        let heavy = Arc::new(Semaphore::new(1));
+        Self { documents, kept, deleted, restarted, adding, heavy, allows_replacing }
     }
 
     /// Reads what another node has stored and deleted. Blocks.
@@ -205,7 +215,7 @@ impl Sagas {
         self.read_all().or_else(|_| self.read_all())
     }
 
-    /// Reads only the versions that it lacks, because none ever changes.
+    /// Reads only the versions that it lacks, because none ever changes in a cluster.
     fn read_all(&self) -> io::Result<()> {
         let documents = &*self.documents;
         let named = |kept: &Arc<StoredSaga>| (document_name(&kept.saga), Arc::clone(kept));
@@ -213,6 +223,7 @@ impl Sagas {
             self.lock().values().flat_map(Versions::values).map(named).collect();
         let (mut kept, mut after) = (BTreeMap::<String, Versions>::new(), String::new());
         let (mut deleted, mut tombstones) = (self.deleted.lock().clone(), Vec::new());
+        let mut withdrawals = BTreeSet::new();
         loop {
             let names = documents.names(&after, VERSIONS_MAX).map_err(io_error)?;
             // Other names are what an interrupted write of an earlier release has left.
@@ -223,6 +234,10 @@ impl Sagas {
                 }
                 if let Some(saga) = name.strip_suffix(RESTARTED) {
                     self.restarted.lock().insert(saga.to_owned());
+                    continue;
+                }
+                if name.ends_with(withdrawn::SUFFIX) {
+                    withdrawals.insert(name.clone());
                     continue;
                 }
                 let one = before.get(name).cloned().map_or_else(|| read(documents, name), Ok)?;
@@ -247,7 +262,7 @@ impl Sagas {
         }
         kept.retain(|_, versions| !versions.is_empty());
         *self.deleted.lock() = deleted;
-        *self.lock() = kept;
+        self.install(kept, &withdrawals);
         Ok(())
     }
 
@@ -279,7 +294,7 @@ impl Sagas {
     }
 
     /// Stores a version durably, and returns the stored one. Blocks. If the same content is already
-    /// stored, nothing changes.
+    /// stored, that only ends a withdrawal.
     ///
     /// # Errors
     /// The version is not stored. After [`NotKept::Io`], it may be.
@@ -295,13 +310,13 @@ impl Sagas {
     ) -> Result<Arc<StoredSaga>, NotKept> {
         let _adding = self.adding.lock();
         let (name, version) = (saga.definition.name.clone(), saga.definition.version);
-        if let Some(there) = self.lock().get(&name).and_then(|versions| versions.get(&version)) {
-            return match there.saga.definition == saga.definition {
-                true => Ok(Arc::clone(there)),
-                false => Err(NotKept::VersionTaken),
-            };
+        let there = self.get(&name, Some(version));
+        if let Some(same) = there.as_ref().filter(|it| it.saga.definition == saga.definition) {
+            self.end_withdrawal(same)?;
+            return Ok(Arc::clone(same));
         }
-        if self.highest_deleted(&name) >= Some(version) {
+        let was_deleted = self.highest_deleted(&name) >= Some(version);
+        if (there.is_some() || was_deleted) && !self.allows_replacing() {
             return Err(NotKept::VersionTaken);
         }
         let document = document_name(&saga);
@@ -312,8 +327,13 @@ impl Sagas {
         let text = serde_json::to_string_pretty(&content).expect("text keys only");
         let saga = content.into_kept(text.len());
         self.check_room(&saga).map_err(NotKept::TooMuch)?;
+        if was_deleted {
+            self.forget_deletion(&name).map_err(io_error)?;
+        }
         self.documents.put(&document, text.as_bytes()).map_err(io_error)?;
+        saga.set_withdrawn(there.is_some_and(|replaced| replaced.is_withdrawn()));
         self.lock().entry(name).or_default().insert(version, Arc::clone(&saga));
+        self.end_withdrawal(&saga)?;
         Ok(saga)
     }
 
@@ -329,17 +349,17 @@ impl Sagas {
             let why = format!("{TOMBSTONES_MAX} sagas were deleted, which is the limit");
             return Err(NotKept::TooMuch(why));
         }
-        let (line, highest_version) = (self.line(name), last.saga.definition.version);
+        let highest_version = last.saga.definition.version;
         let text = serde_json::to_vec(&Tombstone { highest_version }).expect("text keys only");
         self.documents.put(&format!("{name}{TOMBSTONE}"), &text).map_err(io_error)?;
         self.deleted.lock().insert(name.into(), highest_version);
         self.lock().remove(name);
         for kept in &versions {
-            if let Err(error) = self.documents.remove(&document_name(&kept.saga)) {
+            if let Err(error) = self.remove_documents(kept) {
                 tracing::warn!(%error, saga = name, "the document of a deleted version is left");
             }
         }
-        Ok(line)
+        Ok(line_of(&versions))
     }
 
     /// Stores durably that runs of a saga may have been restarted. Blocks.
@@ -367,7 +387,9 @@ impl Sagas {
             return Err(format!("it has {} bytes; the limit is {BYTES_MAX}", saga.bytes));
         }
         let (mut versions, mut bytes, mut parts) = (1, saga.bytes, saga.parts);
-        for kept in self.lock().values().flat_map(BTreeMap::values) {
+        let document = document_name(&saga.saga);
+        let stays = |kept: &&Arc<StoredSaga>| document_name(&kept.saga) != document;
+        for kept in self.lock().values().flat_map(BTreeMap::values).filter(stays) {
             versions += 1;
             bytes += kept.bytes;
             parts += kept.parts;
@@ -384,28 +406,28 @@ impl Sagas {
         Ok(())
     }
 
-    /// A version of a saga; the last one if `version` is `None`.
+    /// A version of a saga; the last one that is not withdrawn if `version` is `None`.
     pub fn get(&self, name: &str, version: Option<u32>) -> Option<Arc<StoredSaga>> {
         let kept = self.lock();
         let versions = kept.get(name)?;
         match version {
             Some(version) => versions.get(&version).cloned(),
-            None => versions.last_key_value().map(|(_, saga)| Arc::clone(saga)),
+            None => versions.values().rfind(|saga| !saga.is_withdrawn()).cloned(),
         }
     }
 
-    /// All versions of a saga, ascending.
+    /// All versions of a saga, ascending, also those that are withdrawn.
     pub(super) fn versions(&self, name: &str) -> Vec<Arc<StoredSaga>> {
         self.lock().get(name).into_iter().flat_map(Versions::values).cloned().collect()
     }
 
-    /// All sagas, sorted by name.
+    /// All sagas, sorted by name, without their withdrawn versions.
     pub fn list(&self) -> Vec<SagaLine> {
-        self.lock().iter().filter_map(line).collect()
+        self.lock().values().filter_map(line).collect()
     }
 
     pub(super) fn line(&self, name: &str) -> Option<SagaLine> {
-        self.lock().get_key_value(name).and_then(line)
+        self.lock().get(name).and_then(line)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Versions>> {
@@ -413,11 +435,16 @@ impl Sagas {
     }
 }
 
-fn line((name, versions): (&String, &Versions)) -> Option<SagaLine> {
-    let (_, last) = versions.last_key_value()?;
+fn line(versions: &Versions) -> Option<SagaLine> {
+    line_of(&Vec::from_iter(versions.values().filter(|saga| !saga.is_withdrawn()).cloned()))
+}
+
+/// The line that lists these ascending versions of one saga.
+pub(super) fn line_of(versions: &[Arc<StoredSaga>]) -> Option<SagaLine> {
+    let last = versions.last()?;
     Some(SagaLine {
-        name: name.clone(),
-        versions: versions.keys().copied().collect(),
+        name: last.saga.definition.name.clone(),
+        versions: versions.iter().map(|kept| kept.saga.definition.version).collect(),
         description: last.saga.definition.description.clone(),
         applied_at_ms: last.saga.applied_at_ms,
     })

@@ -31,6 +31,11 @@ pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Routes<S> {
         .on(Method::DELETE, PATH, Access::Everybody, log_out)
 }
 
+/// The route that replaces one of [`routes`] at a node for development.
+pub(super) fn routes_in_development<S: Clone + Send + Sync + 'static>() -> Routes<S> {
+    Routes::default().scoped(Method::GET, PATH, Role::Read, identity_in_development)
+}
+
 /// The part of the OpenAPI document for this feature.
 #[cfg(feature = "openapi")]
 #[derive(utoipa::OpenApi)]
@@ -47,6 +52,14 @@ async fn identity(
     Extension(rights): Extension<Rights>,
 ) -> Response {
     answer(&auth, rights)
+}
+
+async fn identity_in_development(
+    Extension(auth): Extension<Arc<Auth>>,
+    Extension(rights): Extension<Rights>,
+) -> Response {
+    let extra = serde_json::json!({ "dev": true });
+    uncached(wire::Extended { base: identity_of(&auth, rights), extra })
 }
 
 /// Logs a browser in for 12 hours, or until its JWT expires.
@@ -120,6 +133,10 @@ async fn log_out(
 }
 
 fn answer(auth: &Auth, rights: Rights) -> Response {
+    uncached(identity_of(auth, rights))
+}
+
+fn identity_of(auth: &Auth, rights: Rights) -> wire::Identity {
     let mut identity = wire::Identity::default();
     identity.tokens = auth.has_tokens();
     identity.name = auth.has_tokens().then_some(rights.caller.0);
@@ -127,5 +144,9 @@ fn answer(auth: &Auth, rights: Rights) -> Response {
     identity.scope = rights.scope.lists().cloned();
     identity.without_payloads = !rights.sees_payloads;
     identity.expires_at_ms = rights.expires.map(|seconds| seconds.saturating_mul(1000));
+    identity
+}
+
+fn uncached(identity: impl serde::Serialize) -> Response {
     ([(header::CACHE_CONTROL, "no-store")], Json(identity)).into_response()
 }

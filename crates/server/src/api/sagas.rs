@@ -72,7 +72,8 @@ struct Which {
 
 /// Stores a version of a saga.
 ///
-/// If the same definition is sent again, nothing changes. Other content needs another version.
+/// Sending the same definition again only ends its withdrawal. Other content needs another version,
+/// except with `serve --dev`, where the response then has the finding `replaced`.
 #[cfg_attr(feature = "openapi", utoipa::path(
     put, path = "/v1/sagas/{name}", tag = "sagas",
     params(
@@ -115,8 +116,7 @@ async fn restore_hidden_values(
     }
     let mut sent = definition.clone();
     restore_in_saga(definition, sagas.show(name, None).await)?;
-    let line = sagas.list().await?.into_iter().find(|line| line.name == name);
-    for version in line.map(|line| line.versions).unwrap_or_default() {
+    for version in sagas.stored_versions(name) {
         refuse_ambiguous_values(&mut sent, definition, sagas.show(name, Some(version)).await)?;
     }
     Ok(())
@@ -136,15 +136,20 @@ struct Deletion {
     dry_run: bool,
 }
 
-/// Deletes all versions of a saga.
+/// Deletes all versions of a saga, or withdraws one.
 ///
 /// Its runs go on and stay readable. If the name is applied again, it needs a higher version.
+/// A withdrawn version is not listed, and runs only if a request has its number.
 #[cfg_attr(feature = "openapi", utoipa::path(
     delete, path = "/v1/sagas/{name}", operation_id = "delete_saga", tag = "sagas",
-    params(("name" = String, Path, description = "The saga's name."), Deletion),
+    params(
+        ("name" = String, Path, description = "The saga's name; `order@2` withdraws version 2."),
+        Deletion,
+    ),
     responses(
-        (status = 200, description = "The deleted versions.", body = wire::SagaLine),
-        (status = 409, description = "A subscription or a flow names the saga.",
+        (status = 200, description = "The deleted or withdrawn versions.", body = wire::SagaLine),
+        (status = 409, description = "A subscription or a flow names the saga; or the version \
+            cannot be withdrawn.",
             body = wire::Problem, content_type = "application/problem+json"),
     )
 ))]
@@ -154,9 +159,12 @@ async fn delete(
     PathParam(name): PathParam,
     Asked(Deletion { dry_run }): Asked<Deletion>,
 ) -> Result<Json<wire::SagaLine>, Problem> {
-    Ok(Json(match dry_run {
-        true => api.sagas().dry_delete(&name).await?,
-        false => api.sagas().delete(&name, &by).await?,
+    let one_version = name.split_once('@').and_then(|(saga, it)| Some((saga, it.parse().ok()?)));
+    Ok(Json(match (one_version, dry_run) {
+        (Some((saga, version)), true) => api.sagas().dry_withdraw(saga, version).await?,
+        (Some((saga, version)), false) => api.sagas().withdraw(saga, version, &by).await?,
+        (None, true) => api.sagas().dry_delete(&name).await?,
+        (None, false) => api.sagas().delete(&name, &by).await?,
     }))
 }
 

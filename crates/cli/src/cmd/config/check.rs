@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use handfast_server::config::{Checked, Remark};
+use handfast_server::config::{Checked, Remark, Source};
 
 use crate::{
     args::Serve,
@@ -13,7 +13,12 @@ use crate::{
 
 pub fn run(args: Serve, output: &Output) -> Result<Exit, Failure> {
     let file = args.config.clone();
-    let checked = handfast_server::check(file.as_deref(), settings(), &serve::flags(args)?);
+    let is_development = args.dev;
+    let flags = serve::flags(args)?;
+    let checked = handfast_server::check(file.as_deref(), settings(), &flags);
+    if is_development && let Ok(loaded) = Source::new(file.clone(), settings(), flags).load() {
+        serve::development::check(&loaded, Exit::No)?;
+    }
     output.data(&checked, |checked| page(checked, file.is_some()));
     Ok(if checked.errors.is_empty() { Exit::Ok } else { Exit::No })
 }

@@ -6,6 +6,7 @@ mod functions;
 mod items;
 mod next;
 mod rows;
+mod starts;
 mod tries;
 mod values;
 mod waits;
@@ -47,6 +48,7 @@ pub fn page(t: &Transaction, extra: Option<&TransactionDetails>, now_ms: u64) ->
         let _ = writeln!(text, "  A run of the saga {saga}.");
     }
     text.extend(extra.map(details::lines));
+    text.extend(t.branches.iter().filter_map(starts::line));
     if let Some(trace_id) = &t.trace_id {
         let _ = writeln!(text, "  Its trace id is {}.", clean(trace_id));
     }
@@ -104,7 +106,13 @@ fn because(t: &Transaction, is_restarted: bool) -> String {
         }
         // Of a mixed transaction, some work has stayed, and a restart is doing it again.
         if reason.retryable && t.state != State::Mixed && !is_restarted {
-            text.push_str("  The same work may succeed under a new gid.\n");
+            text.push_str(match t.saga {
+                Some(_) => {
+                    "  Another try may succeed: use `handfast tx restart`. Starting it anew as \
+                     well does the work twice.\n"
+                }
+                None => "  The same work may succeed under a new gid.\n",
+            });
         }
     }
     text

@@ -16,10 +16,18 @@ struct DefinitionLabels {
     labels: Option<BTreeMap<String, String>>,
 }
 
+#[derive(ToSchema)]
+#[allow(dead_code, reason = "it only describes the field")]
+struct DevelopmentFlag {
+    /// True if the node runs with `serve --dev`, and otherwise absent. Only `GET /v1/login` has it.
+    dev: Option<bool>,
+}
+
 /// Adds the further fields to the schemas of their objects.
 pub(super) fn merge_fields(document: &mut OpenApi) {
     let Some(components) = &mut document.components else { return };
     extend::<DefinitionLabels>(components, "SagaDefinition");
+    extend::<DevelopmentFlag>(components, "Identity");
     extend::<wire::StartOptions>(components, "RunSaga");
     extend::<wire::StartOptions>(components, "BeginTransaction");
     extend::<wire::Selection>(components, "ListFilter");
