@@ -19,7 +19,8 @@ public class OrderWorker {
     purchase.external("charge", OrderWorker::charge).undo(call -> revert(call, "refunded"));
     purchase.external("reserve", OrderWorker::reserve).undo(call -> revert(call, "released"));
     purchase.external("book", OrderWorker::book).undo(call -> revert(call, "cancelled"));
-    Worker.of(Handfast.builder("http://127.0.0.1:7400").build(), purchase).run();
+    String server = System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
+    Worker.of(Handfast.builder(server).build(), purchase).run();
   }
 
   static void charge(SagaCall<Order> call) {

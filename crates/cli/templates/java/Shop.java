@@ -39,7 +39,9 @@ public class Shop {
   static final String TAKE = "UPDATE stock SET free = free - 1 WHERE item = ? AND free > 0";
   static final String PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = ?";
   static final String FIND = "SELECT 1 FROM stock WHERE item = ?";
-  static final Handfast hf = Handfast.builder("http://127.0.0.1:7400").build();
+  static final String SERVER =
+      System.getenv().getOrDefault("HANDFAST_SERVER", "http://127.0.0.1:7400");
+  static final Handfast hf = Handfast.builder(SERVER).build();
 
   public record Order(String card, Long amount, String item, String address) {}
 

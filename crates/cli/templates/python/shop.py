@@ -56,7 +56,7 @@ checkout.step(
 )
 
 connect = partial(psycopg.connect, os.environ["DATABASE"])
-app, hf = Flask(__name__), Handfast("http://127.0.0.1:7400", literal_strings=True)
+app, hf = Flask(__name__), Handfast(literal_strings=True)
 steps = Steps(connect, secret=Path("shop.secret").read_text().strip())
 app.post("/handfast/ask")(steps.ask)
 

@@ -72,4 +72,4 @@ def revert(key: str, line: str) -> None:
 
 
 if __name__ == "__main__":
-    Handfast("http://127.0.0.1:7400").worker(purchase).run()
+    Handfast().worker(purchase).run()

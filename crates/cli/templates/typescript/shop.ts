@@ -12,7 +12,7 @@ const TAKE = "UPDATE stock SET free = free - 1 WHERE item = $1 AND free > 0";
 const PUT_BACK = "UPDATE stock SET free = free + 1 WHERE item = $1";
 const FIND = "SELECT 1 FROM stock WHERE item = $1";
 
-const hf = new Handfast("http://127.0.0.1:7400", { literalStrings: true });
+const hf = new Handfast(undefined, { literalStrings: true });
 const pool = new pg.Pool({ connectionString: process.env.DATABASE }).on("error", console.error);
 const step = steps({ pool, secret: readFileSync("shop.secret", "utf8").trim() });
 const Order = z.object({

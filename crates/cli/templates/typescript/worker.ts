@@ -55,4 +55,4 @@ function revert(key: string, line: string): void {
   inEffect.set(key, false);
 }
 
-await new Handfast("http://127.0.0.1:7400").worker(purchase).run();
+await new Handfast().worker(purchase).run();

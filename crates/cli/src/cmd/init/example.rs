@@ -113,7 +113,7 @@ pub(super) fn run(language: Language, output: &Output) -> Result<Exit, Failure> 
     output.talk(&format!(
         "The saga is in {worker_file}. Next, install the SDK from your copy of Handfast's \
          repository, CHECKOUT:\n  {}\n\
-         Then, each in a terminal of its own:\n  handfast serve --config handfast.toml\n  \
+         Then, each in a terminal of its own:\n  handfast serve --dev --config handfast.toml\n  \
          {run_worker}\nREADME.md shows how to place an order.",
         add_sdk.replace('\n', "\n  ")
     ));

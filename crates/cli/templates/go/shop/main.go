@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -41,7 +42,8 @@ var errNoSuchItem = errors.New("no such item")
 type Call = handfast.SagaCall[Order]
 
 var (
-	hf       = must(handfast.New(handfast.Config{URL: "http://127.0.0.1:7400"}))
+	server   = cmp.Or(os.Getenv("HANDFAST_SERVER"), "http://127.0.0.1:7400")
+	hf       = must(handfast.New(handfast.Config{URL: server}))
 	pool     = must(sql.Open("pgx", os.Getenv("DATABASE")))
 	database = handfast.SQL(pool)
 	checkout = newCheckout()

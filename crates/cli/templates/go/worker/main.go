@@ -2,10 +2,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log"
+	"os"
 	"sync"
 	"time"
 
@@ -29,7 +31,8 @@ func main() {
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "reserve"}, reserve, release)
 	handfast.WorkerStep(purchase, handfast.Branch{Name: "book"}, book, cancel)
 
-	hf, err := handfast.New(handfast.Config{URL: "http://127.0.0.1:7400"})
+	server := cmp.Or(os.Getenv("HANDFAST_SERVER"), "http://127.0.0.1:7400")
+	hf, err := handfast.New(handfast.Config{URL: server})
 	if err != nil {
 		log.Fatal(err)
 	}
