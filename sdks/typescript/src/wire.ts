@@ -1638,6 +1638,8 @@ export type IdempotencyKey = {
 
 /** Who a caller is to the node. */
 export type Identity = {
+  /** True if the node runs with `serve --dev`, and otherwise absent. Only `GET /v1/login` has it. */
+  dev?: boolean;
   /** When the JWT of a caller who has signed on expires. */
   expires_at_ms?: number;
   /** The name of the caller's token, or of who has signed on; absent if the node has no tokens. */

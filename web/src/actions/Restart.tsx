@@ -25,11 +25,13 @@ export function useRestart(saga: string | undefined, { isGroup = false } = {}) {
   const [version, setVersion] = useState("");
   const [again, setAgain] = useState(false);
   const sagas = useLive<SagaLine[]>(saga ? "v1/sagas" : null, {}, { everyMs: 0 });
-  const versions = sagas.data?.find(({ name }) => name === saga?.split("@")[0])?.versions ?? [];
+  const [name, own] = saga?.split("@") ?? [];
+  const versions = sagas.data?.find((line) => line.name === name)?.versions ?? [];
+  const isWithdrawn = own !== undefined && versions.length > 0 && !versions.includes(Number(own));
   const command: RestartCommand = { verb: "restart", version: Number(version) || undefined, again };
   const form = (
     <>
-      {versions.length > 1 && (
+      {(versions.length > 1 || isWithdrawn) && (
         <Field label="Version">
           <select value={version} onChange={(event) => setVersion(event.currentTarget.value)}>
             <option value="">The same as before</option>

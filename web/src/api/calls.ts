@@ -78,3 +78,10 @@ export function callName(call: Pick<StepFailure, "branch" | "verb" | "function">
   const compensation = `compensation of ${call.branch}`;
   return call.function ? `${call.function} (${compensation})` : compensation;
 }
+
+/** The saga that a call starts. The method decides, since a service may be named `sagas` too. */
+export const sagaOfCall = (call = ""): string | undefined => /^START \/(.+)$/.exec(call)?.[1];
+
+/** The saga that a branch starts. */
+export const startedSaga = (branch: BranchView): string | undefined =>
+  sagaOfCall(branch.calls?.[0]?.call);

@@ -17,6 +17,8 @@ export interface Viewer {
   /** What the token is limited to. */
   scope?: { resources?: string[]; sagas?: string[]; prefixes?: string[] };
   without_payloads?: boolean;
+  /** Whether the node runs with `--dev`. */
+  dev?: boolean;
   /** Only for one who has signed on. */
   expires_at_ms?: number;
 }

@@ -66,6 +66,7 @@ function Frame({ viewer }: { viewer: Viewer }) {
             <SearchBox />
             <Liveness stale={stale} />
           </div>
+          {viewer.dev && <DevelopmentBanner />}
           <div aria-live="polite">
             <StaleBanner />
           </div>
@@ -88,11 +89,21 @@ function Liveness({ stale }: { stale: boolean }) {
   );
 }
 
+function DevelopmentBanner() {
+  return (
+    <div class="banner">
+      <Notice>
+        <strong>This node is for development.</strong> A changed saga replaces its version.
+      </Notice>
+    </div>
+  );
+}
+
 function StaleBanner() {
   const stale = useStore(staleness);
   if (!stale) return null;
   return (
-    <div class="stale">
+    <div class="banner">
       <Notice
         tone="warn"
         actions={

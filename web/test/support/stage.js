@@ -35,7 +35,7 @@ export class Stage {
     return this.node.url;
   }
 
-  /** Options: `settings` of the node; `tokens: false`; `store`, a PostgreSQL's address. */
+  /** Options: `settings` of the node; `tokens: false`; `dev`; `store`, a PostgreSQL's address. */
   async start(options = {}) {
     this.#options = options;
     this.#directory = await mkdtemp(join(tmpdir(), "handfast-console-"));
@@ -54,7 +54,7 @@ export class Stage {
 
   /** Starts a node. With a `store`, each further one is a standby. */
   async addNode() {
-    const { store, tokens = true } = this.#options;
+    const { store, dev, tokens = true } = this.#options;
     const settings = { recovery_interval_ms: 500, cluster: "shop", ...this.#options.settings };
     const env = {};
     for (const [name, { url }] of Object.entries(this.services)) {
@@ -72,7 +72,7 @@ export class Stage {
     if (store) settings.node_name = `node-${this.nodes.length + 1}`;
     const place = store ? ["--store", store] : ["--data-dir", join(this.#directory, "node")];
     const sets = Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]);
-    const node = new Program(["serve", ...place, ...sets], env);
+    const node = new Program(["serve", ...(dev ? ["--dev"] : []), ...place, ...sets], env);
     this.nodes.push(node);
     return node.start();
   }

@@ -27,7 +27,7 @@ import {
   Time,
 } from "../../ui";
 import { Graph } from "../../ui/Graph";
-import { kindOf, orderOf, termsOf } from "./branches";
+import { orderOf, targetLine, termsOf } from "./branches";
 import { FailingSteps } from "./FailingSteps";
 import { share, totals } from "./totals";
 
@@ -105,9 +105,7 @@ function Box({
         class="muted small truncate"
         title={[branch.resource, ...terms].filter(Boolean).join(" · ")}
       >
-        {branch.resource
-          ? [`${kindOf(branch)} at ${branch.resource}`, ...terms].join(" · ")
-          : terms.join(" · ")}
+        {[targetLine(branch), ...terms].filter(Boolean).join(" · ")}
       </span>
       <div class="saga-counts">
         {places.map((place) => {

@@ -1,6 +1,6 @@
 /** What a definition says about its branches. */
 import type { Branch, Call, Message, Poll, Retry } from "../../api";
-import { isOnAbort, signalsOf } from "../../api/calls";
+import { isOnAbort, sagaOfCall, signalsOf } from "../../api/calls";
 import { duration, plural, ruleLines } from "../../ui";
 
 /** The branches that run before each branch, with the defaults that the node fills in. */
@@ -35,6 +35,13 @@ export function kindOf(branch: Branch): string {
   if (branch.kind === "step" || branch.kind === "wait") return branch.kind;
   if (branch.kind === "deliver") return "delivery";
   return branch.try ? "reservation" : "prepares";
+}
+
+/** "step at payments", or "starts booking". A wait has no resource, and so no such line. */
+export function targetLine(branch: Branch): string | undefined {
+  const saga = sagaOfCall(typeof branch.do === "string" ? branch.do : branch.do?.call);
+  if (saga) return `starts ${saga}`;
+  return branch.resource && `${kindOf(branch)} at ${branch.resource}`;
 }
 
 function messageLine({ type = "message", to }: Message): string {

@@ -1,6 +1,6 @@
 /** One saga: its runs, its definition, and a form that starts it. */
 import { ActionButton } from "../../actions";
-import { path, type Saga, type SagaRuns, useCan, useLive } from "../../api";
+import { path, type Saga, type SagaLine, type SagaRuns, useCan, useLive } from "../../api";
 import { href, setQuery, useRoute } from "../../router";
 import { Card, Loaded, PageHeader, Segments } from "../../ui";
 import { Definition } from "./Definition";
@@ -11,18 +11,23 @@ import { Start } from "./Start";
 
 function VersionChoice({
   versions,
-  last,
+  startable,
   shown,
   runs,
 }: {
   versions: number[];
-  last: number;
+  /** The versions that are not withdrawn, once they are known. */
+  startable?: number[];
   shown: string;
   runs?: SagaRuns;
 }) {
   const label = (version: number) => {
     const open = runs?.versions.find((one) => one.version === version)?.open;
-    const notes = [version === last && "latest", open && `${open} open`].filter(Boolean);
+    const notes = [
+      version === startable?.at(-1) && "latest",
+      startable?.includes(version) === false && "withdrawn",
+      open && `${open} open`,
+    ].filter(Boolean);
     return `Version ${version}${notes.length > 0 ? ` (${notes.join(", ")})` : ""}`;
   };
   return (
@@ -44,7 +49,7 @@ function VersionChoice({
 function OneSaga({ name }: { name: string }) {
   const { query } = useRoute();
   const mayStart = useCan("write");
-  // A version never changes. Without one in the address, the page stays with the one it got.
+  // Without a version in the address, the page stays with the one it got.
   const saga = useLive<Saga>(
     path`v1/sagas/${name}`,
     { version: query.version },
@@ -52,6 +57,7 @@ function OneSaga({ name }: { name: string }) {
   );
   const definition = saga.data?.definition;
   const runs = useLive<SagaRuns>(definition ? path`v1/sagas/${name}/runs` : null);
+  const sagas = useLive<SagaLine[]>(definition ? "v1/sagas" : null);
   const versions = runs.data?.versions.map((one) => one.version);
   const tabs = [
     { value: "runs", label: "Runs" },
@@ -73,7 +79,7 @@ function OneSaga({ name }: { name: string }) {
             <>
               <VersionChoice
                 versions={versions ?? [definition.version]}
-                last={versions?.at(-1) ?? 0}
+                startable={sagas.data?.find((line) => line.name === name)?.versions}
                 shown={String(definition.version)}
                 runs={runs.data}
               />

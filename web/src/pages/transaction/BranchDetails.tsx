@@ -7,7 +7,15 @@ import { directPredecessors } from "../../ui/graphLayout";
 import { clock, Code, duration, Json, KeyValues, timestamp } from "../../ui";
 import { type Attempt, isSameAnswer, runsOf } from "./attempts";
 import { Calls } from "./Calls";
-import { attemptCounts, bareAnswer, branchesOf, isFunction, isOnAbort, signalsOf } from "./facts";
+import {
+  attemptCounts,
+  bareAnswer,
+  branchesOf,
+  isFunction,
+  isOnAbort,
+  signalsOf,
+  startedSaga,
+} from "./facts";
 import { FailedItems, sumOf } from "./Items";
 import { LongText } from "./LongText";
 import { MarkBadge } from "./Mark";
@@ -57,6 +65,8 @@ function Attempts({ branch, attempts }: Pick<Props, "branch" | "attempts">) {
 function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
   const order = branchesOf(tx).map(({ name, after = [] }) => ({ id: name, after }));
   const { resource, id, output, output_json: exact, last_answer: answer } = branch;
+  const saga = startedSaga(branch);
+  const run = saga && (output as { gid?: unknown } | null | undefined)?.gid;
   const first = waitsFor(tx, branch);
   const attempts = attemptCounts(tx, branch)?.replace(" attempts", "") ?? branch.attempts;
   const refusal = branch.refusal ?? (tx.reason?.branch === branch.name ? tx.reason : undefined);
@@ -65,9 +75,13 @@ function Facts({ tx, branch }: { tx: Transaction; branch: BranchView }) {
       items={[
         [
           "Resource",
-          resource && <a href={href("transactions", undefined, { resource })}>{resource}</a>,
+          !saga && resource && (
+            <a href={href("transactions", undefined, { resource })}>{resource}</a>
+          ),
         ],
-        ["Id there", !branch.wait && id && <Code text={id} />],
+        ["Starts", saga && <a href={href("sagas", saga)}>{saga}</a>],
+        ["Run", typeof run === "string" && <a href={href("transactions", run)}>{run}</a>],
+        ["Id there", !saga && !branch.wait && id && <Code text={id} />],
         ["After", directPredecessors(order).get(branch.name)?.join(", ")],
         ["Only if", branch.if && <Code text={branch.if} />],
         ["Requires", branch.require && <Code text={branch.require} />],

@@ -2,7 +2,7 @@
 
 import type { BranchView, Transaction } from "../../api";
 import { Graph, type GraphBox } from "../../ui/Graph";
-import { branchesOf, decidesWithShards, decisionOf, kindOf } from "./facts";
+import { branchesOf, decidesWithShards, decisionOf, kindOf, startedSaga } from "./facts";
 import { fold, type Part } from "./fold";
 import { MarkBadge, toneClass } from "./Mark";
 import { type Standing, standingOf } from "./standing";
@@ -56,7 +56,9 @@ function Node({ tx, branches, onPick }: NodeProps) {
       onClick={() => onPick(branches.map((branch) => branch.name))}
     >
       <strong class="truncate">{isMany ? `${branches.length} branches` : first.name}</strong>
-      <span class="muted small truncate">{[kindOf(first), where].filter(Boolean).join(" · ")}</span>
+      <span class="muted small truncate">
+        {[kindOf(first), !startedSaga(first) && where].filter(Boolean).join(" · ")}
+      </span>
       <MarkBadge mark={mark}>{label}</MarkBadge>
     </button>
   );

@@ -1,7 +1,15 @@
 // Questions about a transaction that the API answers only indirectly.
 
 import { type BranchView, publishesTo, type Transaction } from "../../api";
-import { decisionOf, dueVerb, failureOf, isOnAbort, isReservation, was } from "../../api/calls";
+import {
+  decisionOf,
+  dueVerb,
+  failureOf,
+  isOnAbort,
+  isReservation,
+  startedSaga,
+  was,
+} from "../../api/calls";
 
 export * from "../../api/calls";
 
@@ -14,6 +22,8 @@ export const decidesWithShards = (tx: Transaction): boolean => (tx.decide ?? "lo
 
 /** What users call this kind of branch. */
 export function kindOf(branch: BranchView): string {
+  const saga = startedSaga(branch);
+  if (saga) return `starts ${saga}${isOnAbort(branch) ? " on abort" : ""}`;
   if (branch.session) return "session";
   if (branch.wait) return "wait";
   if (branch.kind === "step") return "step";
@@ -23,7 +33,9 @@ export function kindOf(branch: BranchView): string {
 
 /** The resource of a branch, and the destination if it publishes. */
 export const placeOf = (tx: Transaction, branch: BranchView): string =>
-  [branch.resource, publishesTo(branch, dueVerb(tx, branch))].filter(Boolean).join(" → ");
+  startedSaga(branch)
+    ? ""
+    : [branch.resource, publishesTo(branch, dueVerb(tx, branch))].filter(Boolean).join(" → ");
 
 /** Whether the branch's turn has not come. */
 export const isToCome = (branch: BranchView): boolean =>
