@@ -51,10 +51,11 @@ pub(crate) use self::{
     model::{
         CallKind, Filling, NewOutput, Received, SERVICE_REFUSED, command_input, fault,
         functions::{quote_without_stack, runs_function},
-        known_from, messages_of, next_try, other_values, reply_input, require_marks, unfilled,
-        verdict,
+        known_from, messages_of, next_try, other_values, reply_input, require_marks, starts,
+        unfilled, verdict,
         view::{abort_reason, details::brief_failures, reason_in_brief, value as param_value},
     },
+    resources::starts::SagaStarter,
     role::holder_response::{HolderResponse, encode_response},
     telemetry::{
         outcomes::{FailedRun, RecentOutcomes},

@@ -190,6 +190,10 @@ pub(crate) fn has_operator_for_amounts(text: &str) -> bool {
 /// # Errors
 /// Says why the call could never be made.
 pub(crate) fn check(call: &Call, input: &str, outputs: &[(String, Proof)]) -> Result<(), String> {
+    // The limits of HTTP do not apply to the header with its terms.
+    if call.method == handfast_saga::START {
+        return foresee(call, input, outputs).map(drop);
+    }
     let has_nothing_to_fill = (call.body.is_empty() || content_type_in(&call.headers).is_none())
         && !has_template(&call.body)
         && !has_template(&call.path)

@@ -7,7 +7,7 @@ use handfast_wire::{
 };
 
 use crate::{
-    REASON, conditions,
+    REASON, START, conditions,
     fields::{check_among, check_branch},
     finding,
     functions::RUN,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 const NAME_BYTES_MAX: usize = 64;
-const METHODS: [&str; 6] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN];
+const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", RUN, START];
 
 /// Everything that prevents a definition from running, as errors. Only a node can check whether the
 /// resources are configured, and which branches they accept.

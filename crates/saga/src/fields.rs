@@ -88,6 +88,7 @@ fn first_of(fields: &[(&'static str, bool)]) -> Option<&'static str> {
 /// The first fault.
 pub fn check_branch(branch: &Branch) -> Result<(), Fault> {
     crate::messages::check_formats(branch)?;
+    crate::starts::check(branch)?;
     if is_plain(branch) {
         return Ok(());
     }

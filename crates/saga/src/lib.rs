@@ -35,6 +35,7 @@ pub mod responses;
 mod schema;
 #[doc(hidden)]
 pub mod signals;
+mod starts;
 pub mod template;
 mod time;
 pub mod words;
@@ -68,6 +69,8 @@ pub use parse::{
 #[doc(hidden)]
 pub use pauses::pausing_steps;
 pub use schema::{Schema, parts};
+#[doc(hidden)]
+pub use starts::{SAGAS, START, gid_started_by, saga_started_by, started_saga};
 pub use time::{WAIT_MS_MAX, check_until, span, time_ms};
 
 use handfast_wire::{FindingLevel, SagaFinding};

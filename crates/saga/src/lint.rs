@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 
 use handfast_wire::{
     Branch, BranchKind, Compensation, FindingLevel, OnTimeout, SagaDefinition, SagaFinding,
-    WithoutOutput, template::Name,
+    WithoutOutput,
+    template::{Name, constant},
 };
 use serde_json::Value;
 
@@ -45,6 +46,7 @@ pub fn lint(definition: &SagaDefinition) -> Vec<SagaFinding> {
     warnings.extend(unhandled_refusals(&definition.branches));
     warnings.extend(held(&definition.branches, &order));
     warnings.extend(deliveries(&definition.branches));
+    warnings.extend(definition.branches.iter().filter_map(constant_event_id));
     warnings.extend(input(definition));
     warnings.extend(of_labels);
     warnings.extend(waits::warnings(definition, &order));
@@ -325,6 +327,16 @@ fn held(branches: &[Branch], order: &Order) -> Vec<SagaFinding> {
     waits.collect()
 }
 
+fn constant_event_id(branch: &Branch) -> Option<SagaFinding> {
+    let id = branch.events.iter().flatten().find_map(|event| constant(event.id.as_ref()?))?;
+    let message = format!(
+        "the event id {:?} is the same in every run, so only the first run can append it",
+        crate::quoted(&id)
+    );
+    let better = "leave `id` out, so that each run gets its own";
+    Some(warning("constant_event_id", Some(branch), message, better))
+}
+
 fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
     let delivers = |branch: &&Branch| kind(branch) == BranchKind::Deliver;
     let mut warnings = Vec::new();
@@ -334,7 +346,13 @@ fn deliveries(branches: &[Branch]) -> Vec<SagaFinding> {
         warnings.push(warning("only_deliveries", None, message, better));
     }
     for branch in branches.iter().filter(delivers) {
-        if template::uses_in_definition(branch).is_ok_and(|uses| uses.is_empty()) {
+        if crate::gid_started_by(branch).and_then(constant).is_some() {
+            let message = "its `gid` is the same in every run, so only the first starts a saga";
+            let better = "derive it from this run, such as `gid: \"{{gid}}-next\"`";
+            warnings.push(warning("constant_gid", Some(branch), message, better));
+        } else if crate::saga_started_by(branch).is_none()
+            && template::uses_in_definition(branch).is_ok_and(|uses| uses.is_empty())
+        {
             let message = "it is the same in every run: it names no input and no output";
             let better = "tell whom it concerns, such as `subject: \"{{input.id}}\"`";
             warnings.push(warning("constant_delivery", Some(branch), message, better));

@@ -386,7 +386,8 @@ fn is_request(call: &Call) -> bool {
 
 /// Whether the `do`, `try` or `message` of a branch is an HTTP request.
 pub(crate) fn calls_service(branch: &Branch) -> bool {
-    branch.act.as_ref().or(branch.attempt.as_ref()).is_some_and(is_request)
+    let call = branch.act.as_ref().or(branch.attempt.as_ref());
+    call.is_some_and(|call| is_request(call) && crate::started_saga(&call.call).is_none())
         || branch.message.as_ref().is_some_and(|message| message.to.is_none())
 }
 

@@ -3,6 +3,7 @@
 
 mod routes;
 mod sagas;
+mod starts;
 
 use axum::{body::Body, http::Request};
 use handfast_server::config::Config;
@@ -16,10 +17,11 @@ use crate::{
 };
 
 /// Tokens, each of which is its own secret: name, resources, sagas and prefixes.
-const TOKENS: [(&str, [Option<&str>; 3]); 7] = [
+const TOKENS: [(&str, [Option<&str>; 3]); 8] = [
     ("root", [None, None, None]),
     ("shop", [Some("shop,events,ghost"), Some("order"), Some("shop-")]),
     ("unlisted", [Some("shop,events"), None, Some("shop-")]),
+    ("starter", [Some("shop,sagas"), None, Some("shop-")]),
     ("runner", [None, Some("order"), None]),
     ("payer", [Some("bank-api"), Some("order"), None]),
     ("bare", [Some("shop"), None, None]),

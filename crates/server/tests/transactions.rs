@@ -1,6 +1,7 @@
 //! Whole transactions through the API, over two shards on real sockets.
 
 mod library;
+mod starts;
 
 use std::time::Duration;
 

@@ -5,6 +5,7 @@ mod pending;
 mod restart;
 mod service;
 mod site;
+mod starts;
 mod transfer;
 
 use futures_util::{StreamExt as _, stream};

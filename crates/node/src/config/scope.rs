@@ -136,6 +136,7 @@ impl Scope {
         for name in lists.resources.iter().flatten() {
             if name != EVENTS
                 && name != super::WORKERS
+                && name != handfast_saga::SAGAS
                 && !known.iter().any(|resource| resource.name == *name)
             {
                 from.warn(format!(

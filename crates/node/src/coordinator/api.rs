@@ -17,6 +17,7 @@ pub(super) mod scoped;
 mod search;
 pub(super) mod sessions;
 mod signals;
+mod starts;
 mod survey;
 pub(super) mod transactions;
 mod tries;

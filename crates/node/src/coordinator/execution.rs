@@ -15,6 +15,7 @@ pub(super) mod ordered;
 mod protocols;
 mod publishing;
 mod rerun;
+pub(super) mod starts;
 mod verdicts;
 mod views;
 mod waits;

@@ -16,6 +16,7 @@ mod records;
 mod replies;
 pub(super) mod requests;
 mod responses;
+pub(crate) mod starts;
 pub(super) mod trace_id;
 pub(super) mod view;
 

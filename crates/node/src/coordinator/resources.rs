@@ -5,6 +5,7 @@ mod event_store;
 mod own_commits;
 mod pace;
 mod resource;
+pub(super) mod starts;
 pub(super) mod worker_findings;
 pub(super) mod workers;
 
@@ -13,15 +14,16 @@ use std::{collections::BTreeMap, ops::Deref, sync::Arc, time::Duration};
 use handfast_brokers::Broker;
 use handfast_core::{transaction::Branch, work::Work};
 use handfast_participants::{Claimant, Participant, ServiceSettings, Settings};
+use handfast_saga::{SAGAS, START};
 
 use self::pace::Pace;
 pub(crate) use self::resource::{MessageReceiver, ProtocolSupport, Resource, TimedCall};
-use self::workers::Workers;
+use self::{starts::Starts, workers::Workers};
 use super::{
     model::{Growing, Rejected, functions::RUN},
     role::Role,
     runs::{ResourceIndex, Runs},
-    telemetry::{ServerAddress, Telemetry},
+    telemetry::{ResourceMetrics, ServerAddress, Telemetry},
 };
 use crate::{
     coordinator::resources::brokers::{MESSAGES_PER_CONNECTION, Publisher},
@@ -30,6 +32,8 @@ use crate::{
 
 /// Most calls that wait for the workers of one resource or run there. Further ones wait in order.
 const WORKER_CALLS_MAX: usize = 200_000;
+/// Most starts of sagas that are under way. Each waits for a sync, which they share.
+const START_CALLS_MAX: usize = 1_024;
 
 pub(crate) type ResourceTable = BTreeMap<String, Arc<Resource>>;
 
@@ -60,6 +64,7 @@ pub(crate) struct NewResource {
     pub(crate) service: ServiceSettings,
     pub(crate) server: Option<ServerAddress>,
     pub(crate) workers: Option<Arc<Workers>>,
+    starts: Option<Arc<Starts>>,
     pace: Pace,
     may_decide: bool,
     session_leases: Option<bool>,
@@ -106,6 +111,7 @@ impl NewResource {
             service,
             server: None,
             workers: None,
+            starts: None,
             pace,
             may_decide: false,
             session_leases: None,
@@ -116,6 +122,21 @@ impl NewResource {
         let workers = Arc::new(Workers::new(lease));
         let bare = Self::of(name, Arc::clone(&workers) as _, (WORKER_CALLS_MAX, Duration::MAX));
         Self { workers: Some(workers), ..bare }
+    }
+
+    pub(crate) fn of_starts() -> Self {
+        let starts = Arc::<Starts>::default();
+        let calls = (START_CALLS_MAX, Duration::MAX);
+        Self { starts: Some(Arc::clone(&starts)), ..Self::of(SAGAS.into(), starts, calls) }
+    }
+
+    fn metrics(&self, telemetry: &Telemetry) -> ResourceMetrics {
+        match self.starts {
+            Some(_) => telemetry.metrics().times_of_starts(&self.name),
+            None => {
+                telemetry.metrics().times(&self.name, self.participant.capabilities().takes_calls)
+            }
+        }
     }
 
     pub(crate) fn open(
@@ -188,12 +209,30 @@ impl Resources {
             .try_for_each(|it| self.find(&it.resource).map(drop))
     }
 
-    /// Refuses a function at a service, and any other call at workers.
+    /// The participant that takes the starts at a resource.
+    pub(crate) fn starts_at(&self, resource: &str) -> Result<&Starts, Problem> {
+        self.get(resource).and_then(|it| it.starts.as_deref()).ok_or_else(|| {
+            Problem::new(&codes::WRONG_WORK, format!("the resource `{resource}` starts no saga"))
+                .cure("Use the built-in resource `sagas`. A configured one of that name hides it.")
+        })
+    }
+
+    /// The resources that lists show. The one for starts has neither settings nor health.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = (&String, &Arc<Resource>)> {
+        self.iter().filter(|(_, resource)| resource.starts.is_none())
+    }
+
+    /// Refuses a function at a service, and a call that workers or `sagas` do not take.
     pub(crate) fn check_functions(&self, branches: &[Branch]) -> Result<(), Problem> {
         branches.iter().try_for_each(|Branch { name, resource, planned }| {
             let Work::Calls(calls) = &planned.work else { return Ok(()) };
-            let has_workers = self.get(resource).is_some_and(|it| it.workers.is_some());
+            let found = self.get(resource);
+            let has_workers = found.is_some_and(|it| it.workers.is_some());
             let (what, cure) = match (calls.act.method == RUN, has_workers) {
+                _ if found.is_some_and(|it| it.starts.is_some()) && calls.act.method != START => (
+                    "only starts sagas",
+                    "Write `START /SAGA`, or use a resource that is a service.",
+                ),
                 (true, false) => (
                     "has no workers, so it runs no function",
                     "Use the resource `workers`, or one with `url = \"worker:\"`.",

@@ -6,7 +6,7 @@ use crate::{
     operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
     platform::cluster::node_calls::{Call as _, serve},
     problem::Problem,
-    sagas::{BeginTry, CountRuns, MarkRestarted, RestartRun, RunSaga, SagasChanged},
+    sagas::{BeginTry, CountRuns, MarkRestarted, RestartRun, RunSaga, SagasChanged, StartRun},
 };
 
 impl Node {
@@ -38,6 +38,7 @@ impl Share {
             RunSaga::NAME => serve(body, |it: RunSaga| it.at(self.sagas())).await,
             RestartRun::NAME => serve(body, |it: RestartRun| it.at(self.sagas())).await,
             BeginTry::NAME => serve(body, |it: BeginTry| it.at(self.sagas())).await,
+            StartRun::NAME => serve(body, |it: StartRun| it.at(self.sagas())).await,
             CountRuns::NAME => serve(body, |it: CountRuns| it.at(coordinator, members)).await,
             Resume::NAME => {
                 serve(body, |_: Resume| std::future::ready(Resume::at(coordinator, self.keys())))

@@ -257,6 +257,7 @@ impl Features {
         let transactions = Transactions::new(config, coordinator.clone());
         transactions.consume_replies();
         let sagas = Definitions::new(sagas, transactions.clone());
+        sagas.serve_starts();
         let used = (&transactions, &sagas, &events, &groups);
         let flows = Flows::open(context, config, used).map_err(StartError::flows)?;
         opened.flows = Some(flows.clone());
@@ -266,6 +267,7 @@ impl Features {
         let overview = Overview::open(context, transactions.clone(), watched, flows.clone());
         let subscriptions = Subscriptions::open(context, config, used);
         opened.subscriptions = Some(subscriptions.clone());
+        sagas.complete_restarts_in_background();
         test_clock::warn_of(config);
         Ok(Self {
             context: context.clone(),

@@ -162,6 +162,7 @@ impl Features {
         let transactions = Transactions::new(config, coordinator.clone());
         let sagas =
             Definitions::copied(context.storage.documents(Collection::Sagas), transactions.clone());
+        sagas.serve_starts();
         let mover = Arc::new(Mover {
             context: context.clone(),
             members: members.clone(),

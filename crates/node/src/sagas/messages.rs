@@ -25,6 +25,9 @@ pub(crate) struct Caused {
     /// It counts only with a `causationid`. A node of an earlier release sends none.
     #[serde(default)]
     pub(crate) starter: TryStarter,
+    /// Given if a transaction starts the run.
+    #[serde(skip)]
+    pub(crate) start: Option<crate::coordinator::starts::StartTerms>,
 }
 
 impl Caused {

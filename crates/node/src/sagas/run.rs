@@ -3,7 +3,7 @@
 //! A request is first tried with the version that it means today, so that a new run costs no
 //! lookup. If that is refused and the gid has a run, it is tried with the version of that run.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use handfast_saga::{pausing_steps, with_all_default_rules};
 use handfast_wire as wire;
@@ -21,6 +21,8 @@ use crate::{
 /// Ends the fingerprint of a run whose request asked for another version than the last one. A
 /// request without a version is no repeat of that.
 const OLDER_VERSION: &str = "-older";
+/// The longest wait of a delivered start for locks. It is retried, and others need its place.
+const START_LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// What all tries of one request share.
 pub(super) struct RunRequest<'a> {
@@ -64,11 +66,16 @@ impl RunRequest<'_> {
     ) -> Result<wire::Transaction, Problem> {
         let Self { definitions, name, .. } = *self;
         let versions = definitions.sagas.line(name).map(|line| line.versions).unwrap_or_default();
-        let version = wanted.version.or(versions.last().copied());
-        let is_older = version != versions.last().copied();
-        let has_changed = versions.len() > 1 || definitions.sagas.highest_deleted(name).is_some();
+        let fixed = self.caused.start.as_ref();
+        let named = fixed.map(|terms| terms.version).or(wanted.version);
+        let version = named.or(versions.last().copied());
+        let is_older = fixed.map_or(version != versions.last().copied(), |terms| terms.is_older);
+        let has_changed = versions.len() > 1
+            || definitions.sagas.highest_deleted(name).is_some()
+            || definitions.sagas.has_withdrawn(name);
         let repeat = (has_changed && wanted.gid.is_some()).then(|| wanted.clone());
         let gid = wanted.gid.clone();
+        let wanted = wire::RunSaga { version: named, ..wanted };
         let refusal = match self.begin(wanted, is_older).await {
             Err(refusal) if refusal.wire().status < 500 => refusal,
             result => return result,
@@ -106,12 +113,18 @@ impl RunRequest<'_> {
         is_older: bool,
     ) -> Result<wire::Transaction, Problem> {
         let response = WantedResponse::of(&wanted);
-        let begin = self.checked(wanted, is_older).await?;
+        let mut begin = self.checked(wanted, is_older).await?;
         if let Some(first) = self.restarted_fingerprint {
             let is_same = first == begin.fingerprint;
             return Box::pin(self.follow_if(is_same, &begin.gid, response)).await;
         }
-        self.definitions.transactions.coordinator().api().check_and_begin(begin, self.trace).await
+        if self.caused.start.is_some() {
+            begin.locks.wait = begin.locks.wait.min(START_LOCK_WAIT);
+        }
+        let Definitions { transactions, scope, .. } = self.definitions;
+        let depth = self.caused.start.as_ref().map_or(0, |terms| terms.depth);
+        transactions.within(scope).fix_starts(&mut begin, depth).await?;
+        transactions.coordinator().api().check_and_begin(begin, self.trace).await
     }
 
     /// Checks the request, and turns it into the transaction that runs its version.

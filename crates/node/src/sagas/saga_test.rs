@@ -186,5 +186,9 @@ fn publishes(branch: &Branch) -> bool {
 /// Whether the calls of a branch are HTTP requests.
 fn calls_service(branch: &Branch) -> bool {
     let is_service = content_of(branch) == BranchContent::Service && branch.resource != EVENTS;
-    is_service && !branch.wait && !publishes(branch) && !runs_function(branch)
+    is_service
+        && !branch.wait
+        && !publishes(branch)
+        && !runs_function(branch)
+        && handfast_saga::saga_started_by(branch).is_none()
 }

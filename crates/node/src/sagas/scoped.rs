@@ -1,5 +1,8 @@
 //! Which sagas a token may see, run and store.
 
+use std::collections::BTreeSet;
+
+use handfast_saga::saga_started_by;
 use handfast_wire as wire;
 
 use super::{Definitions, no_such_saga};
@@ -23,13 +26,20 @@ impl Definitions {
         if scope.is_all() {
             return Ok(());
         }
-        scope.check_saga(field, name)?;
-        let kept = self.sagas.get(name, None).filter(|kept| has(scope, &kept.saga.definition));
-        let definition = &kept.ok_or_else(|| no_such_saga(name, None))?.saga.definition;
-        match scope.sagas() {
-            Some(_) => scope.check_chosen(definition, None),
-            None => scope.check_text(&definition.locks, &definition.branches),
+        // The node runs it without a scope, and so also all sagas that it starts.
+        let mut unchecked = vec![(name.to_owned(), None)];
+        let mut seen = BTreeSet::new();
+        while let Some((name, version)) = unchecked.pop() {
+            scope.check_saga(field, &name)?;
+            let kept = self.sagas.get(&name, version).filter(|it| has(scope, &it.saga.definition));
+            let definition = &kept.ok_or_else(|| no_such_saga(&name, version))?.saga.definition;
+            match scope.sagas() {
+                Some(_) => scope.check_chosen(definition, None)?,
+                None => scope.check_text(&definition.locks, &definition.branches)?,
+            }
+            unchecked.extend(started_sagas(definition).filter(|it| seen.insert(it.clone())));
         }
+        Ok(())
     }
 
     /// Checks the names of a run, with its input filled in.
@@ -54,6 +64,12 @@ impl Definitions {
         }
         scope.check_saga("name", &new.name)?;
         scope.check_text(&new.locks, &new.branches)?;
+        for (name, version) in started_sagas(new) {
+            // One that is missing may be stored later.
+            if self.sagas.get(&name, version).is_some() {
+                self.find(&name, version)?;
+            }
+        }
         let last = self.sagas.get(&new.name, None);
         let last = last.as_ref().map(|kept| &kept.saga.definition);
         if last.is_some_and(|last| scope.check_text(&last.locks, &last.branches).is_err()) {
@@ -70,6 +86,15 @@ impl Definitions {
         line.versions.retain(|version| self.find(&line.name, Some(*version)).is_ok());
         (line.versions.last().copied() == last).then_some(line)
     }
+}
+
+/// The sagas that a definition starts, each with its version if that is written.
+fn started_sagas(definition: &wire::SagaDefinition) -> impl Iterator<Item = (String, Option<u32>)> {
+    definition.branches.iter().filter_map(|branch| {
+        let saga = saga_started_by(branch)?;
+        let version = branch.act.as_ref()?.body.as_ref()?["version"].as_u64();
+        Some((saga.to_owned(), version.and_then(|version| u32::try_from(version).ok())))
+    })
 }
 
 pub(super) fn has(scope: &Scope, definition: &wire::SagaDefinition) -> bool {

@@ -7,7 +7,7 @@ use handfast_node::{Config, config::table::split_named};
 
 const TLS: &str = "tls";
 /// The resources that exist without settings.
-const BUILT_IN: [&str; 2] = ["events", "workers"];
+const BUILT_IN: [&str; 3] = ["events", "workers", "sagas"];
 
 /// What a reload will do.
 pub(super) struct Plan {

@@ -162,6 +162,7 @@ impl Flows {
                 correlationid: Some(action.correlationid.clone()),
                 causationid: Some(action.causationid.clone()),
                 starter: TryStarter::Flow,
+                start: None,
             };
             let labels = handfast_wire::Labels::new();
             self.0.sagas.run_caused(saga, wanted, &labels, &caused, &trace, &Unlimited).await

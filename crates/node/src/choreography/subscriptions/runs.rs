@@ -89,7 +89,7 @@ impl Subscriber {
         // A message without a correlation is the first of its matter.
         let correlationid = message.correlationid.clone().or_else(|| Some(message.id.clone()));
         let causationid = Some(message.id.clone());
-        let caused = Caused { correlationid, causationid, starter: Subscription };
+        let caused = Caused { correlationid, causationid, starter: Subscription, start: None };
         let labels = handfast_wire::Labels::new();
         // The answer does not come while the run waits for a reply.
         let rests = async {

@@ -44,6 +44,8 @@ pub(crate) enum ForwardedCommand {
         trace: Trace,
         #[serde(default)]
         labels: wire::Labels,
+        #[serde(default)]
+        scope: Scope,
     },
     Signal(wire::SendSignal),
     Reply(wire::SendReply),
@@ -89,8 +91,9 @@ impl ChangeTransaction {
         let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;
         match command {
-            ForwardedCommand::Begin { wanted, trace, labels } => {
-                encode_response(all.begin_labelled(*wanted, labels, &trace, &Unlimited).await)
+            ForwardedCommand::Begin { wanted, trace, labels, scope } => {
+                let scoped = Scoped { scope: &scope, ..all };
+                encode_response(scoped.begin_labelled(*wanted, labels, &trace, &Unlimited).await)
             }
             ForwardedCommand::Signal(signal) => {
                 encode_response(all.signal(&gid, signal, &by).await)

@@ -59,7 +59,9 @@ impl Joined<'_> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
         checks::check_joined(&self.present, &self.joiner.call, &branch, rules)?;
-        let added = self.unscoped.add_to(&self.present, branch, Some(&self.joiner)).await;
+        // A start runs with the rights of the service that adds it.
+        let scoped = Scoped { scope: self.scope, ..self.unscoped };
+        let added = scoped.add_to(&self.present, branch, Some(&self.joiner)).await;
         let (is_added, known) = self.scope.hidden(added)?;
         Ok((is_added, self.own_part(known)))
     }

@@ -40,7 +40,7 @@ pub(crate) struct TraceMatches {
 impl Api {
     /// The names of all resources, in order.
     pub(crate) fn resource_names(&self) -> impl Iterator<Item = String> {
-        self.resources.keys().cloned()
+        self.resources.listed().map(|(name, _)| name.clone())
     }
 
     /// Whether a transaction of this coordinator has this gid.

@@ -59,6 +59,7 @@ impl Scoped<'_> {
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
         self.api.add_labels(&mut begin, labels.clone())?;
+        self.fix_starts(&mut begin, 0).await?;
         let gid = begin.gid.clone();
         let mut opened = match is_try {
             true => match self.open_try(begin, trace).await {

@@ -19,7 +19,9 @@ use crate::{
     coordinator::model::{
         Begin, Present, Rejected,
         checks::{self, trace::Trace},
-        is_keyless, is_wanted, publishes, view,
+        is_keyless, is_wanted, publishes,
+        starts::start_of,
+        view,
     },
     coordinator::resources::worker_findings::findings_of_workers,
     platform::{
@@ -100,6 +102,7 @@ impl Scoped<'_> {
                     wanted: wanted.into(),
                     trace: trace.clone(),
                     labels: labels.clone(),
+                    scope: self.scope.clone(),
                 };
                 command.to(&gid, "")
             };
@@ -117,6 +120,7 @@ impl Scoped<'_> {
                 };
                 begin.is_new |= is_new;
                 self.api.add_labels(&mut begin, labels.clone())?;
+                self.fix_starts(&mut begin, 0).await?;
                 self.api.check_and_begin(begin, trace).await
             };
             self.api.role.run_or_forward(wanted, forwarded, here).await
@@ -199,6 +203,9 @@ impl Scoped<'_> {
             api.resources.check_functions(std::slice::from_ref(&branch))?;
             let index = present.plan.branches.len().try_into().unwrap_or(u8::MAX);
             execution.check_backlog(&branch, index, rules.as_ref(), &present.plan.terms)?;
+            if start_of(&branch.planned.work).is_some() {
+                Box::pin(self.fix_added_start(present, &mut branch, rules.as_ref())).await?;
+            }
             if publishes(&branch.planned.work) {
                 let values = (&*present.plan.terms.input, &*present.put_out());
                 Box::pin(execution.check_messages_of(&branch, rules.as_ref(), values)).await?;
@@ -335,6 +342,9 @@ impl Scoped<'_> {
         self.check_command(gid, &command).await?;
         let foreseen = async {
             let (command, reason) = self.checked_command(gid, command).await?;
+            if command.is_abort() {
+                Box::pin(self.api.check_not_restarted(gid)).await?;
+            }
             Ok(self.api.dry_run(gid, command, (&reason, by)).await?)
         };
         self.scope.hidden(foreseen.await)
@@ -410,7 +420,8 @@ impl Scoped<'_> {
     ) -> Result<(Command, String), Problem> {
         let (api, resource) = (self.api, edit.branch.resource.clone());
         let present = api.present(gid).await?;
-        let (command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
+        let (mut command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
+        Box::pin(self.fix_edited_start(&present, &mut command)).await?;
         if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
             let mut calls = calls.clone();
             let values = (&*present.plan.terms.input, &*present.put_out());

@@ -82,7 +82,7 @@ impl Execution {
         else {
             return;
         };
-        if let Err(problem) = self.check_users(&known, branch, output).await
+        if let Err(problem) = self.check_users(gid, &known, branch, output).await
             && !self.runs.loss().holds(gid, run)
         {
             let waiting = self.runs.callers().wait(ResponseDetail::AnswerOnly);
@@ -96,6 +96,7 @@ impl Execution {
 
     async fn check_users(
         self: &Arc<Self>,
+        gid: &str,
         known: &Known,
         branch: Index,
         output: &Proof,
@@ -107,7 +108,7 @@ impl Execution {
             let checked = self.check_work(&user.resource, &planned.work, is_keyless, new.values());
             checked.await.map_err(|problem| problem.branch(&user.name))?;
         }
-        Ok(())
+        self.check_completed_starts(gid, known, &new).await
     }
 
     pub(crate) async fn check_work(

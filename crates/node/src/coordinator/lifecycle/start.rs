@@ -296,5 +296,8 @@ fn open_resources(
     if all.iter().all(|other| other.name != WORKERS) {
         all.push(NewResource::of_workers(WORKERS.into(), Duration::from_millis(LEASE_MS)));
     }
+    if all.iter().all(|other| other.name != handfast_saga::SAGAS) {
+        all.push(NewResource::of_starts());
+    }
     Ok(all)
 }

@@ -312,7 +312,8 @@ impl Rules {
         let name = &*shortened_name(name);
         let problem =
             Problem::new(&codes::UNKNOWN_RESOURCE, format!("no resource is called {name:?}"));
-        match nearest(name, self.resources.keys().map(String::as_str)) {
+        let names = self.resources.keys().map(String::as_str);
+        match nearest(name, names.filter(|it| *it != handfast_saga::SAGAS)) {
             Some(near) => problem.cure(format!("Did you mean `{near}`?")),
             None => problem,
         }

@@ -8,7 +8,7 @@ use handfast_core::{
     work::Work,
 };
 
-use super::next_try::own_condition;
+use super::{next_try::own_condition, starts::start_of};
 use crate::{
     problem::{Problem, codes},
     template::{self, PUBLISH, Strictness},
@@ -37,7 +37,7 @@ pub(crate) fn is_keyless(planned: &Planned) -> bool {
 }
 
 /// The branches that must be checked with this one's output, because their turn comes too late to
-/// abort: deliveries that publish it, and the calls in which it may change its meaning.
+/// abort: starts, deliveries that publish it, and the calls in which it may change its meaning.
 fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
     let users = (0..).zip(&plan.branches).filter(move |(_, it)| it.uses.contains(&branch));
     users.filter_map(move |(at, planned)| {
@@ -51,7 +51,8 @@ fn users(plan: &Plan, branch: Index) -> impl Iterator<Item = Index> {
             && rules.is_none_or(|rules| !rules.on_abort)
             && (only_if.is_some_and(template::has_operator_for_amounts)
                 || calls.is_some_and(|calls| template::may_change_meaning(&calls.act)));
-        (is_at_risk || is_delivery && publishes(&planned.work)).then_some(at)
+        let is_start = start_of(&planned.work).is_some() && rules.is_none_or(|it| !it.on_abort);
+        (is_at_risk || is_start || is_delivery && publishes(&planned.work)).then_some(at)
     })
 }
 
@@ -82,6 +83,16 @@ impl<'a> NewOutput<'a> {
 
     pub(crate) fn values(&self) -> Values<'_> {
         (&*self.plan.terms.input, &*self.outputs)
+    }
+
+    /// The starts for which this is the last output that they use.
+    pub(crate) fn completed_starts(&self) -> Vec<Index> {
+        let is_known = |used: &Index| *used == self.branch || self.known.output(*used).is_some();
+        let is_complete = |at: &Index| {
+            let planned = &self.plan.branches[usize::from(*at)];
+            start_of(&planned.work).is_some() && planned.uses.iter().all(is_known)
+        };
+        users(self.plan, self.branch).filter(is_complete).collect()
     }
 
     /// Checks that the output keeps its meaning in its [`users`]. Returns those that publish it,

@@ -197,7 +197,7 @@ impl Recovery {
         let stuck_at = |name: &str| Some(stuck?.get(name).copied().unwrap_or_default());
         let unfit = |name: &str| self.health.lock().get(name)?.unfit.clone();
         let unread = |name: &str| self.resources.publisher(name)?.replies_fault.lock().clone();
-        let resources = self.resources.iter();
+        let resources = self.resources.listed();
         let view = |(name, resource): (&String, &Arc<Resource>)| wire::Resource {
             stuck: stuck_at(name),
             oldest_in_doubt_ms: self.oldest_in_doubt_ms(name),

@@ -29,7 +29,7 @@ use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::Notify;
 
-use super::{NewResource, Resources, pace::Pace, workers::Workers};
+use super::{NewResource, Resources, pace::Pace, starts::Starts, workers::Workers};
 use crate::coordinator::{
     model::CallKind,
     role::Role,
@@ -66,6 +66,7 @@ pub(crate) struct Resource {
     pub(crate) receiver: Option<MessageReceiver>,
     /// Who takes its calls, if it is a resource of workers.
     pub(crate) workers: Option<Arc<Workers>>,
+    pub(super) starts: Option<Arc<Starts>>,
     server: Option<ServerAddress>,
     calls: AtomicU64,
     times: ResourceMetrics,
@@ -177,6 +178,7 @@ impl Resource {
     /// SQL steps get half of a database's connections, so that branches that prepare never wait for
     /// steps that in turn wait for their locks.
     pub(super) fn new(new: NewResource, index: Option<ResourceIndex>, of: &Resources) -> Self {
+        let times = new.metrics(&of.telemetry);
         let NewResource { name, participant, calls, receiver, service, server, workers, .. } = new;
         if let Some(workers) = workers.clone() {
             workers.start(&of.role);
@@ -192,7 +194,6 @@ impl Resource {
             }
             _ => (calls_max, call_within),
         };
-        let times = of.telemetry.metrics().times(&name, can.takes_calls);
         let readers = participant.readers_max().map(tokio::sync::Semaphore::new).map(Arc::new);
         Self {
             name,
@@ -209,6 +210,7 @@ impl Resource {
             hidden_output_warning: std::sync::Once::new(),
             unprotected_sagas: Mutex::default(),
             pace: new.pace,
+            starts: new.starts,
             may_decide: new.may_decide,
             session_leases: new.session_leases,
             backlog: Mutex::default(),

@@ -230,6 +230,16 @@ impl Metrics {
         }
     }
 
+    /// Its series begin with the first start, since many nodes get none.
+    pub(crate) fn times_of_starts(&self, resource: &str) -> ResourceMetrics {
+        ResourceMetrics {
+            resource: resource.into(),
+            family: self.calls.clone(),
+            calls: CallKind::CALLED.iter().map(|call| (*call, OnceLock::new())).collect(),
+            replies: Vec::new(),
+        }
+    }
+
     pub(crate) fn heuristic(&self) {
         self.heuristic.inc();
     }

@@ -1,5 +1,6 @@
 //! Checks the resources and names in what a token sends: transactions, branches and sagas.
 
+use handfast_saga::{gid_started_by, saga_started_by};
 use handfast_wire::{self as wire, EventCheck, NewEvent};
 
 use super::Scope;
@@ -67,6 +68,9 @@ impl Scope {
             if !branch.resource.is_empty() {
                 self.check_resource("resource", &branch.resource)?;
             }
+            if let Some(saga) = saga_started_by(branch) {
+                self.check_saga("do", saga)?;
+            }
             names(branch).into_iter().try_for_each(|(field, name)| self.check_name(field, name))?;
             if let Some(read) = branch.read.as_ref().filter(|it| holds && it.stream.is_none()) {
                 let one = [wire::EventQuery { types: Vec::new(), tags: read.tags.clone() }];
@@ -111,6 +115,9 @@ fn names(branch: &wire::Branch) -> Vec<Named<'_>> {
         Some(stream) => ("read.stream", stream.as_str()),
         None => ("read.prefix", read.prefix.as_str()),
     }));
+    // The transaction's own gid has a prefix, and the filled one is checked again.
+    let started = gid_started_by(branch).filter(|gid| !gid.starts_with("{{gid}}"));
+    names.extend(started.map(|gid| ("do.body.gid", gid)));
     // At a broker, `to` is a topic, and the broker's own rights decide.
     let message = branch.message.iter().filter(|_| branch.resource == EVENTS);
     names.extend(message.filter_map(|message| Some(("message.to", message.to.as_deref()?))));

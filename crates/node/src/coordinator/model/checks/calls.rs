@@ -5,13 +5,17 @@ use handfast_core::{
     work::Work,
 };
 use handfast_participants::service::check_call;
+use handfast_saga::{START, started_saga};
 use handfast_wire::{self as wire, BranchKind, MessageFormat};
 use serde_json::{Value as Json, json};
 
 use super::{Rules, plan::kind, responses};
 use crate::{
     config::BranchContent,
-    coordinator::model::functions::{Function, RUN, is_function},
+    coordinator::model::{
+        functions::{Function, RUN, is_function},
+        starts::MARKED_ROUTE,
+    },
     problem::{Problem, codes},
     template::{EVENT_TYPE, PUBLISH, example_path},
 };
@@ -175,7 +179,11 @@ impl Rules {
     ) -> Result<Calls, Problem> {
         check_fields(branch)?;
         let call = |field: &str, call: &Option<wire::Call>| {
-            call.as_ref().map(|call| self.call(field, call)).transpose()
+            let checked = call.as_ref().map(|call| match started_saga(&call.call) {
+                Some(saga) => self.start(field, saga, call),
+                None => self.call(field, call),
+            });
+            checked.transpose()
         };
         let act = match &branch.message {
             Some(message) => Some(self.message(message_id(gid, branch), message, now_ms)?),
@@ -222,6 +230,14 @@ impl Rules {
         let responses = call.responses.as_deref().and_then(responses::planned);
         let call = Call { responses, ..self.bounded(field, headers.collect(), body)? };
         request(field, method, path, call)
+    }
+
+    /// Converts a start, whose form is checked: its only header can be the marked route.
+    fn start(&self, field: &str, saga: &str, call: &wire::Call) -> Result<Call, Problem> {
+        let route = call.headers.values().next().map(|it| (MARKED_ROUTE.to_owned(), it.clone()));
+        let body = call.body.as_ref().map(Json::to_string).unwrap_or_default();
+        let call = self.bounded(field, Vec::from_iter(route), body)?;
+        request(field, START, &format!("/{saga}"), call)
     }
 
     /// A call without method and path.

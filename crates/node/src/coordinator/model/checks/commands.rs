@@ -11,7 +11,7 @@ use handfast_wire::{self as wire, BranchKind};
 
 use super::{Rules, calls, fence, plan, repair, responses, retry, rules, within};
 use crate::{
-    coordinator::model::requests::Present,
+    coordinator::model::{requests::Present, starts},
     platform::operator_commands::needed_reason,
     problem::{Problem, codes},
 };
@@ -118,6 +118,7 @@ impl Rules {
         if let Some(before) = there.map(|at| &present.plan.branches[at]) {
             // Older releases did not store `after: []`, and a repeat must still match their plans.
             planned.overtakes_commits &= before.overtakes_commits;
+            starts::keep_terms(&mut planned.work, &before.work);
             if calls::is_same_message(&before.work, &planned.work) {
                 planned.work = before.work.clone();
             }
@@ -256,6 +257,7 @@ impl Rules {
         branch.after = after.clone().or_else(|| all[at].after.clone());
         let mut work = self.work(&present.gid, &branch, now_ms)?;
         fence::keep(&mut work, before);
+        starts::keep_route(&mut work, &before.act);
         responses::keep(&mut work, &branch, before);
         // The first response of a step that is polled stays in use.
         branch.poll = branch.poll.or_else(|| before.poll.as_ref().map(|_| Box::default()));

@@ -9,7 +9,11 @@ use handfast_core::{
 use handfast_wire::{self as wire, BranchKind, BranchView, CallView, Transaction};
 
 use crate::{
-    coordinator::model::{checks::described_responses, functions::is_in_workers},
+    coordinator::model::{
+        checks::described_responses,
+        functions::is_in_workers,
+        starts::{self, start_of},
+    },
     platform::stored_texts::{self, FailureKind},
 };
 
@@ -139,6 +143,14 @@ pub(super) fn bare(name: &str, resource: &str, id: String, state: BranchState) -
 pub(crate) fn add_calls(view: &mut Transaction, plan: &Plan) {
     for (at, branch) in view.branches.iter_mut().enumerate().filter(|(_, branch)| !branch.wait) {
         branch.calls = calls(plan, at);
+    }
+    for (at, planned) in plan.branches.iter().enumerate().take(view.branches.len()) {
+        let Some(start) = start_of(&planned.work) else { continue };
+        let branch = &mut view.branches[at];
+        branch.calls.iter_mut().for_each(|call| call.headers.clear());
+        if branch.state == wire::BranchState::Finished && branch.for_each.is_none() {
+            view.branches[at].output = starts::output(start, &plan.terms.input, view);
+        }
     }
 }
 

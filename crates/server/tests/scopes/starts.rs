@@ -1,0 +1,37 @@
+//! A token starts only the sagas that it could run by itself.
+
+use serde_json::{Value as Json, json};
+
+use super::{BEGIN, Teams, one, step};
+
+fn start(saga: &str, gid: &str) -> Json {
+    json!({ "name": "next", "kind": "deliver", "resource": "sagas",
+        "do": { "call": format!("START /{saga}"), "body": { "gid": gid } } })
+}
+
+#[tokio::test]
+async fn a_start_has_the_scope_of_its_token() {
+    let teams = Teams::new().await;
+    for (name, branch) in [
+        ("shop-ship", step("shop")),
+        ("shop-pay", step("bank-api")),
+        ("shop-chain", start("shop-pay", "{{gid}}-pay")),
+    ] {
+        let definition = json!({ "name": name, "version": 1, "branches": [branch] });
+        teams.ok("root", &format!("PUT /v1/sagas/{name}"), definition).await;
+    }
+    teams.refused("unlisted", BEGIN, one("shop-1", start("shop-ship", "shop-r"))).await;
+    teams.refused("starter", BEGIN, one("shop-1", start("shop-ship", "bank-r"))).await;
+    teams.refused("starter", BEGIN, one("shop-1", start("bank-ship", "shop-r"))).await;
+    let direct = teams.send("starter", BEGIN, one("shop-1", start("shop-pay", "shop-r"))).await;
+    assert_eq!(direct.code(), "no_such_saga");
+    let chained = teams.send("starter", "POST /v1/sagas/shop-chain:run", json!({})).await;
+    assert_eq!(chained.code(), "no_such_saga");
+
+    let request = json!({ "gid": "shop-2", "branches": [start("shop-chain", "{{gid}}-r")] });
+    teams.ok("starter", BEGIN, request).await;
+    teams.until("starter", "/v1/transactions/shop-2", |it| it["stuck"] == true).await;
+    teams.ok("starter", BEGIN, one("shop-3", start("shop-ship", "{{gid}}-r"))).await;
+    teams.until("starter", "/v1/transactions/shop-3-r", |it| it["state"] == "committed").await;
+    assert_eq!(teams.service.calls(), ["do POST /go"]);
+}
