@@ -11,6 +11,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,11 +41,13 @@ type Client struct {
 	// How the gids begin that the client makes. It is nil until the node has refused one.
 	gidPrefix atomic.Pointer[string]
 	leases    *sessionLeases
+	// It has the name of each saga whose start inside a block has been logged.
+	warnedSagas *sync.Map
 }
 
 // New checks the settings. The client connects when it is first used.
 func New(config Config) (*Client, error) {
-	c := &Client{}
+	c := &Client{warnedSagas: &sync.Map{}}
 	if config.Transport == nil {
 		// The default keeps two connections, and would open one for most concurrent requests.
 		c.ownTransport = &http.Transport{
@@ -80,6 +83,12 @@ func (c *Client) Close() {
 // it on to every service that a transaction calls.
 func WithTrace(ctx context.Context, traceparent, tracestate string) context.Context {
 	return transport.WithTrace(ctx, traceparent, tracestate)
+}
+
+// TraceFrom returns the trace of [WithTrace], or the caller's in the context of a saga's function,
+// a handler or a joined request. Both are empty if there is none.
+func TraceFrom(ctx context.Context) (traceparent, tracestate string) {
+	return transport.TraceFrom(ctx)
 }
 
 // send makes a request that is safe to repeat, and decodes its response.

@@ -74,6 +74,9 @@ func (e encoder) fields(value reflect.Value) (object, error) {
 
 func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 	if value.Kind() == reflect.Interface {
+		if run, ok := value.Interface().(startBody); ok {
+			return e.start(run)
+		}
 		return exactTree(value.Interface(), hasTemplates)
 	}
 	switch typed := value.Interface().(type) {

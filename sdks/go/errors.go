@@ -43,12 +43,18 @@ type AbortedError struct {
 	Retryable bool
 
 	cause error
+	// It is set if the block did not run, because its gid had aborted before.
+	repeatCure string
 }
 
 func (e *AbortedError) Error() string {
 	text := fmt.Sprintf("handfast: transaction %s has aborted: %s", e.GID, e.Message)
 	if e.cause != nil {
 		text += " (" + e.cause.Error() + ")"
+	}
+	if e.repeatCure != "" {
+		const earlier = "This is the gid's earlier answer, and nothing ran again: "
+		return withCure(text, earlier+e.repeatCure)
 	}
 	return text
 }

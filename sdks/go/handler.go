@@ -51,7 +51,7 @@ func (d *Database[T]) handler(service *Service, isFenced bool, work Work[T]) htt
 				return settled{}, err
 			}
 		}
-		return d.settleWork(call.Request.Context(), call, fence, work)
+		return d.settleWork(call.Request.Context(), call, fence, work.hooked())
 	})
 }
 

@@ -122,6 +122,12 @@ func (o *opener) open(ctx context.Context, header http.Header) (isOpen bool, _ R
 		return true, Result{}, nil
 	}
 	result, err := o.result(seen)
+	if aborted, ok := err.(*AbortedError); ok && o.isTaken {
+		aborted.repeatCure = "use a new GID, or Client.Retry."
+		if o.request.Ask.Resource != "" {
+			aborted.repeatCure = "use a new GID."
+		}
+	}
 	result.Repeated = err == nil
 	return false, result, err
 }

@@ -63,6 +63,7 @@ func (c *Client) RunSaga(ctx context.Context, run SagaRun) (Result, error) {
 }
 
 func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (Result, error) {
+	c.warnOfStartInBlock(ctx, run.Name)
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return Result{}, err
@@ -72,6 +73,7 @@ func (c *Client) runSaga(ctx context.Context, run SagaRun, header http.Header) (
 
 // runInWorkers waits until the context is done, once the request may have arrived.
 func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) {
+	c.warnOfStartInBlock(ctx, run.Name)
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return Result{}, err
@@ -97,11 +99,13 @@ func (c *Client) runInWorkers(ctx context.Context, run SagaRun) (Result, error) 
 }
 
 // StartSaga is [Client.RunSaga], but returns the gid as soon as the node has the run.
+// Neither takes part in a transaction: for that, use [Tx.StartSaga].
 func (c *Client) StartSaga(ctx context.Context, run SagaRun) (gid string, err error) {
 	return c.startSaga(ctx, run, nil)
 }
 
 func (c *Client) startSaga(ctx context.Context, run SagaRun, header http.Header) (string, error) {
+	c.warnOfStartInBlock(ctx, run.Name)
 	body, err := encoder{}.encode(run)
 	if err != nil {
 		return "", err

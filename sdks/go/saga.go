@@ -30,6 +30,8 @@ const (
 	functionWithin = 15 * time.Minute
 	// The resource of workers that every node has.
 	defaultWorkers = "workers"
+
+	headerMarkedRoute = "Handfast-Marked-Route"
 )
 
 var (
@@ -163,7 +165,7 @@ func (d *declaration) markedRoute() http.Header {
 	if d.isInWorkers() {
 		return nil
 	}
-	return http.Header{"Handfast-Marked-Route": {d.config.Prefix}}
+	return http.Header{headerMarkedRoute: {d.config.Prefix}}
 }
 
 func (d *declaration) mistake(format string, args ...any) {
@@ -358,8 +360,8 @@ func (d *declaration) definition() (json.RawMessage, error) {
 	return json.Marshal(fields)
 }
 
-// WithLabels returns the same saga, whose [Saga.Run] and [Saga.Start] send these labels. Each
-// replaces the definition's label of its name.
+// WithLabels returns the same saga, whose [Saga.Run], [Saga.Start] and [Saga.StartIn] send these
+// labels. Each replaces the definition's label of its name.
 func (s *Saga[In]) WithLabels(labels Labels) *Saga[In] {
 	return &Saga[In]{declaration: s.declaration, startLabels: new(maps.Clone(labels))}
 }
@@ -396,17 +398,9 @@ func (s *Saga[In]) begin(
 	if err := errors.Join(s.mistakes...); err != nil {
 		return err
 	}
-	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
-	run.Labels = s.startLabels
-	written, err := values.Write(&input, "input", s.lists())
-	if err = cmp.Or(err, written.Loss); err == nil {
-		run.Input, err = written.Tree, validate(&input)
-	}
+	run, written, err := s.runOf(gid, input)
 	if err == nil {
 		err = send(run)
-	} else {
-		const title = "The input does not fit the saga's type"
-		err = &ProblemError{Status: 400, Code: "bad_input", Title: title, Detail: err.Error()}
 	}
 	if gid == "" || (!hasCode(err, "other_content") && !hasCode(err, "bad_input")) {
 		return err
@@ -428,6 +422,21 @@ func (s *Saga[In]) begin(
 		return err
 	}
 	return send(repeated)
+}
+
+// runOf returns the run even with an error, since another version may have accepted its input.
+func (s *Saga[In]) runOf(gid string, input In) (SagaRun, values.Written, error) {
+	run := SagaRun{Name: s.config.Name, Version: s.config.Version, GID: gid, Input: &input}
+	run.Labels = s.startLabels
+	written, err := values.Write(&input, "input", s.lists())
+	if err = cmp.Or(err, written.Loss); err == nil {
+		run.Input, err = written.Tree, validate(&input)
+	}
+	if err != nil {
+		const title = "The input does not fit the saga's type"
+		err = &ProblemError{Status: 400, Code: "bad_input", Title: title, Detail: err.Error()}
+	}
+	return run, written, err
 }
 
 func validate[In any](input *In) error {

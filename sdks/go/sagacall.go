@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"handfast/internal/values"
 	"handfast/internal/wire"
@@ -25,9 +24,9 @@ func (f functions[In, Out, T]) invoke(
 		return nil, err
 	}
 	if kind == "do" {
-		answer, err = f.invokeDo(ctx, db, call, received.logger)
+		answer, err = f.invokeDo(ctx, db, call, received)
 	} else {
-		err = f.invokeUndo(ctx, db, call, doAnswer)
+		err = f.invokeUndo(ctx, db, call, received, doAnswer)
 	}
 	if errors.Is(err, ErrLater) {
 		return nil, mistake("a saga's function cannot answer later: use a wait")
@@ -36,9 +35,13 @@ func (f functions[In, Out, T]) invoke(
 }
 
 func (f functions[In, Out, T]) invokeDo(
-	ctx context.Context, db T, call *SagaCall[In], logger *slog.Logger,
+	ctx context.Context, db T, call *SagaCall[In], received *ServiceCall,
 ) ([]byte, error) {
-	output, err := f.do(ctx, db, call)
+	var output Out
+	err := received.around(ctx, f.info("do"), func(ctx context.Context) (err error) {
+		output, err = f.do(ctx, db, call)
+		return err
+	})
 	if err = cmp.Or(err, checkOutput(output)); err != nil {
 		return nil, err
 	}
@@ -56,13 +59,13 @@ func (f functions[In, Out, T]) invokeDo(
 	}
 	// The function has had its effect, and another attempt would only return the same.
 	if written.Loss != nil {
-		f.output.saga.warnOnce(logger, lossWarning, f.output.name, "detail", written.Loss)
+		f.output.saga.warnOnce(received.logger, lossWarning, f.output.name, "detail", written.Loss)
 	}
 	return plainJSON(written.Tree)
 }
 
 func (f functions[In, Out, T]) invokeUndo(
-	ctx context.Context, db T, call *SagaCall[In], doAnswer []byte,
+	ctx context.Context, db T, call *SagaCall[In], received *ServiceCall, doAnswer []byte,
 ) error {
 	output, err := decodeAs[Out](doAnswer)
 	if err != nil {
@@ -72,7 +75,13 @@ func (f functions[In, Out, T]) invokeUndo(
 		// The step has returned, although its output is null.
 		output = new(Out)
 	}
-	return f.undo(ctx, db, call, output.(*Out))
+	return received.around(ctx, f.info("undo"), func(ctx context.Context) error {
+		return f.undo(ctx, db, call, output.(*Out))
+	})
+}
+
+func (f functions[In, Out, T]) info(verb string) CallInfo {
+	return CallInfo{Saga: f.output.saga.config.Name, Step: f.output.name, Verb: verb}
 }
 
 // readCall reads a body with its declared types.

@@ -88,7 +88,6 @@ func (s *Sagas) answer(call *ServiceCall) (settled, error) {
 	}
 	label, step := parts[1]+"@"+parts[2], parts[3]
 	if served, ok := s.function(label, step, call.Kind); ok {
-		call.logger = s.logger()
 		call.function = served.given(call.Kind)
 		return served.answerOnRoute(call)
 	}
@@ -180,7 +179,7 @@ func (s *Sagas) checkResources(ctx context.Context, c *Client, fresh []*declarat
 	return nil
 }
 
-// compare checks the versions that the node has stored, and returns the sagas that it has not.
+// compare checks the versions that the node has stored, and returns the sagas to store.
 // It calls onOther for each stored version that is not in the set.
 func (s *sagaSet) compare(
 	ctx context.Context, c *Client, onOther func(name string, version int) error,
@@ -194,7 +193,10 @@ func (s *sagaSet) compare(
 		for _, version := range line.Versions {
 			if own := s.find(fmt.Sprintf("%s@%d", line.Name, version)); own != nil {
 				// Only the node knows which spellings mean the same.
-				if err := own.send(ctx, c, "POST", ":compare", new(any)); err != nil {
+				err := own.send(ctx, c, "POST", ":compare", new(any))
+				if hasCode(err, "saga_version_taken") && c.isForDevelopment(ctx) {
+					continue
+				} else if err != nil {
 					return nil, err
 				}
 				fresh = slices.DeleteFunc(fresh, func(d *declaration) bool { return d == own })
@@ -204,6 +206,12 @@ func (s *sagaSet) compare(
 		}
 	}
 	return fresh, nil
+}
+
+// isForDevelopment reports whether the node says that it replaces a changed version.
+func (c *Client) isForDevelopment(ctx context.Context) bool {
+	var login struct{ Dev bool }
+	return c.send(ctx, "GET", "/v1/login", nil, &login) == nil && login.Dev
 }
 
 func (s *sagaSet) store(ctx context.Context, c *Client, sagas []*declaration) error {

@@ -53,6 +53,8 @@ type ServiceConfig struct {
 	RootPath string
 	// Logger gets the errors and panics of handlers. The default is [slog.Default].
 	Logger *slog.Logger
+	// AroundCall runs around the work of each handler, and each function of a saga on the route.
+	AroundCall CallHook
 }
 
 // Service lets only calls of Handfast through to your handlers.
@@ -103,8 +105,8 @@ type ServiceCall struct {
 	Request *http.Request `json:"-"`
 
 	attempt int
-	// It is set for the call of a saga's function.
-	logger *slog.Logger
+	logger  *slog.Logger
+	hook    CallHook
 	// The route of sagas sets it to the application's function.
 	function any
 	// A worker sets it when it calls the do of a step whose effect no barrier guards.
@@ -204,6 +206,8 @@ func (s *Service) read(w http.ResponseWriter, r *http.Request) (*ServiceCall, er
 		Key:     strings.Trim(r.Header.Get("Idempotency-Key"), `"`),
 		Body:    body,
 		Request: r.WithContext(traceOf(r)),
+		logger:  s.logger(),
+		hook:    s.config.AroundCall,
 	}
 	if !validName.MatchString(call.GID) || !validName.MatchString(call.Branch) {
 		return nil, badCall("`Handfast-Transaction` or `Handfast-Branch` is missing or wrong")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"handfast/internal/conn"
 	"handfast/internal/transport"
@@ -39,6 +40,8 @@ type Tx struct {
 	pending sync.WaitGroup
 	// If it is not nil, it learns of each attempt to work after the block.
 	onLateWork func()
+	// The number in the name of its last start.
+	starts atomic.Int64
 
 	// It keeps the order of held branches, on which `after` and `order_key` depend.
 	heldMu sync.Mutex

@@ -69,6 +69,8 @@ type Worker struct {
 	name   string
 	sagas  sagaSet
 	labels []string
+	// It is no field of WorkerConfig, which must stay comparable.
+	hook CallHook
 	// What is wrong with the settings or the sagas.
 	mistake error
 

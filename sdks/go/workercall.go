@@ -30,7 +30,7 @@ func (w *Worker) runCall(ctx context.Context, call *wire.WorkerCall) {
 	served, isServed := w.sagas.function(label, call.Step, call.Verb)
 	received := &ServiceCall{
 		GID: call.GID, Branch: call.Branch, Kind: call.Verb, Body: []byte(call.Body),
-		attempt: call.Attempt, logger: w.logger(),
+		attempt: call.Attempt, logger: w.logger(), hook: w.hook,
 	}
 	var answer workerAnswer
 	failure := errGoexit

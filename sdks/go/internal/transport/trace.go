@@ -17,6 +17,12 @@ func WithTrace(ctx context.Context, traceparent, tracestate string) context.Cont
 	return context.WithValue(ctx, traceKey{}, trace{traceparent, tracestate})
 }
 
+// TraceFrom returns empty strings if the context has no trace.
+func TraceFrom(ctx context.Context) (traceparent, tracestate string) {
+	found, _ := ctx.Value(traceKey{}).(trace)
+	return found.parent, found.state
+}
+
 // AddTrace writes the context's trace into a request that has none.
 func AddTrace(ctx context.Context, header http.Header) {
 	found, ok := ctx.Value(traceKey{}).(trace)
