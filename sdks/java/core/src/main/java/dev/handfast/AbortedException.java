@@ -30,6 +30,20 @@ public final class AbortedException extends HandfastException {
     retryable = hasConflict || reason.flag("retryable");
   }
 
+  /** For a block that did not run, because its gid had aborted before. */
+  AbortedException(AbortedException earlier, String cure) {
+    super(
+        ProblemException.withCure(
+            earlier.getMessage(),
+            "This is the gid's earlier answer, and nothing ran again: " + cure),
+        null);
+    gid = earlier.gid;
+    code = earlier.code;
+    branch = earlier.branch;
+    body = earlier.body;
+    retryable = earlier.retryable;
+  }
+
   /** The node's cure for `own_deadlock` speaks of branches, which a caller never declares. */
   private static String describe(JsonObject reason) {
     if (!reason.text("code").equals("own_deadlock")) {

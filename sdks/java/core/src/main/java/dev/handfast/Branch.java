@@ -37,6 +37,15 @@ public final class Branch extends Fields {
     return of("deliver", name).at(resource);
   }
 
+  /**
+   * A delivery that starts a stored saga, whose run appears shortly after the commit. The run needs
+   * a gid, and takes no {@code ack}. Its gid, and any string of its input, can be a {@link
+   * Template}.
+   */
+  public static Branch start(String name, SagaRun run) {
+    return delivery(name, "sagas").action(run.toStart());
+  }
+
   /** A wait for a signal or a time. */
   public static Branch waiting(String name) {
     return of("wait", name);

@@ -44,6 +44,7 @@ public final class Handfast {
 
   final NodeCalls calls;
   final SessionLeases leases;
+  final StartWarning startWarning = new StartWarning();
   private final JsonCodec codec;
   private final BlockRunner runner;
 
@@ -228,11 +229,16 @@ public final class Handfast {
    * same gid with the same input is the same run.
    */
   public Result runSaga(SagaRun run) {
+    startWarning.noteStart(run.name);
     return run(run.path(), run.headers, encode(run), Branch.DEFAULT_STEP);
   }
 
-  /** Is {@link #runSaga}, but returns the gid as soon as the node has the run. */
+  /**
+   * Is {@link #runSaga}, but returns the gid as soon as the node has the run. Neither takes part in
+   * a transaction: for that, use {@link Transaction#startSaga}.
+   */
   public String startSaga(SagaRun run) {
+    startWarning.noteStart(run.name);
     return start(run.path(), run.headers, encode(run), Duration.ZERO);
   }
 

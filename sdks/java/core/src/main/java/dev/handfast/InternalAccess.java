@@ -9,6 +9,8 @@ import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
+import java.util.function.Function;
 
 /** Loading this class gives {@link Internals} its instance. */
 final class InternalAccess extends Internals {
@@ -46,6 +48,16 @@ final class InternalAccess extends Internals {
   @Override
   public void openAtNode(OpenTransaction transaction) {
     transaction.openAtNode();
+  }
+
+  @Override
+  public void startSaga(Transaction transaction, Function<JsonCodec, SagaRun> run) {
+    transaction.addStart(run);
+  }
+
+  @Override
+  public void warnOfStarts(Handfast client, BooleanSupplier isInTransaction) {
+    client.startWarning.isInFrameworkTransaction = isInTransaction;
   }
 
   @Override

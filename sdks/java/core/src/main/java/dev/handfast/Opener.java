@@ -169,6 +169,11 @@ final class Opener implements Member {
     if (seen.isKnown()) {
       state = BlockState.ENDED;
     }
+    if (isTaken && isAborted) {
+      boolean isOutbox = request.fields.containsKey("ask");
+      String cure = isOutbox ? "use a new gid." : "use a new gid, or `Handfast.retry`.";
+      throw new AbortedException(seen.abort(false, null), cure);
+    }
     return seen.result(isRepeated, client.codec());
   }
 

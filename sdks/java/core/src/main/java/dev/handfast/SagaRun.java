@@ -9,7 +9,7 @@ import java.util.Objects;
  */
 public final class SagaRun extends Fields {
   final Map<String, String> headers;
-  private final String name;
+  final String name;
 
   private SagaRun(String name, Map<String, String> headers, Map<String, Object> fields) {
     super(fields);
@@ -24,6 +24,11 @@ public final class SagaRun extends Fields {
 
   /** Your name for the run. Without one, the client makes one. */
   public SagaRun gid(String gid) {
+    return new SagaRun(name, headers, plus("gid", gid));
+  }
+
+  /** A name such as <code>ship-{{gid}}</code>. It is only for {@link Branch#start}. */
+  public SagaRun gid(Template gid) {
     return new SagaRun(name, headers, plus("gid", gid));
   }
 
@@ -49,6 +54,20 @@ public final class SagaRun extends Fields {
 
   SagaRun withHeaders(Map<String, String> value) {
     return new SagaRun(name, value, fields);
+  }
+
+  Call toStart() {
+    if (!fields.containsKey("gid")) {
+      throw new IllegalArgumentException(
+          "the start of `" + name + "` needs a gid, which makes it happen once: use SagaRun.gid");
+    } else if (fields.containsKey("ack")) {
+      throw new IllegalArgumentException("nothing waits for the started run: remove its `ack`");
+    }
+    Call call = Call.of("START /" + name).body(fields);
+    for (Map.Entry<String, String> header : headers.entrySet()) {
+      call = call.header(header.getKey(), header.getValue());
+    }
+    return call;
   }
 
   String path() {

@@ -27,6 +27,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.concurrent.locks.ReentrantReadWriteLock;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.NullMarked;
@@ -54,7 +55,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   // Each call of the block holds the read lock, so the write lock waits for all of them.
   private final ReentrantReadWriteLock calls = new ReentrantReadWriteLock();
-  private volatile boolean isOver;
+  volatile boolean isOver;
 
   private final ReentrantLock sessionsLock = new ReentrantLock();
   private final Map<String, Session> sessions = new LinkedHashMap<>();
@@ -63,6 +64,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   private final ReentrantLock heldLock = new ReentrantLock();
   private final Deque<HeldBranch> held = new ArrayDeque<>();
 
+  private final AtomicInteger starts = new AtomicInteger();
   private final AtomicInteger serviceCalls = new AtomicInteger();
   private final List<JoinCall> joinCalls = new CopyOnWriteArrayList<>();
   private final CopyOnWriteArrayList<String> reported = new CopyOnWriteArrayList<>();
@@ -72,6 +74,7 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
 
   Transaction(Member member) {
     this.member = member;
+    StartWarning.noteBegin(this);
   }
 
   /** The name of the transaction. */
@@ -249,6 +252,16 @@ public sealed class Transaction permits OpenTransaction, JoinedTransaction {
   /** Adds a message that is sent after the commit, and repeated until it arrives. */
   public final void deliver(String name, String resource, Message message) {
     track(() -> send(Branch.delivery(name, resource).message(message)));
+  }
+
+  /** Starts a run if and only if the transaction commits. See {@link Branch#start}. */
+  public final void startSaga(SagaRun run) {
+    addStart(codec -> run);
+  }
+
+  final void addStart(Function<JsonCodec, SagaRun> run) {
+    String name = "start-" + starts.incrementAndGet();
+    track(() -> send(Branch.start(name, run.apply(member.client().codec()))));
   }
 
   /**

@@ -134,7 +134,10 @@ class OpenApiTest {
     List<Fields> all = new ArrayList<>(parts);
     Fields first = parts.get(0);
     for (Method method : first.getClass().getMethods()) {
-      if (method.getReturnType() == first.getClass() && !method.getName().equals("onExhausted")) {
+      boolean isForDefinitions =
+          method.getName().equals("onExhausted")
+              || method.equals(SagaRun.class.getMethod("gid", Template.class));
+      if (method.getReturnType() == first.getClass() && !isForDefinitions) {
         all.add(
             (Fields)
                 method.invoke(
@@ -163,6 +166,7 @@ class OpenApiTest {
                 Message.of("A"),
                 Retry.create(),
                 Responses.create(),
+                SagaRun.of("a").gid("a"),
                 Poll.create())
             .filter(type::isInstance)
             .findFirst()

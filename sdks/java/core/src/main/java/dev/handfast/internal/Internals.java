@@ -13,6 +13,8 @@ import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
+import java.util.function.Function;
 
 /** Gives the SDK's other packages what the public types keep from applications. */
 public abstract class Internals {
@@ -70,6 +72,12 @@ public abstract class Internals {
 
   /** Makes sure that the node has the transaction, which may have begun under a lease. */
   public abstract void openAtNode(OpenTransaction transaction);
+
+  /** Is {@link Transaction#startSaga}, so a failure to write the input aborts too. */
+  public abstract void startSaga(Transaction transaction, Function<JsonCodec, SagaRun> run);
+
+  /** Lets the client also warn of its own starts inside a framework's transaction. */
+  public abstract void warnOfStarts(Handfast client, BooleanSupplier isInTransaction);
 
   /** A copy of the run, whose request to the node has these headers. */
   public abstract SagaRun withHeaders(SagaRun run, Map<String, String> headers);

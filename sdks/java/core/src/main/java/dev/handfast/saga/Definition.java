@@ -3,6 +3,7 @@ package dev.handfast.saga;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.frozen.Nothing;
+import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -29,6 +30,9 @@ final class Definition {
   private static final long STEP_WITHIN_MS = 900_000;
   private static final List<String> FIXED_FIELDS =
       List.of("name", "resource", "kind", "when", "do", "undo", "message", "sql");
+
+  /** The hook of the one worker or handler that has made this definition, or null. */
+  volatile CallHook hook;
 
   private final Saga<?> saga;
   private final JsonCodec codec;

@@ -85,7 +85,8 @@ public final class Delivery<I> extends SagaFunction<I, Void> {
   }
 
   private Settled run(Connection connection, SagaCall<I> call) throws Exception {
-    return call.cancellation.call(
+    return call.invoke(
+        "do",
         connection,
         () -> {
           action.run(connection, call);

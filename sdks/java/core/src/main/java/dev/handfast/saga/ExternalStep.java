@@ -147,12 +147,13 @@ public final class ExternalStep<I, O> extends SagaFunction<I, O> {
   }
 
   private Settled runDo(SagaCall<I> call) throws Exception {
-    return done(call.cancellation.call(null, () -> action.run(call)), call.definition);
+    return done(call.invoke("do", null, () -> action.run(call)), call.definition);
   }
 
   private Settled runUndo(SagaCall<I> call, byte[] json) throws Exception {
     O output = undoTakesOutput ? outputIn(json, call.definition.codec()) : null;
-    return call.cancellation.call(
+    return call.invoke(
+        "undo",
         null,
         () -> {
           undo.run(call, Optional.ofNullable(output));

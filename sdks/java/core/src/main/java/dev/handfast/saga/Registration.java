@@ -1,6 +1,8 @@
 package dev.handfast.saga;
 
 import dev.handfast.Handfast;
+import dev.handfast.HandfastException;
+import dev.handfast.ProblemException;
 import dev.handfast.internal.Internals;
 import dev.handfast.internal.JsonObject;
 import dev.handfast.internal.NodeRequest;
@@ -29,9 +31,9 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
         int version = ((Number) number).intValue();
         Definition own = definitions.get(name + "@" + version);
         if (own != null) {
-          // Only the node knows which spellings mean the same.
-          Internals.get().send(client, "POST", pathOf(own) + ":compare", own.toTree());
-          fresh.remove(own);
+          if (isUnchanged(own)) {
+            fresh.remove(own);
+          }
           continue;
         }
         List<String> gids = openRuns(name + "@" + version);
@@ -49,6 +51,29 @@ record Registration(Handfast client, Map<String, Definition> definitions) {
     newer.forEach(runs -> LOG.log(Level.WARNING, "another instance must serve a saga: " + runs));
     fresh.forEach(this::store);
     return List.copyOf(newer);
+  }
+
+  /** Throws if the stored version differs, unless the node would replace it. */
+  private boolean isUnchanged(Definition own) {
+    try {
+      // Only the node knows which spellings mean the same.
+      Internals.get().send(client, "POST", pathOf(own) + ":compare", own.toTree());
+      return true;
+    } catch (ProblemException e) {
+      if (e.code().equals("saga_version_taken") && isNodeForDevelopment()) {
+        return false;
+      }
+      throw e;
+    }
+  }
+
+  private boolean isNodeForDevelopment() {
+    try {
+      return get("/v1/login").flag("dev");
+    } catch (HandfastException e) {
+      // The refusal of the definition says more.
+      return false;
+    }
   }
 
   /**

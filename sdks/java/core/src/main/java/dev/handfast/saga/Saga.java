@@ -9,6 +9,7 @@ import dev.handfast.ReleaseLocks;
 import dev.handfast.Result;
 import dev.handfast.SagaRun;
 import dev.handfast.Template;
+import dev.handfast.Transaction;
 import dev.handfast.UnknownOutcomeException;
 import dev.handfast.UnreachableException;
 import dev.handfast.internal.Internals;
@@ -383,6 +384,21 @@ public final class Saga<I> {
     return begin(client, gid, input, run -> client.startSaga(withLabels(run, labels)));
   }
 
+  /** Starts this version if and only if the transaction commits. */
+  public void start(Transaction tx, String gid, I input) {
+    start(tx, gid, input, Map.of());
+  }
+
+  /** As {@link #start(Transaction, String, Object)}, with labels as in {@link SagaRun#label}. */
+  public void start(Transaction tx, String gid, I input, Map<String, String> labels) {
+    Function<JsonCodec, SagaRun> run =
+        codec -> {
+          Object tree = mappingWith(codec).writeWhole(input, new InputType(inputType));
+          return withLabels(runOf(gid, tree).version(version), labels);
+        };
+    Internals.get().startSaga(tx, run);
+  }
+
   /** As {@link #start}, but returns the run, to wait for without a limit, signal or cancel. */
   public Run submit(Handfast client, String gid, I input) {
     return submit(client, gid, input, Map.of());
@@ -401,13 +417,19 @@ public final class Saga<I> {
     return labelled;
   }
 
+  private InputMapping mappingWith(JsonCodec codec) {
+    return new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec), false);
+  }
+
+  private SagaRun runOf(String gid, Object inputTree) {
+    SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(inputTree);
+    return Internals.get().withHeaders(plain, markedRoute());
+  }
+
   private <T> T begin(Handfast client, String gid, I input, Function<SagaRun, T> send) {
-    JsonCodec codec = client.codec();
-    var mapping =
-        new InputMapping(new CodecValues(codec), path -> isReadByNode(path, codec), false);
+    InputMapping mapping = mappingWith(client.codec());
     Object tree = mapping.writeWhole(input, new InputType(inputType));
-    SagaRun plain = SagaRun.of(name).gid(Objects.requireNonNull(gid, "gid")).input(tree);
-    SagaRun run = Internals.get().withHeaders(plain, markedRoute());
+    SagaRun run = runOf(gid, tree);
     try {
       return send.apply(run.version(version));
     } catch (ProblemException e) {

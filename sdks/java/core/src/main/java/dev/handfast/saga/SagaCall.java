@@ -5,21 +5,25 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import dev.handfast.JsonCodec;
 import dev.handfast.internal.Json;
 import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.barrier.HookedCall;
 import dev.handfast.internal.barrier.Outputs;
+import dev.handfast.service.CallInfo;
 import dev.handfast.service.Refused;
 import dev.handfast.service.ServiceCall;
 import java.lang.invoke.MethodType;
+import java.sql.Connection;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
 /** What each function of a saga gets. A value that does not fit its type refuses the step. */
 public final class SagaCall<I> {
   final Definition definition;
-  final Cancellation cancellation;
+  private final Cancellation cancellation;
   private final SagaFunction<I, ?> function;
   private final ServiceCall call;
   private final JsonCodec codec;
@@ -90,6 +94,35 @@ public final class SagaCall<I> {
    */
   public Optional<StopReason> stopReason() {
     return cancellation.reason();
+  }
+
+  /** The caller's trace (W3C Trace Context). It is empty if there is none. */
+  public String traceparent() {
+    return call.traceparent();
+  }
+
+  /** The vendors' data of that trace. It is empty if there is none. */
+  public String tracestate() {
+    return call.tracestate();
+  }
+
+  /** Calls the application's code. The connection is null unless it runs in a transaction. */
+  <T> T invoke(String verb, Connection connection, Callable<T> code) throws Exception {
+    Callable<T> stoppable =
+        () ->
+            function instanceof TransactionStep
+                ? cancellation.callUnlessStopped(connection, code)
+                : cancellation.call(connection, code);
+    if (definition.hook == null) {
+      return stoppable.call();
+    }
+    CallInfo info = HookedCall.describe(call, function.saga.name(), function.name, verb);
+    try {
+      return HookedCall.run(definition.hook, info, stoppable);
+    } finally {
+      // The hook may not have run the code, whose end would have done this.
+      cancellation.unwatch();
+    }
   }
 
   /** The JSON of the step's output that the node has sent to its undo, or null. */

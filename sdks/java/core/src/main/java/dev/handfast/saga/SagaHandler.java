@@ -35,6 +35,7 @@ public final class SagaHandler implements Handler {
       }
     }
     definitions = Definition.serveAll(sagas, service.codec());
+    definitions.values().forEach(definition -> definition.hook = service.callHook().orElse(null));
     checked = service.withoutBarrier(this::respond);
   }
 

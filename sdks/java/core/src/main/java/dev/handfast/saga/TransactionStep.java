@@ -103,18 +103,17 @@ public final class TransactionStep<I, O> extends SagaFunction<I, O> {
         null,
         (connection, begunAnswer) -> {
           SagaCall<I> decoded = arguments.get();
-          Cancellation cancellation = decoded.cancellation;
           if (call.kind().equals("undo")) {
             O output = outputIn(begunAnswer, barrier.codec());
-            return cancellation.callUnlessStopped(
+            return decoded.invoke(
+                "undo",
                 connection,
                 () -> {
                   undo.run(connection, decoded, output);
                   return SagaFunction::doneWithoutOutput;
                 });
           }
-          O output =
-              cancellation.callUnlessStopped(connection, () -> action.run(connection, decoded));
+          O output = decoded.invoke("do", connection, () -> action.run(connection, decoded));
           return () -> done(output, decoded.definition);
         });
   }

@@ -7,6 +7,7 @@ import dev.handfast.UnreachableException;
 import dev.handfast.internal.Interrupts;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
+import dev.handfast.service.CallHook;
 import dev.handfast.service.Database;
 import java.lang.System.Logger.Level;
 import java.net.InetSocketAddress;
@@ -92,6 +93,14 @@ public final class Worker implements AutoCloseable {
       throw new IllegalArgumentException("the grace cannot be negative");
     }
     grace = time;
+    return this;
+  }
+
+  /** Sets the hook that runs around each function. */
+  public synchronized Worker aroundCall(CallHook hook) {
+    checkNotStarted();
+    Objects.requireNonNull(hook, "hook");
+    definitions.values().forEach(definition -> definition.hook = hook);
     return this;
   }
 

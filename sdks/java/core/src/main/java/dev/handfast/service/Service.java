@@ -12,6 +12,7 @@ import dev.handfast.internal.Trace;
 import dev.handfast.internal.Transport;
 import dev.handfast.internal.barrier.Barrier;
 import dev.handfast.internal.barrier.FenceGuard;
+import dev.handfast.internal.barrier.HookedCall;
 import dev.handfast.internal.barrier.Outputs;
 import dev.handfast.internal.barrier.Responses;
 import dev.handfast.internal.barrier.Settled;
@@ -26,6 +27,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.stream.Stream;
 import javax.crypto.spec.SecretKeySpec;
 
@@ -39,6 +41,7 @@ public final class Service {
   private final Duration tolerance;
   private final int bodyBytesMax;
   private final String rootPath;
+  private final CallHook hook;
 
   /** What a service does for a call, in a local transaction that it must not end. */
   @FunctionalInterface
@@ -68,16 +71,18 @@ public final class Service {
       JsonCodec codec,
       Duration tolerance,
       int bodyBytesMax,
-      String rootPath) {
+      String rootPath,
+      CallHook hook) {
     this.keys = keys;
     this.codec = Objects.requireNonNull(codec, "codec");
     this.tolerance = Objects.requireNonNull(tolerance, "tolerance");
     this.bodyBytesMax = bodyBytesMax;
     this.rootPath = rootPath;
+    this.hook = hook;
   }
 
   private static Service withKeys(List<SecretKeySpec> keys) {
-    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20, "");
+    return new Service(keys, JsonCodec.detect(), Duration.ofMinutes(5), 2 << 20, "", null);
   }
 
   /**
@@ -95,12 +100,12 @@ public final class Service {
 
   /** Sets the codec for bodies and outputs. The default is {@link JsonCodec#detect()}. */
   public Service withJson(JsonCodec codec) {
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
   }
 
   /** Sets how far the time of signing may be from now. The default is 5 minutes. */
   public Service withTolerance(Duration tolerance) {
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
   }
 
   /** Limits the body of a call. The default is 2 MiB. */
@@ -108,7 +113,7 @@ public final class Service {
     if (bodyBytesMax < 0) {
       throw new IllegalArgumentException("the limit of a body cannot be negative");
     }
-    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath);
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
   }
 
   /**
@@ -119,7 +124,18 @@ public final class Service {
     if (!path.matches("(/[^/?#]+)*/?")) {
       throw new IllegalArgumentException("the root path must be a path such as /shop");
     }
-    return new Service(keys, codec, tolerance, bodyBytesMax, path.replaceFirst("/$", ""));
+    return new Service(keys, codec, tolerance, bodyBytesMax, path.replaceFirst("/$", ""), hook);
+  }
+
+  /** Returns a copy with a hook around the work of each step, and each function of a saga. */
+  public Service aroundCall(CallHook hook) {
+    Objects.requireNonNull(hook, "hook");
+    return new Service(keys, codec, tolerance, bodyBytesMax, rootPath, hook);
+  }
+
+  /** The hook of {@link #aroundCall}. */
+  public Optional<CallHook> callHook() {
+    return Optional.ofNullable(hook);
   }
 
   public JsonCodec codec() {
@@ -131,7 +147,7 @@ public final class Service {
    * call, however often that arrives, and never runs a do after its undo.
    */
   public Handler step(Database database, Work work) {
-    return withoutBarrier(call -> settle(database, call, null, work).toResponse());
+    return withoutBarrier(call -> settle(database, call, null, hooked(work)).toResponse());
   }
 
   /** As {@link #step}, but refuses a do or try with an older fence than the database has seen. */
@@ -145,7 +161,7 @@ public final class Service {
               return Responses.badCall("`Handfast-Fence` is missing or wrong.");
             }
           }
-          return settle(database, call, fence, work).toResponse();
+          return settle(database, call, fence, hooked(work)).toResponse();
         });
   }
 
@@ -154,11 +170,17 @@ public final class Service {
    * stored again until {@link #finish} has done it, so recognise it by its key.
    */
   public Handler laterStep(Database database, JobStore jobs) {
+    Work addJob =
+        hooked(
+            (connection, call) -> {
+              jobs.add(connection, call);
+              return null;
+            });
     return withoutBarrier(
         call -> {
           Barrier.Work store =
               (connection, begunAnswer) -> {
-                jobs.add(connection, call);
+                addJob.run(connection, call);
                 return () -> Settled.of(Verdict.ACCEPTED);
               };
           return barrierFor(database, call).settle(call, null, store).toResponse();
@@ -234,6 +256,16 @@ public final class Service {
       // The node stores and shows the body, so the exception's text stays here.
       return Responses.failed(500, "handler_failed", "See the service's log.");
     }
+  }
+
+  private Work hooked(Work work) {
+    if (hook == null) {
+      return work;
+    }
+    return (connection, call) -> {
+      CallInfo info = HookedCall.describe(call, "", call.path(), call.kind());
+      return HookedCall.run(hook, info, () -> work.run(connection, call));
+    };
   }
 
   private Barrier barrierFor(Database database, ServiceCall call) {

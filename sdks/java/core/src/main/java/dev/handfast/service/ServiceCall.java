@@ -81,6 +81,16 @@ public final class ServiceCall {
     return Duration.ofMillis(Math.min(Long.parseLong("0" + header(KEEP)), KEEP_MS_MAX));
   }
 
+  /** The caller's trace (W3C Trace Context). It is empty if there is none. */
+  public String traceparent() {
+    return header("traceparent");
+  }
+
+  /** The vendors' data of that trace. It is empty if there is none. */
+  public String tracestate() {
+    return header("tracestate");
+  }
+
   /** The path without its query, still percent-encoded. */
   public String path() {
     return target.split("\\?", 2)[0];

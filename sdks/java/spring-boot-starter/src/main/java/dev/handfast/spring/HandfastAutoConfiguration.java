@@ -2,12 +2,14 @@ package dev.handfast.spring;
 
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
+import dev.handfast.internal.Internals;
 import dev.handfast.jackson.Jackson2Codec;
 import dev.handfast.jackson.Jackson3Codec;
 import dev.handfast.lock.Locks;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.Worker;
+import dev.handfast.service.CallHook;
 import dev.handfast.service.Service;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -176,7 +178,9 @@ public final class HandfastAutoConfiguration {
   @Bean
   @ConditionalOnProperty("handfast.url")
   static Handfast handfast(Handfast.Builder builder, HandfastTransactionManager manager) {
-    return builder.blockRunner(manager::runBlock).build();
+    Handfast client = builder.blockRunner(manager::runBlock).build();
+    Internals.get().warnOfStarts(client, manager::isInWritingMethod);
+    return client;
   }
 
   @Bean
@@ -189,12 +193,16 @@ public final class HandfastAutoConfiguration {
   @Bean
   @ConditionalOnMissingBean
   @ConditionalOnProperty("handfast.signing-secret")
-  static Service handfastService(HandfastProperties properties, JsonCodec codec) {
+  static Service handfastService(
+      HandfastProperties properties, JsonCodec codec, ObjectProvider<CallHook> hooks) {
     String old = properties.oldSigningSecret();
     String[] others = old == null || old.isBlank() ? new String[0] : new String[] {old};
-    return Service.signed(properties.signingSecret(), others)
-        .withJson(codec)
-        .withRootPath(properties.rootPath());
+    Service service =
+        Service.signed(properties.signingSecret(), others)
+            .withJson(codec)
+            .withRootPath(properties.rootPath());
+    CallHook hook = hooks.getIfAvailable();
+    return hook == null ? service : service.aroundCall(hook);
   }
 
   /** There is no such bean if all sagas run in workers. */
@@ -212,7 +220,10 @@ public final class HandfastAutoConfiguration {
   @ConditionalOnMissingBean
   @ConditionalOnProperty(name = "handfast.worker.enabled", matchIfMissing = true)
   static Worker handfastWorker(
-      ObjectProvider<Handfast> client, List<Saga<?>> sagas, HandfastProperties properties) {
+      ObjectProvider<Handfast> client,
+      List<Saga<?>> sagas,
+      HandfastProperties properties,
+      ObjectProvider<CallHook> hooks) {
     List<Saga<?>> inWorkers = sagas.stream().filter(Saga::runsInWorkers).toList();
     if (inWorkers.isEmpty()) {
       return null;
@@ -222,6 +233,7 @@ public final class HandfastAutoConfiguration {
     }
     Worker worker =
         Worker.of(client.getObject(), inWorkers).concurrency(properties.worker().concurrency());
+    hooks.ifAvailable(worker::aroundCall);
     String healthAddress = properties.worker().healthAddress();
     if (healthAddress != null && !healthAddress.isEmpty()) {
       worker.healthAddress(healthAddress);

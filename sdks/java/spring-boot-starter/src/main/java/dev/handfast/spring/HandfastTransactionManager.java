@@ -96,6 +96,12 @@ public final class HandfastTransactionManager extends AbstractPlatformTransactio
     return scopes.get();
   }
 
+  /** Whether a method has begun the thread's transaction, which is open and not read-only. */
+  boolean isInWritingMethod() {
+    ManagedTransaction open = active();
+    return open != null && scope().origin == Origin.SPRING && !open.branches().refusesWrites();
+  }
+
   /** Whether this thread serves a calling service, and is in no transactional method. */
   boolean isInCallOutsideMethods() {
     Scope scope = scopes.get();

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import dev.handfast.AbortedException;
 import dev.handfast.saga.Run;
 import dev.handfast.saga.Saga;
+import dev.handfast.service.CallHook;
 import dev.handfast.service.Refused;
 import dev.handfast.test.HandfastNode;
 import java.io.IOException;
@@ -36,6 +37,7 @@ class WorkerApplicationTest {
   static final class Mailer {
     final CountDownLatch begun = new CountDownLatch(1);
     final List<String> after = new CopyOnWriteArrayList<>();
+    final List<String> hooked = new CopyOnWriteArrayList<>();
 
     String refuse() {
       throw new Refused("no such address");
@@ -53,6 +55,14 @@ class WorkerApplicationTest {
     @Bean
     Mailer mailer() {
       return new Mailer();
+    }
+
+    @Bean
+    CallHook hook(Mailer mailer) {
+      return (call, next) -> {
+        mailer.hooked.add(call.verb() + " " + call.step());
+        next.run();
+      };
     }
 
     @Bean
@@ -104,6 +114,7 @@ class WorkerApplicationTest {
       assertThrows(AbortedException.class, run::await);
     }
     assertEquals(List.of("undone", "told"), mailer.after);
+    assertEquals(List.of("do send", "undo send", "do tell"), mailer.hooked);
   }
 
   @Test
