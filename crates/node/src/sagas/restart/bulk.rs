@@ -25,6 +25,7 @@ impl Definitions {
         selection: wire::Selection,
         by: &str,
     ) -> Result<wire::BulkRestarted, Problem> {
+        self.transactions.check_active().await?;
         if wanted.version.is_some() && wanted.filter.saga.as_ref().is_none_or(String::is_empty) {
             let detail = "`version` needs `filter.saga`, because each saga has its own versions";
             return Err(Problem::new(&codes::BAD_QUERY, detail).cure("Name the saga."));
