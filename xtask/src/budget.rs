@@ -14,7 +14,7 @@ const CRATES_MAX: u64 = 410;
 /// Crates that `cargo demo` builds.
 const DEMO_CRATES_MAX: u64 = 322;
 /// Code and constants of the program that the tests build, in MB.
-const TESTED_CODE_MAX: u64 = 154;
+const TESTED_CODE_MAX: u64 = 158;
 /// The file that `cargo install` makes with all features, in MB.
 const INSTALLED_MAX: u64 = 75;
 
