@@ -26,11 +26,12 @@ const require = createRequire(import.meta.url);
 const mariadb = createRequire(require.resolve("@prisma/adapter-mariadb"))("mariadb");
 
 /** Declares a suite for each database. Its `stage` is filled before the tests run. */
-export function onEachDatabase(suite, settings) {
+export function onEachDatabase(suite, settings, dialects = ["postgres", "mysql"]) {
   for (const [dialect, needs, create] of [
     ["postgres", needsPostgres, newPostgres],
     ["mysql", needsMysql, newMysql],
   ]) {
+    if (!dialects.includes(dialect)) continue;
     describe(dialect, needs, () => {
       const stage = { dialect };
       stage.run = (block, options) => stage.node.client.transaction(undefined, block, options);

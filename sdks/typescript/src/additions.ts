@@ -5,6 +5,8 @@ import { setImmediate } from "node:timers";
 import { Decimal, parseJson, stringifyJson } from "./json.js";
 import type { Member } from "./member.js";
 import { exactBranch } from "./request.js";
+import type { AnySaga } from "./sagas/saga.js";
+import { type SagaStart, type StartFields, startInBlock } from "./sagas/start-branch.js";
 import type { Block } from "./session/block.js";
 import type { Savepoint } from "./session/savepoints.js";
 import type { Scope } from "./session/scope.js";
@@ -36,6 +38,7 @@ export class Additions {
   #sending: Promise<unknown> | undefined;
   #failure: { error: unknown } | undefined;
   #isOver = false;
+  #unnamedStarts = 0;
   #onLateWork: (() => void) | undefined;
   #stopTrails: (() => void) | undefined;
 
@@ -43,7 +46,9 @@ export class Additions {
     private readonly member: Member,
     readonly block: Block,
     private readonly strings: Strings,
-  ) {}
+  ) {
+    block.takesBranches = true;
+  }
 
   /** Whether a call has failed, or has come too late. */
   get hasFailed(): boolean {
@@ -98,7 +103,24 @@ export class Additions {
 
   /** Adds a branch, unless a savepoint around this call is rolled back. */
   add(branch: Branch): Promise<unknown> {
-    return this.track(() => this.#add(branch));
+    return this.track(() => this.#add(branch, this.#savepointsAround()));
+  }
+
+  /** See `Transaction.startSaga`. */
+  startSaga(
+    saga: AnySaga | string,
+    run: SagaStart,
+    fields: StartFields & { name?: string } = {},
+  ): Promise<void> {
+    return this.track(async () => {
+      const name = fields.name ?? `start-${++this.#unnamedStarts}`;
+      // If the call is not awaited, its savepoint can end while the input is being checked.
+      const savepoints = this.#savepointsAround();
+      let isRolledBack = false;
+      for (const { onRollback } of savepoints) onRollback.push(() => (isRolledBack = true));
+      const branch = await startInBlock(this.member.transport, saga, run, { ...fields, name });
+      if (!isRolledBack || branch.when === "aborted") await this.#add(branch, savepoints);
+    }) as Promise<void>;
   }
 
   /** Completes the work of a block that has returned. Throws the first failure of any call. */
@@ -126,6 +148,7 @@ export class Additions {
 
   #sealNow(): Promise<unknown> | undefined {
     this.#isOver = true;
+    this.block.takesBranches = false;
     this.#stopTrails?.();
     this.#stopTrails = undefined;
     const busy = this.#connections.map((one) => one.seal()).filter((one) => one !== undefined);
@@ -147,11 +170,10 @@ export class Additions {
     return error;
   }
 
-  async #add(given: Branch): Promise<unknown> {
+  async #add(given: Branch, savepoints: Savepoint[]): Promise<unknown> {
     // A copy, because the application may change its objects after the call.
     const text = stringifyJson(exactBranch(this.strings.branch(given)));
     const branch = parseJson(text, keepDigits) as wire.Branch;
-    const savepoints = this.#savepointsAround();
     const runsNow = branch.kind === "step" || branch.kind === "wait";
     // A message for an abort cannot wait, because the node takes no branch after the abort.
     const canWait = !runsNow && branch.when !== "aborted";

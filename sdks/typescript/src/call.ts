@@ -1,5 +1,7 @@
 /** The headers of Handfast's calls to a service. */
 
+import type { Trace } from "./transport.js";
+
 const KINDS = ["do", "undo", "try", "confirm", "cancel", "ask"] as const;
 
 /** A hundred years. No run waits for longer. */
@@ -12,7 +14,7 @@ export type CallKind = (typeof KINDS)[number];
 export const LOCAL = "local";
 
 /** One call of a branch, as a service receives it. */
-export interface ServiceCall {
+export interface ServiceCall extends Readonly<Trace> {
   readonly gid: string;
   readonly branch: string;
   readonly kind: CallKind;
@@ -74,7 +76,8 @@ export function readCall(headers: Headers): ServiceCall {
   if (!/^\d+$/.test(digits) || attempt < 1 || attempt >= 2 ** 32) {
     throw new BadCall("`handfast-attempt` must be a number from 1 to 4294967295");
   }
-  const call = { gid, branch, kind, attempt, key: readKey(headers) };
+  const trace = readTrace((name) => headers.get(name));
+  const call = { gid, branch, kind, attempt, key: readKey(headers), ...trace };
   return withKeepMs(call, headers.get("handfast-keep-ms"));
 }
 
@@ -83,4 +86,11 @@ export function withKeepMs(call: ServiceCall, keep: string | null): ServiceCall 
   if (keep === null) return call;
   if (!/^\d+$/.test(keep)) throw new BadCall("`handfast-keep-ms` must be a number of milliseconds");
   return { ...call, keepMs: Math.min(Number(keep), KEEP_MS_MAX) };
+}
+
+/** The fields of a trace that have a value. */
+export function readTrace(get: (name: keyof Trace) => string | null | undefined): Trace {
+  const traceparent = get("traceparent");
+  const tracestate = get("tracestate");
+  return traceparent ? { traceparent, ...(tracestate && { tracestate }) } : {};
 }

@@ -8,9 +8,10 @@ import { Flows } from "./flows.js";
 import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
 import { refuseEmptying } from "./json.js";
+import { warnOfUnknownOptions } from "./keywords.js";
 import { type RunFilter, listRuns } from "./list.js";
 import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
-import { type Outbox, type OutboxOptions, runOutbox } from "./outbox.js";
+import { type Outbox, type OutboxOptions, recordOutbox, runOutbox } from "./outbox.js";
 import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
 import {
   type RunOptions,
@@ -22,7 +23,7 @@ import {
 } from "./request.js";
 import { RunHandle, type RunResult, StartedRun, sendSignal, withTypes } from "./sagas/handle.js";
 import type { AnySaga } from "./sagas/saga.js";
-import { type SagaRun, startInCode } from "./sagas/start.js";
+import { type SagaRun, startInCode, warnInsideBlock } from "./sagas/start.js";
 import type { Joinable, Joined } from "./session/joinable.js";
 import {
   type DefinitionOptions,
@@ -30,6 +31,7 @@ import {
   type Templated,
   type TransactionRequest,
 } from "./strings.js";
+import { testMode } from "./test-mode.js";
 import {
   type CalledTransaction,
   type Transaction,
@@ -79,6 +81,7 @@ export class Handfast {
    * @throws TypeError if an address or option cannot be used.
    */
   constructor(urls?: string | readonly string[], options: ClientOptions = {}) {
+    warnOfUnknownOptions("Handfast", options);
     this.transport =
       urls === undefined ? transportOfEnvironment(options) : new Transport(urls, options);
     this.events = new Events(this.transport);
@@ -92,6 +95,7 @@ export class Handfast {
 
   /** As {@link run}, but returns any outcome. Use it with `wait: "none"` and `hold`. */
   async submit(request: TransactionRequest, options: RunOptions = {}): Promise<Outcome> {
+    warnOfUnknownOptions("run", options);
     const body = exactRequest(request, this.transport.strings);
     const all = { ...options, ownMs: decisionMs(body) };
     return submit(this.transport, "/v1/transactions", body, all);
@@ -119,6 +123,7 @@ export class Handfast {
     block: (tx: Transaction) => T | Promise<T>,
     options: RetryOptions = {},
   ): Promise<Finished<T>> {
+    warnOfUnknownOptions("retry", options);
     return runTries(this.transport, gid, block, options);
   }
 
@@ -173,7 +178,9 @@ export class Handfast {
     options: OutboxOptions,
     work: (db: Joined<P>, outbox: Outbox) => T | Promise<T>,
   ): Promise<Finished<T>> {
-    return runOutbox(this.transport, gid, pool, options, work);
+    warnOfUnknownOptions("outbox", options);
+    const run = testMode.recorder ? recordOutbox : runOutbox;
+    return run(this.transport, gid, pool, options, work);
   }
 
   /** Stores a saga's definition. Storing the same one again changes nothing. */
@@ -214,6 +221,7 @@ export class Handfast {
     run: wire.RunSaga = {},
     options: SagaOptions = {},
   ): Promise<Committed> {
+    warnOfUnknownOptions("saga", options);
     const limited = { ...options, ownMs: options.waitMs ?? 30_000 };
     if (typeof saga === "string" || !saga.declaration.isInWorkers) {
       return orThrow(await this.#runSaga(saga, run, limited));
@@ -241,6 +249,7 @@ export class Handfast {
     run: wire.RunSaga = {},
     options: RunOptions = {},
   ): Promise<StartedRun> {
+    warnOfUnknownOptions("startSaga", options);
     const seen = await this.#runSaga(saga, { ...run, wait: "none" }, { ...options, ownMs: 0 });
     return new StartedRun(this.transport, saga, started(seen).transaction);
   }
@@ -356,11 +365,14 @@ export class Handfast {
 
   #runSaga(saga: string | AnySaga, given: wire.RunSaga, options: SubmitOptions): Promise<Outcome> {
     const { transport } = this;
+    warnInsideBlock(typeof saga === "string" ? saga : saga.declaration.name);
     const declared = typeof saga === "string" ? undefined : saga.declaration;
     const all = { ...options, headers: declared?.headers, direct: declared?.isInWorkers };
     const send = (name: string, run: wire.RunSaga) => {
       const path = `/v1/sagas/${escape(name)}:run`;
-      return submit(transport, path, exactRequest(run, transport.strings), all);
+      const body = exactRequest(run, transport.strings);
+      const recorded = run.wait === "none" && testMode.recorder?.start(name, body);
+      return recorded ? Promise.resolve(recorded) : submit(transport, path, body, all);
     };
     if (typeof saga === "string") return send(saga, given);
     return startInCode(transport, saga, given, send, options);

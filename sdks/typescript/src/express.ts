@@ -4,6 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
+import { errorResponse } from "./error-response.js";
 import { isRefusal } from "./joining/calls.js";
 import { joinedNone } from "./joining/headers.js";
 import { buffered, respondJoined } from "./joining/join.js";
@@ -50,6 +51,23 @@ export function idempotency(hf: Handfast, options: KeyOptions): Handler {
     const answer = keys.answer(incoming(request), () => outgoing.capture(next));
     if (answer) answer.then((answered) => outgoing.send(answered)).catch(next);
     else next();
+  };
+}
+
+/**
+ * An error handler that responds to `lock_held` with 409 and to `busy` with 429, and passes other
+ * errors on. Idempotency keys store neither, so a retry runs the whole request again.
+ */
+export function errorHandler(): (error: unknown, ...rest: Parameters<Handler>) => void {
+  return (error, _request, response, next) => {
+    const problem = errorResponse(error);
+    if (!problem || response.headersSent) return next(error);
+    problem
+      .text()
+      .then((body) =>
+        response.writeHead(problem.status, Object.fromEntries(problem.headers)).end(body),
+      )
+      .catch(next);
   };
 }
 

@@ -4,7 +4,7 @@ import { Backoff } from "./backoff.js";
 import { type UnknownError, messageOf } from "./errors.js";
 import { type Outcome, outcomeOf, pathOf, unknown } from "./outcome.js";
 import type { RunOptions } from "./request.js";
-import type { LeasedBegin, Session } from "./session/session.js";
+import type { LeasedBegin, LocalBegin, Session } from "./session/session.js";
 import type { Call, CallOptions, Trace, Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -19,6 +19,8 @@ export abstract class Member {
   readonly joinedBranches = new Set<string>();
   /** Whether its sessions at MariaDB and MySQL keep their connections, and commit there. */
   abstract readonly commitsItself: boolean;
+  /** Set in the test mode, where no session is prepared. */
+  readonly beginLocally?: LocalBegin;
 
   constructor(
     readonly transport: Transport,

@@ -104,6 +104,22 @@ export class Open extends Member {
     delete seen.transaction?.join;
     this.#sessions = new Map(Object.entries(seen.transaction?.sessions ?? {}));
     if (!this.isTaken && seen.outcome === "unknown" && seen.transaction) return undefined;
+    return this.withoutRunning(seen);
+  }
+
+  /** The result of a block whose transaction has ended before it could run. */
+  protected withoutRunning(seen: Outcome): Finished<never> {
+    const isEarlier = this.isTaken || seen.transaction?.decided_at_ms !== undefined;
+    if (isEarlier && seen.outcome === "aborted") {
+      const cure = this.#given.ask ? "use a new gid" : "use `hf.retry` or a new gid";
+      const note = `This is the gid's earlier answer, and the block has not run again: ${cure}.`;
+      const { transaction } = seen;
+      const reason = transaction.reason && {
+        ...transaction.reason,
+        cure: `${transaction.reason.cure ?? ""} ${note}`.trim(),
+      };
+      seen = new AbortedError({ ...transaction, reason });
+    }
     return Object.assign(orThrow(this.#note(seen)), { ran: false as const, value: undefined });
   }
 

@@ -11,7 +11,7 @@ import { Block } from "./session/block.js";
 import { Borrowed } from "./session/borrowed.js";
 import { type JoinTarget, type Joinable, type Joined, targetOf } from "./session/joinable.js";
 import type { Branch, TransactionRequest } from "./strings.js";
-import type { Transaction } from "./transaction.js";
+import { type Transaction, runTransaction } from "./transaction.js";
 import type { Transport } from "./transport.js";
 
 /** The settings of an outbox. */
@@ -29,7 +29,7 @@ export interface OutboxOptions extends RunOptions {
 }
 
 /** What the work of an outbox adds further messages with, as in a transaction's block. */
-export type Outbox = Pick<Transaction, "gid" | "deliver">;
+export type Outbox = Pick<Transaction, "gid" | "deliver" | "startSaga">;
 
 /** How far the local transaction came. */
 interface Progress<T> {
@@ -108,6 +108,7 @@ export async function runOutbox<P extends Joinable, T>(
     gid: open.gid,
     deliver: (name, resource, delivery) =>
       additions.add({ ...delivery, name, resource, kind: "deliver" }) as Promise<void>,
+    startSaga: additions.startSaga.bind(additions),
   };
   try {
     await commitLocally(
@@ -146,3 +147,12 @@ export async function runOutbox<P extends Joinable, T>(
   if (!progress.worked) return Object.assign(result, { ran: false as const, value: undefined });
   return Object.assign(result, { ran: true as const, value: progress.worked.value });
 }
+
+/** In the test mode, an outbox is a block with one session, and needs no mark. */
+export const recordOutbox: typeof runOutbox = (transport, gid, source, options, work) => {
+  const block = async (tx: Transaction) => {
+    for (const branch of options.deliver ?? []) await tx.add({ ...branch, kind: "deliver" });
+    return work(await tx.join("outbox", source), tx);
+  };
+  return runTransaction(transport, gid, block, {});
+};

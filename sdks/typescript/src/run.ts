@@ -48,6 +48,7 @@ export class Run {
         this.additions.track(() => this.#join(name, resource, pool)) as Promise<never>,
       deliver: (name, resource, delivery) =>
         this.additions.add({ ...delivery, name, resource, kind: "deliver" }) as Promise<void>,
+      startSaga: this.additions.startSaga.bind(this.additions),
       headers: () => calls().headers(),
       joined: (response) => calls().joined(response),
     };
@@ -67,13 +68,15 @@ export class Run {
     }
     const unaccounted = this.#calls?.failure();
     if (unaccounted) throw await this.#abort(unaccounted.message, unaccounted, true);
-    const { decider, commitsItself } = this.member;
+    const { decider, commitsItself, beginLocally } = this.member;
     // If the node decides, it commits PostgreSQL too. Behind a pooler, the application's own commit
     // could queue behind the sessions that wait for its rows.
     const mayKeep = ({ pool }: Session): boolean =>
       decider !== undefined || (commitsItself && pool.dialect !== "postgres");
     const prepares = await Promise.allSettled(
-      this.sessions.map((one) => (one.name === decider ? one.finish() : one.prepare(mayKeep(one)))),
+      this.sessions.map((one) =>
+        beginLocally || one.name === decider ? one.finish() : one.prepare(mayKeep(one)),
+      ),
     );
     const refused = prepares.find((prepare) => prepare.status === "rejected");
     if (refused) throw await this.#abort("a session failed to prepare", refused.reason, false);
@@ -151,6 +154,7 @@ export class Run {
     const isAsNamed = (this.named.get(name) ?? resource) === resource;
     const session: Session = new Session(name, resource, pool, level, {
       leased: isAsNamed ? this.member.leasedBegin?.(name, resource, pool.dialect) : undefined,
+      local: this.member.beginLocally,
       add: () => this.#add(name, resource),
       onAddedBegun: () => this.member.noteAddedSessionBegun?.(session),
     });

@@ -1,31 +1,18 @@
 /** Answers Handfast's calls: checks the signature, and runs the work behind the barrier. */
 
-import {
-  type Answer,
-  type CallSettings,
-  accepting,
-  checkReturned,
-  decode,
-  respond,
-  verdict,
-} from "./answers.js";
+import { type Answer, type CallSettings, accepting, decode, respond } from "./answers.js";
 import { NOTHING } from "./barrier-row.js";
 import * as barrier from "./barrier.js";
+import type { CallHook } from "./call-hook.js";
 import { BadCall, type ServiceCall } from "./call.js";
 import type { Handfast } from "./client.js";
-import {
-  confine,
-  type Connection,
-  type ConnectionOf,
-  type Pool,
-  transaction,
-  withOpening,
-} from "./database.js";
+import type { ConnectionOf, Pool } from "./database.js";
 import { TooLateError } from "./errors.js";
-import { type Fence, guard, readFence } from "./fence.js";
+import { readFence } from "./fence.js";
+import { runHandler } from "./handler-work.js";
+import { warnOfUnknownOptions } from "./keywords.js";
 import { Declaration } from "./sagas/declaration.js";
 import { Mounted } from "./sagas/mounted.js";
-import { watchPools } from "./sagas/other-pools.js";
 import { type Registered, register } from "./sagas/register.js";
 import { type AnySaga, Saga } from "./sagas/saga.js";
 import type { Schema } from "./sagas/schema.js";
@@ -39,6 +26,8 @@ export interface StepOptions<P extends Pool> extends CallSettings {
   readonly pool: P;
   /** The path below which the functions of sagas are served. Default `/handfast/sagas`. */
   readonly sagaPrefix?: string;
+  /** Runs around each call of a function, for tracing and error reporting. */
+  readonly aroundCall?: CallHook;
 }
 
 /** What the work of a call gets. */
@@ -92,23 +81,18 @@ export interface Steps<P extends Pool, R, H> {
   register(hf: Handfast): Promise<Registered>;
 }
 
-async function behindFence<T>(db: Connection, fence: Fence, work: () => Promise<T>): Promise<T> {
-  await guard(db, fence);
-  return withOpening(db, () => guard(db, fence), work);
-}
-
 /** Makes the handlers for a framework, which `adapt` stands for. `isOwn` tells their paths. */
 export function makeSteps<P extends Pool, R extends object, H>(
   options: StepOptions<P>,
   adapt: (answer: Answer<R>, isOwn?: (path: string) => boolean) => H,
 ): Steps<P, R, H> {
+  warnOfUnknownOptions("steps", options);
   if (options.secret !== false) listSecrets(options.secret);
-  const mounted = new Mounted(options.pool, options.sagaPrefix ?? "/handfast/sagas");
-  const perform = async (
-    db: ConnectionOf<P>,
-    { kind }: barrier.BarrierCall,
-    work: (db: ConnectionOf<P>) => unknown,
-  ) => checkReturned(await confine(db, (db) => watchPools(options.pool, () => work(db))), kind);
+  const mounted = new Mounted(
+    options.pool,
+    options.sagaPrefix ?? "/handfast/sagas",
+    options.aroundCall,
+  );
   return {
     saga: (name, settings) => new Saga(new Declaration(name, settings, mounted.prefix)),
     mount(...sagas) {
@@ -122,22 +106,16 @@ export function makeSteps<P extends Pool, R extends object, H>(
         accepting(options, (call, bytes, { request, headers }) => {
           if (call.kind === "ask") throw new BadCall("the call is `ask`, and the route is a step");
           const body = decode(bytes) as never;
-          const fence = fenced && ["do", "try"].includes(call.kind) && readFence(headers);
+          const fence =
+            fenced && ["do", "try"].includes(call.kind) ? readFence(headers) : undefined;
           return () =>
-            transaction(options.pool, (db) =>
-              barrier.run(db, call, () =>
-                verdict(async () => {
-                  const run = () => perform(db, call, (db) => work({ db, body, call, request }));
-                  return fence ? behindFence(db, fence, run) : run();
-                }),
-              ),
-            ).then(respond);
+            runHandler(options, call, (db) => work({ db, body, call, request }), fence).then(
+              respond,
+            );
         }),
       ),
     async finish(hf, call, work) {
-      const settled = await transaction(options.pool, (db) =>
-        barrier.run(db, call, () => verdict(() => perform(db, call, work))),
-      );
+      const settled = await runHandler(options, call, work);
       const reply = replyOf(call, settled);
       try {
         if (reply) await hf.reply(call.gid, reply);

@@ -1,4 +1,4 @@
-/** `handfast/testing`: starts the real node for a test, with any runner. */
+/** `handfast/testing`: starts the real node for a test, or records without one, with any runner. */
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
@@ -14,6 +14,13 @@ import { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 import type { Worker, WorkerOptions } from "./workers/worker.js";
 
+export {
+  type RecordedDelivery,
+  type RecordedStart,
+  type Recording,
+  recording,
+} from "./recording.js";
+
 const LOG_LINES_MAX = 200;
 
 /** The settings of a test's node. */
@@ -28,6 +35,8 @@ export interface NodeOptions {
   token?: string;
   /** The option of `client`. */
   literalStrings?: boolean;
+  /** Starts it with `--dev`, so that a changed saga replaces its version. */
+  dev?: boolean;
   /** The program. Default: `HANDFAST_BINARY`, else `handfast` on the `PATH`. */
   binary?: string;
   /** How long a start may take. Default 30000. */
@@ -146,6 +155,7 @@ export class TestNode implements AsyncDisposable {
     const binary = this.options.binary ?? (process.env.HANDFAST_BINARY || "handfast");
     const args = [
       ...["serve", "--json", "--test-clock", "--listen", this.url.slice("http://".length)],
+      ...(this.options.dev ? ["--dev"] : []),
       ...["--data-dir", join(this.directory, "data")],
       ...Object.entries(resources).flatMap(([name, url]) => ["--resource", `${name}=${url}`]),
       ...Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]),

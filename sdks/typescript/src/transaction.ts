@@ -2,15 +2,20 @@
 
 import type { ConnectionOf, Pool } from "./database.js";
 import type { CallResponse } from "./joining/calls.js";
+import { warnOfUnknownOptions } from "./keywords.js";
 import { labelsOrNone } from "./labels.js";
 import { Leased } from "./leased.js";
 import { Open } from "./open.js";
 import { type Finished, orThrow } from "./outcome.js";
 import type { RunOptions } from "./request.js";
 import { Run } from "./run.js";
+import type { AnySaga } from "./sagas/saga.js";
+import type { Accepted } from "./sagas/schema.js";
+import type { SagaStart, StartFields } from "./sagas/start-branch.js";
 import type { Joinable, Joined } from "./session/joinable.js";
 import { type LeasedName, SessionLeases } from "./session/lease.js";
 import type { Branch } from "./strings.js";
+import { testMode } from "./test-mode.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -111,6 +116,17 @@ export interface Transaction {
     resource: string,
     delivery: Fields<"do", Delivery | Local> | Fields<"message", Delivery>,
   ): Promise<void>;
+  /**
+   * Starts a run of a stored saga shortly after the commit, and not after an abort. Its strings are
+   * always text. The branch is named `start-1` and so on, unless `fields` has a name.
+   */
+  startSaga<S>(
+    saga: AnySaga<S>,
+    run: SagaStart<Accepted<S>>,
+    fields?: StartFields & { name?: string },
+  ): Promise<void>;
+  /** The same by the saga's name. */
+  startSaga(name: string, run: SagaStart, fields?: StartFields & { name?: string }): Promise<void>;
   /** Adds events that are appended to the node's event store with the commit. */
   events(name: string, append: Fields<"events", "expect" | "checks" | "fence">): Promise<void>;
   /** Adds any branch. Returns the output if it is a step. */
@@ -132,7 +148,7 @@ export interface Transaction {
 /** What a called service can do in its caller's transaction. */
 export type CalledTransaction = Pick<
   Transaction,
-  "gid" | "join" | "deliver" | "headers" | "joined"
+  "gid" | "join" | "deliver" | "startSaga" | "headers" | "joined"
 >;
 
 /** One run of a block under one gid. */
@@ -165,7 +181,8 @@ export class Attempt {
     const isLeased = name && Object.values(sessions).every((one) => name.lease.templates.has(one));
     this.open = isLeased
       ? new Leased(transport, request, options, name)
-      : new Open(transport, request, options, name?.lease);
+      : (testMode.recorder?.open(transport, request) ??
+        new Open(transport, request, options, name?.lease));
     this.#sessions = sessions;
   }
 
@@ -196,7 +213,8 @@ export async function runTransaction<T>(
   if (typeof block !== "function") {
     throw new TypeError("the block is the second argument: give a gid or `undefined` before it");
   }
-  if (gid !== undefined || !fitsLease(options)) {
+  warnOfUnknownOptions("transaction", options);
+  if (gid !== undefined || !fitsLease(options) || testMode.recorder) {
     return await new Attempt(transport, gid, options).run(block);
   }
   const leases = SessionLeases.of(transport);
@@ -228,11 +246,12 @@ function transactionOf(run: Run): Transaction {
   const add = (branch: Branch) => run.additions.add(branch);
   const put = (branch: Branch) => add(branch) as Promise<void>;
   // Spreading it would take longer than all the rest.
-  const { gid, join, deliver, headers, joined } = run.calledTransaction();
+  const { gid, join, deliver, startSaga, headers, joined } = run.calledTransaction();
   return {
     gid,
     join,
     deliver,
+    startSaga,
     headers,
     joined,
     step: <T>(name: string, resource: string, step: object) =>

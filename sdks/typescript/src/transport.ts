@@ -23,6 +23,7 @@ import {
 } from "./responses.js";
 import { waitSignal } from "./step-signal.js";
 import { Strings } from "./strings.js";
+import { needsNode, testMode } from "./test-mode.js";
 import type * as wire from "./wire.js";
 import { tokenOf } from "./token.js";
 
@@ -210,6 +211,7 @@ export class Transport {
 
   /** Makes a call. It throws only if the request cannot be written, or `signal` aborts. */
   async call(method: string, path: string, options: CallOptions = {}): Promise<Call> {
+    if (testMode.recorder) throw needsNode(`\`${method} ${path}\``);
     const { ownMs = 0, timeoutMs = this.timeoutMs, signal } = options;
     const body = options.body === undefined ? undefined : stringifyJson(options.body);
     const init = { method, body, headers: this.#headers(options), signal };

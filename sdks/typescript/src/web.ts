@@ -10,6 +10,7 @@ import { makeSteps, type StepOptions, type Steps } from "./steps.js";
 import type { CalledTransaction } from "./transaction.js";
 
 export { LATER, Refusal } from "./answers.js";
+export { errorResponse } from "./error-response.js";
 export { runOf } from "./keys/keys.js";
 
 /** A handler of requests. */

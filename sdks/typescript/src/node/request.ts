@@ -1,6 +1,7 @@
 /** A request of `node:http`, whose body is read and then left for the application's parser. */
 
 import type { IncomingMessage } from "node:http";
+import { types } from "node:util";
 
 import { UsageError } from "../errors.js";
 import { BadBody, type Incoming } from "../incoming.js";
@@ -35,16 +36,19 @@ export function incoming<R extends IncomingMessage>(request: R): Incoming<R> {
 }
 
 async function read(request: IncomingMessage, bytesMax: number): Promise<Uint8Array> {
-  const { body } = request as { body?: unknown };
+  const { body, rawBody } = request as { body?: unknown; rawBody?: unknown };
+  const isConsumed = request.readableDidRead || request.readableEnded;
   const length = Number(request.headers["content-length"] ?? 0);
-  const kept = bodies.get(request) ?? (body instanceof Uint8Array ? body : undefined);
+  const kept = [bodies.get(request), body, isConsumed && rawBody].find((one) =>
+    types.isUint8Array(one),
+  );
   if ((kept?.length ?? length) > bytesMax) throw new BadBody("body_too_long");
   if (kept) return kept;
   if (length === 0 && !request.headers["transfer-encoding"]) return new Uint8Array();
-  if (request.readableDidRead || request.readableEnded) {
+  if (isConsumed) {
     throw new UsageError(
       "a parser has consumed the body: add Handfast's handlers before it, or use " +
-        "express.json({ verify: keepBody })",
+        "express.json({ verify: keepBody }), or in NestJS the option `rawBody: true`",
     );
   }
   const bytes = await peek(request, bytesMax);

@@ -3,6 +3,7 @@
 import type { Pool } from "../database.js";
 import { msOf } from "../durations.js";
 import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
+import { misspeltField } from "../keywords.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
@@ -73,6 +74,7 @@ export class Declaration {
   ) {
     [this.settings, this.resource, this.pool] = [settings, resource ?? workers ?? "workers", pool];
     this.#checkName(name);
+    this.#checkSpelling("it", "saga", settings);
     if (!Number.isSafeInteger(settings.version) || settings.version < 1) {
       throw this.#mistake("`version` must be a whole number from 1");
     }
@@ -133,6 +135,10 @@ export class Declaration {
     }
     if (onExhausted !== undefined && (branch.kind === "deliver" || branch.kind === "wait")) {
       throw this.#mistake(`\`onExhausted\` of \`${name}\` is only for steps: remove it`);
+    }
+    this.#checkSpelling(`\`${name}\``, "branch", branch);
+    for (const field of ["retry", "undo_retry"] as const) {
+      this.#checkSpelling(`\`${field}\` of \`${name}\``, "retry", branch[field]);
     }
     this.#checkUnions(output, name);
     const alone = { name: this.name, version: 1, branches: [branch] };
@@ -303,6 +309,11 @@ export class Declaration {
     if (earlier && earlier.kind !== "deliver") return;
     const why = earlier ? "is a delivery, and has no output" : "is not declared before it";
     throw this.#mistake(`\`${name}\` needs \`${needed}\`, which ${why}`);
+  }
+
+  #checkSpelling(subject: string, ...fields: Parameters<typeof misspeltField>): void {
+    const mistake = misspeltField(...fields);
+    if (mistake) throw this.#mistake(`${subject} ${mistake}`);
   }
 
   #checkName(name: string): void {

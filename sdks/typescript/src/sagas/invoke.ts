@@ -2,7 +2,8 @@
 
 import { LATER, Refusal, checkReturned, decode, verdict } from "../answers.js";
 import * as barrier from "../barrier.js";
-import type { ServiceCall } from "../call.js";
+import { type CallHook, withHook } from "../call-hook.js";
+import { type ServiceCall, readTrace } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";
 import { unmarked } from "../frozen/index.js";
@@ -40,6 +41,7 @@ export interface StepCall {
   call: ServiceCall;
   body: CallBody;
   signal: AbortSignal;
+  aroundCall: CallHook | undefined;
 }
 
 /** The name that operators see. JavaScript names an anonymous function after its property. */
@@ -123,7 +125,7 @@ function untilAborted<T>(work: () => Promise<T>, signal: AbortSignal | undefined
 
 /** Runs a function inside `around`, which adds to its argument. `onBegin` precedes both. */
 async function invoke(
-  { saga, name, served, call, body, signal }: StepCall,
+  { saga, name, served, call, body, signal, aroundCall }: StepCall,
   kind: FunctionKind,
   output: unknown,
   around: (work: (more: object) => unknown) => unknown,
@@ -131,6 +133,7 @@ async function invoke(
 ): Promise<barrier.Verdict> {
   const result = await verdict(async () => {
     const { gid, attempt } = call;
+    const trace = readTrace((field) => call[field]);
     const values = await valuesOf(saga, served, body, kind);
     const own = kind === "undo" && { output: unmarked(output) };
     const given = { ...values, gid, key: `${gid}/${call.branch}`, attempt, signal, ...own };
@@ -139,13 +142,17 @@ async function invoke(
     const work = served[kind];
     const hasOutput = kind === "do" && served.kind !== "delivery";
     const run = async (more: object) => {
-      const argument = { ...given, ...more };
+      const argument = { ...given, ...trace, ...more };
       if (isOmitted(output)) withholdOutput(argument, name);
       const returned: unknown = await work?.call(served.declared, argument as never);
       // In an output, a promise is refused.
       return checkReturned(hasOutput ? returned : await awaitItems(returned), kind, hasOutput);
     };
-    const value = await withFault(served.faults[kind], () => around(run));
+    const info = { gid, saga: saga.name, step: name, verb: kind, attempt, ...trace };
+    // The hook is outside `around`, so its own writes do not roll back with the function's.
+    const value = await withHook(aroundCall, info, () =>
+      withFault(served.faults[kind], () => around(run)),
+    );
     if (value === LATER) return value;
     return hasOutput ? saga.outputFor(name, value) : null;
   });

@@ -1,6 +1,7 @@
 /** Answers the node's calls of the functions of the sagas that a process has. */
 
 import { type CallWork, type OnFunction, decode, respond, respondLater } from "../answers.js";
+import type { CallHook } from "../call-hook.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";
 import { type Declaration, addVersion } from "./declaration.js";
@@ -22,6 +23,7 @@ export class Mounted {
   constructor(
     private readonly pool: Pool,
     readonly prefix: string,
+    private readonly aroundCall?: CallHook,
   ) {
     if (!/^(\/(?!\.\.?(\/|$))[\w.~-]+)+$/.test(prefix)) {
       throw new TypeError("`sagaPrefix` must be a path such as /handfast/sagas");
@@ -59,7 +61,15 @@ export class Mounted {
     const body = (decode(bytes) ?? {}) as CallBody;
     // The node cannot stop a function on the route, so the signal never aborts.
     const { signal } = new AbortController();
-    const step = { saga, name: route.step, served, call, body, signal };
+    const step = {
+      saga,
+      name: route.step,
+      served,
+      call,
+      body,
+      signal,
+      aroundCall: this.aroundCall,
+    };
     return (onFunction) => {
       onFunction(functionName(served, kind));
       if (served.kind === "external") return this.#external(step, kind, onFunction);

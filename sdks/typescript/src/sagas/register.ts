@@ -7,6 +7,7 @@ import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import { outdatedDefaults } from "./defaults.js";
 import { isStandard } from "./schema.js";
+import { forgetDefaults } from "./start.js";
 import { warnAtStart } from "./warnings.js";
 
 const GIDS_MAX = 5;
@@ -43,7 +44,10 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   if (sagas.length === 0) throw new TypeError("no saga is mounted: call `mount` first");
   await checkResources(transport, sagas);
   const stored = await transport.request<wire.SagaLine[]>("GET", "/v1/sagas");
+  // A node for development replaces a changed version, so there every saga is stored again.
+  const replaces = stored.length > 0 && (await isForDevelopment(transport));
   const isStored = ({ name, settings }: Declaration) =>
+    !replaces &&
     stored.some((line) => line.name === name && line.versions.includes(settings.version));
   for (const saga of sagas.filter(isStored)) warnAtStart(saga, await compare(transport, saga));
 
@@ -68,7 +72,13 @@ export async function register(transport: Transport, sagas: Declaration[]): Prom
   for (const saga of fresh.sort((a, b) => a.settings.version - b.settings.version)) {
     warnAtStart(saga, await store(transport, saga));
   }
+  if (replaces) forgetDefaults();
   return { newer };
+}
+
+async function isForDevelopment(transport: Transport): Promise<boolean> {
+  const { answer } = await transport.call("GET", "/v1/login");
+  return (answer?.json as { dev?: unknown } | null | undefined)?.dev === true;
 }
 
 /** The node stores a definition whatever resources it names, and would then refuse each run. */

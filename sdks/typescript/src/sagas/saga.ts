@@ -5,6 +5,7 @@ import type { Branch, DefinitionOptions } from "../strings.js";
 import type * as wire from "../wire.js";
 import { Declaration, type Declared } from "./declaration.js";
 import type { Accepted, Parsed, Schema, StandardSchema } from "./schema.js";
+import { type SagaStart, type StartFields, startBranch } from "./start-branch.js";
 import type {
   Exhaustion,
   FunctionDelivery,
@@ -165,6 +166,12 @@ export class Saga<Db, S, Outputs> implements AnySaga<S, Outputs> {
     >,
   ): this {
     this.declaration.addFunction(name, "delivery", { ...(delivery as Declared), when: "aborted" });
+    return this;
+  }
+
+  /** Starts a run of another saga after the commit. Nothing waits for that run, or undoes it. */
+  startSaga(name: string, saga: AnySaga | string, run: SagaStart, fields: StartFields = {}): this {
+    this.declaration.addBranch(startBranch(saga, run, { ...fields, name }));
     return this;
   }
 

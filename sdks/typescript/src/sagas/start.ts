@@ -2,7 +2,10 @@
 
 import { ProblemError } from "../errors.js";
 import { stringifyJson } from "../json.js";
+import { warn } from "../log.js";
 import { type Outcome, pathOf } from "../outcome.js";
+import { Block } from "../session/block.js";
+import { testMode } from "../test-mode.js";
 import { type CallOptions, type Transport, escape } from "../transport.js";
 import type * as wire from "../wire.js";
 import { defaultsIn, isTime } from "./defaults.js";
@@ -16,8 +19,49 @@ export type SagaRun<S> = Omit<wire.RunSaga, "input" | "version"> & { input: Acce
 
 type Defaults = ReturnType<typeof defaultsIn>;
 
-/** By a saga's label. A stored version never changes. */
-const knownDefaults = new WeakMap<Transport, Map<string, Defaults>>();
+/** By a saga's label. Only a node for development changes a stored version. */
+let knownDefaults = new WeakMap<Transport, Map<string, Defaults>>();
+const warnedSagas = new Set<string>();
+
+/** Call it when a stored version has been replaced. */
+export function forgetDefaults(): void {
+  knownDefaults = new WeakMap();
+}
+
+/** Warns once for each saga whose run would survive the abort of the block around its start. */
+export function warnInsideBlock(name: string): void {
+  if (!Block.isAnyOpen() || warnedSagas.has(name)) return;
+  warnedSagas.add(name);
+  warn(
+    "HANDFAST_START_IN_BLOCK",
+    `saga ${name} is started inside a block, and runs even if the block aborts: call ` +
+      "`tx.startSaga` to start it with the commit, or wrap this call in `outsideTransaction`",
+  );
+}
+
+/** The checked input, as a first call of {@link startInCode} sends it. */
+export async function inputToSend(
+  transport: Transport,
+  { declaration: { name, settings } }: AnySaga,
+  given: unknown,
+): Promise<unknown> {
+  const input = await writeInput(settings.input, given ?? {}).catch(refuseInput);
+  return withoutStored(given, input, () => storedDefaults(transport, name, settings.version, {}));
+}
+
+async function withoutStored(
+  given: unknown,
+  { json, steady }: WrittenInput,
+  readStored: () => Promise<Defaults>,
+): Promise<unknown> {
+  const stored = steady.length > 0 && !testMode.recorder ? await readStored() : [];
+  const own = without(
+    json,
+    steady.filter((path) => isStored(stored, json, path)),
+  );
+  // An input that is left out stays so.
+  return given == null && stringifyJson(own) === "{}" ? given : own;
+}
 
 /** Checks the input, and gives `send` the saga's name and the request. */
 export async function startInCode(
@@ -29,21 +73,18 @@ export async function startInCode(
 ): Promise<Outcome> {
   let input: WrittenInput = { json: run.input, made: [], steady: [] };
   const requestFor = async (json: unknown, version: number): Promise<wire.RunSaga> => {
-    const stored =
-      input.steady.length > 0 ? await storedDefaults(transport, name, version, limits) : [];
-    const own = without(
-      json,
-      input.steady.filter((path) => isStored(stored, json, path)),
-    );
-    // An input that is left out stays so.
-    const isLeftOut = run.input == null && stringifyJson(own) === "{}";
-    return { ...run, input: isLeftOut ? run.input : own, version };
+    const readStored = () => storedDefaults(transport, name, version, limits);
+    return {
+      ...run,
+      input: await withoutStored(run.input, { ...input, json }, readStored),
+      version,
+    };
   };
   try {
     input = await writeInput(settings.input, run.input ?? {}).catch(refuseInput);
     return await send(name, await requestFor(input.json, settings.version));
   } catch (error) {
-    if (!mayHaveRun(error) || !run.gid) throw error;
+    if (!mayHaveRun(error) || !run.gid || testMode.recorder) throw error;
     // A repeated request has new defaults, and may reach other code. It must still find its run.
     const first = await transport
       .request<wire.Transaction>("GET", pathOf(run.gid))

@@ -2,6 +2,7 @@
 
 import type { Pool } from "../database.js";
 import type { Branch, Templated } from "../strings.js";
+import type { Trace } from "../transport.js";
 import type * as wire from "../wire.js";
 import type { AsJson, Schema } from "./schema.js";
 
@@ -45,7 +46,7 @@ export interface SagaCall<Input = unknown, Outputs = Record<string, unknown>> {
 }
 
 /** What a function gets about the attempt that is running. */
-export interface SagaAttempt {
+export interface SagaAttempt extends Readonly<Trace> {
   /** From 1. For display only: attempts may overtake each other. */
   readonly attempt: number;
   /** Aborts with a `CancelledError` if the function should stop. On a route it never does. */

@@ -29,12 +29,31 @@ export class Block extends Scope {
   readonly beforeCommit: (() => Promise<void>)[] = [];
   /** These run outside the transaction. */
   readonly afterEnd: ((ending: Ending) => Promise<void>)[] = [];
+  /** Whether the application can still add branches. It never can in a step. */
+  takesBranches = false;
   readonly #pools = new Map<object, JoinedPool>();
   /** The joins that still look for the pool of their ORM, or have failed to. */
   readonly #lookups = new Set<Promise<unknown>>();
 
-  constructor() {
+  /** @param isHandler Whether it is the work of a plain handler, which has not asked to join. */
+  constructor(readonly isHandler = false) {
     super("block");
+  }
+
+  /** Whether a block around the running code takes branches. */
+  static isAnyOpen(): boolean {
+    for (let scope = currentScope(); scope; scope = scope.parent) {
+      if (scope instanceof Block && scope.takesBranches) return true;
+    }
+    return false;
+  }
+
+  /** Whether the innermost block is a plain handler, where an ORM that cannot join still works. */
+  static isInHandler(): boolean {
+    for (let scope = currentScope(); scope; scope = scope.parent) {
+      if (scope instanceof Block) return scope.isHandler;
+    }
+    return false;
   }
 
   /** The innermost block around the running code that has joined the pool. */
@@ -68,6 +87,12 @@ export class Block extends Scope {
     if (!intercepted.has(pool.core)) interceptPool(pool);
     const isSecond = this.#pools.has(pool.core);
     this.#pools.set(pool.core, { block: this, connection: isSecond ? ambiguous : connection });
+  }
+
+  /** From now on, code in this block gets ordinary connections again. */
+  releasePools(): void {
+    this.#pools.clear();
+    this.onOtherPool = undefined;
   }
 
   /** The scope of the running code, unless it has lost its connection to this block. */

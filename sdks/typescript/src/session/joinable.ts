@@ -3,13 +3,17 @@
 import type { Connection, ConnectionOf, Pool } from "../database.js";
 import { Block } from "./block.js";
 import { type Borrowed, driverPoolOf } from "./borrowed.js";
-import type { DriverPool } from "./drivers/driver.js";
+import type { DriverPool, Lender } from "./drivers/driver.js";
 import { drizzle } from "./orms/drizzle.js";
+import { introduceToPrisma, prisma8 } from "./orms/prisma-8.js";
 import { prisma } from "./orms/prisma.js";
 import { typeorm } from "./orms/typeorm.js";
 
 type DataSource<Manager = unknown> = { createQueryRunner: unknown; manager: Manager };
-type OrmClient = { $transaction: unknown } | { select: unknown; transaction: unknown };
+type OrmClient =
+  | { $transaction: unknown }
+  | { select: unknown; transaction: unknown }
+  | { contract: unknown; orm: unknown; runtime: unknown };
 type CallbackPool<P = Pool> = { promise(): P; getConnection: unknown };
 
 /** A pool of `pg`, `mysql2` or `mariadb`, or the main object of TypeORM, Prisma or Drizzle. */
@@ -36,16 +40,21 @@ export interface JoinTarget {
   handle(block: Block, borrowed: Borrowed): unknown;
 }
 
-const ORMS = [typeorm, prisma, drizzle];
+const ORMS = [typeorm, prisma, prisma8, drizzle];
 
 /** The pool, which lends no connection to an ORM that would misreport the outcome. */
 function withRefusals(pool: DriverPool): DriverPool {
   const refusal = (): Promise<never> | undefined => {
-    if (!Block.joined(pool.core)) return undefined;
+    const joined = Block.joined(pool.core);
+    if (!joined || joined.block.isHandler) return undefined;
     const error = ORMS.map((orm) => orm.refusal?.(pool)).find(Boolean);
     return error && Promise.reject(error);
   };
-  return { ...pool, intercept: (lender) => pool.intercept(() => refusal() ?? lender()) };
+  const lend = (lender: Lender): Promise<object> | undefined => {
+    const lent = refusal() ?? lender();
+    return lent && introduceToPrisma(pool, lent);
+  };
+  return { ...pool, intercept: (lender) => pool.intercept(() => lend(lender)) };
 }
 
 /** @throws TypeError if the writes of `source` cannot be kept in a transaction. */

@@ -16,9 +16,13 @@ import type { SharedConnection } from "./shared.js";
  */
 export type LeasedBegin = (begin: (statements: Statements) => Promise<void>) => Promise<boolean>;
 
+/** Begins work that no node knows of, and returns the statements that end it. */
+export type LocalBegin = (borrowed: Borrowed, level: string | undefined) => Promise<wire.Session>;
+
 /** Where a session gets its statements. */
 export interface SessionSource {
   leased: LeasedBegin | undefined;
+  local: LocalBegin | undefined;
   add(): Promise<wire.Session>;
   /** Called once the statements from `add` have begun the session. */
   onAddedBegun(): void;
@@ -43,7 +47,9 @@ export class Session {
     level: string | undefined,
     source: SessionSource,
   ) {
-    this.begun = this.#begin(level, source);
+    this.begun = source.local
+      ? this.#beginLocally(level, source.local)
+      : this.#begin(level, source);
   }
 
   /** Whether it is prepared, and has kept its connection for {@link commit}. */
@@ -144,14 +150,28 @@ export class Session {
     return borrowed;
   }
 
+  async #beginLocally(level: string | undefined, begin: LocalBegin): Promise<Borrowed> {
+    const borrowed = await Borrowed.from(this.pool);
+    try {
+      this.#activate(borrowed, await begin(borrowed, level));
+    } catch (error) {
+      await this.#closeAndThrow(borrowed, error);
+    }
+    return borrowed;
+  }
+
+  #activate(borrowed: Borrowed, statements: wire.Session): void {
+    this.#shared = borrowed.shared;
+    borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
+    this.#active = { borrowed, statements };
+  }
+
   async #beginOn(
     borrowed: Borrowed,
     statements: Statements,
     level: string | undefined,
   ): Promise<void> {
-    this.#shared = borrowed.shared;
-    borrowed.shared.onLateWork = (error) => this.onLateWork?.(error);
-    this.#active = { borrowed, statements };
+    this.#activate(borrowed, statements);
     try {
       await sendBegin(borrowed, statements, level);
     } catch (error) {

@@ -2,7 +2,8 @@
 
 import { type CallSettings, respond } from "../answers.js";
 import type { Settled } from "../barrier.js";
-import { type ServiceCall, withKeepMs } from "../call.js";
+import type { CallHook } from "../call-hook.js";
+import { type ServiceCall, readTrace, withKeepMs } from "../call.js";
 import { UsageError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { logFailure } from "../log.js";
@@ -38,11 +39,13 @@ export async function runAttempt(
   leased: wire.WorkerCall,
   state: AttemptState,
   onError: CallSettings["onError"] = logFailure,
+  aroundCall?: CallHook,
 ): Promise<wire.WorkerResult> {
   const { lease, gid, branch, step: name, attempt, headers } = leased;
   const { signal } = state;
   const kind = leased.verb as FunctionKind;
-  const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}` };
+  const trace = readTrace((field) => headers[field]);
+  const named: ServiceCall = { gid, branch, kind, attempt, key: `${gid}/${branch}`, ...trace };
   const label = `${leased.saga}@${leased.version}`;
   const saga = sagas.get(label);
   const served = saga?.functions.get(name);
@@ -52,7 +55,7 @@ export async function runAttempt(
     }
     const call = withKeepMs(named, headers["handfast-keep-ms"] ?? null);
     const body = parseJson(leased.body) as CallBody;
-    const step = { saga, name, served, call, body, signal };
+    const step = { saga, name, served, call, body, signal, aroundCall };
     return await withStepSignal(signal, () => runFunction(step, kind, lease, state));
   } catch (error) {
     // The id of a branch does not show its name.

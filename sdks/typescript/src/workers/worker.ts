@@ -5,7 +5,9 @@ import { setImmediate } from "node:timers/promises";
 
 import type { CallSettings } from "../answers.js";
 import { Backoff, TIMER_MS_MAX } from "../backoff.js";
+import type { CallHook } from "../call-hook.js";
 import { messageOf } from "../errors.js";
+import { warnOfUnknownOptions } from "../keywords.js";
 import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { outsideTransaction } from "../session/scope.js";
@@ -39,6 +41,8 @@ export interface WorkerOptions {
   readonly healthAddress?: string;
   /** Gets each error of a function, with the step's name as `branch`. By default it is printed. */
   readonly onError?: CallSettings["onError"];
+  /** Runs around each call of a function, for tracing and error reporting. */
+  readonly aroundCall?: CallHook;
 }
 
 function checkGrace(graceMs: number): number {
@@ -67,8 +71,9 @@ export class Worker implements AsyncDisposable {
   #isAnnouncingStop = false;
 
   constructor(transport: Transport, sagas: readonly AnySaga[], options: WorkerOptions) {
-    const { concurrency = 64, graceMs = Infinity, healthAddress, onError } = options;
+    const { concurrency = 64, graceMs = Infinity, healthAddress, onError, aroundCall } = options;
     if ("declaration" in options) throw new TypeError("give a worker several sagas as one list");
+    warnOfUnknownOptions("worker", options);
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > LEASES_MAX) {
       throw new TypeError("`concurrency` must be a whole number from 1 to 4096");
     }
@@ -84,7 +89,7 @@ export class Worker implements AsyncDisposable {
     this.#functions = new RunningFunctions(
       this.#link,
       stepLimits,
-      (call, state) => runAttempt(byLabel, call, state, onError),
+      (call, state) => runAttempt(byLabel, call, state, onError, aroundCall),
       (call, result) => this.#report(call, result),
     );
     if (healthAddress !== undefined) {

@@ -129,17 +129,23 @@ for (const { name, needs, open } of DATABASES) {
       assert.equal(warning.code, "HANDFAST_OTHER_POOL");
     });
 
-    test("a plain handler that uses its pool warns", async (t) => {
+    test("a plain handler's pool writes behind the barrier, and by itself afterwards", async () => {
       await using db = await prepared(open);
-      const warned = t.mock.method(process, "emitWarning", () => undefined);
-      const step = steps({ pool: db.pool, ...QUIET });
-      // From then on, the pool asks for a block first.
-      await step.mount(step.saga("s", SETTINGS).transaction("a", { do: () => 1 }))(
-        sagaCall("s/1/a", { gid: "earlier" }),
-      );
-      const handler = step.handler(() => db.rows(INSERT).then(() => 1));
-      assert.equal(shown(await handler(sagaCall("a"))), "200 done");
-      assert.match(String(warned.mock.calls[0]?.arguments[0]), /a handler uses a pool/);
+      await db.rows("CREATE TABLE written (n int)");
+      const responded = gate();
+      let later: Promise<unknown> | undefined;
+      let failures = 2;
+      const handler = steps({ pool: db.pool, ...QUIET }).handler(async () => {
+        await db.rows("INSERT INTO written VALUES (1)");
+        if (failures-- > 0) throw new Error("not yet");
+        later = responded.opened.then(() => db.rows("INSERT INTO written VALUES (10)"));
+      });
+      for (const expected of ["500 failed", "500 failed", "200 done"]) {
+        assert.equal(shown(await handler(sagaCall("a"))), expected);
+      }
+      responded.open();
+      await later;
+      assert.equal(await number(db, "SELECT sum(n) FROM written"), 11);
     });
 
     test("a transaction function's statements count although they are not awaited", async () => {

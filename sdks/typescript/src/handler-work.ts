@@ -1,0 +1,79 @@
+/** Runs a plain handler behind the barrier, with the pool's users in its transaction. */
+
+import { checkReturned, verdict } from "./answers.js";
+import * as barrier from "./barrier.js";
+import { type CallHook, withHook } from "./call-hook.js";
+import { type ServiceCall, readTrace } from "./call.js";
+import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "./database.js";
+import { type Fence, guard } from "./fence.js";
+import { watchOtherPools } from "./sagas/other-pools.js";
+import { Block, type Ending } from "./session/block.js";
+import type { DriverPool } from "./session/drivers/driver.js";
+import { targetOf } from "./session/joinable.js";
+import { followTrails } from "./session/trail.js";
+
+/** Commits the work, unless the barrier has its result already. */
+export async function runHandler<P extends Pool>(
+  { pool, aroundCall }: { pool: P; aroundCall?: CallHook },
+  call: barrier.BarrierCall & Partial<ServiceCall>,
+  work: (db: ConnectionOf<P>) => unknown,
+  fence?: Fence,
+): Promise<barrier.Settled> {
+  const { gid, branch, kind, attempt } = call;
+  const info = { gid, step: branch, verb: kind, attempt, ...readTrace((field) => call[field]) };
+  const block = new Block(true);
+  const perform = async (db: ConnectionOf<P>): Promise<unknown> => {
+    const checked = async () => checkReturned(await withPoolCaptured(block, pool, db, work), kind);
+    const hooked = () => withHook(aroundCall, info, checked);
+    if (!fence) return hooked();
+    await guard(db, fence);
+    return withOpening(db, () => guard(db, fence), hooked);
+  };
+  const keepsWork = ({ result }: barrier.Settled) => result === "done" || result === "accepted";
+  let ending: Ending = "aborted";
+  try {
+    const settled = await transaction(pool, async (db) => {
+      const settled = await barrier.run(db, call, () => verdict(() => perform(db)));
+      if (keepsWork(settled)) ending = "unknown";
+      return settled;
+    });
+    if (keepsWork(settled)) ending = "committed";
+    return settled;
+  } finally {
+    await block.end(ending);
+  }
+}
+
+async function withPoolCaptured<P extends Pool>(
+  block: Block,
+  source: P,
+  db: ConnectionOf<P>,
+  work: (db: ConnectionOf<P>) => unknown,
+): Promise<unknown> {
+  const pool = await poolToCapture(source);
+  const stopTrails = followTrails();
+  try {
+    return await confine(db, (confined, shared) => {
+      if (pool) {
+        block.capture(pool, () => Promise.resolve(shared));
+        watchOtherPools(block, pool);
+      }
+      // The queries of Prisma and Drizzle start only when they are awaited.
+      return block.run(async () => await work(confined));
+    });
+  } finally {
+    // Work that outlives the handler, such as the job behind `LATER`, commits by itself.
+    block.releasePools();
+    stopTrails();
+  }
+}
+
+/** A handler also takes an application's own wrapper of a pool, which cannot be captured. */
+async function poolToCapture(source: Pool): Promise<DriverPool | undefined> {
+  try {
+    const { pool } = await targetOf(source);
+    return Object.isExtensible(pool.core) ? pool : undefined;
+  } catch {
+    return undefined;
+  }
+}
