@@ -9,7 +9,10 @@ def test_a_wrong_keyword_names_the_right_one(recorder):
     hf = Handfast(recorder.url)
     saga = Saga("a", version=1)
     for mistake, cure in [
-        (lambda: saga.external(lambda: 1, name="a", retries=3), "mean `retry`"),
+        (lambda: saga.external(lambda: 1, name="a", retries=3), 'retry={"attempts": 3}'),
+        (lambda: saga.external(lambda: 1, name="a", retry=3), 'retry={"attempts": 3}'),
+        (lambda: saga.step("a", "shop", "POST /a", retry=3), 'retry={"attempts": 3}'),
+        (lambda: hf.retry("r", lambda tx: 1, retries=3), "mean `attempts`"),
         (lambda: saga.external(lambda: 1, name="a", time_out=3), "mean `timeout`"),
         (lambda: saga.step("a", "shop", "POST /a", retry={"max_attempts": 3}), "mean `attempts`"),
         (lambda: saga.step("a", "shop", "POST /a", timeout=3), 'retry={"call"'),

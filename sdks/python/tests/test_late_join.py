@@ -38,8 +38,9 @@ async def test_the_block_continues_the_transaction(app, block, commits):
 @over([("postgres", "session")])
 async def test_any_other_transaction_is_refused_and_stays_open(app):
     for before, options, cause in [
-        (app.insert, {}, "has written"),
-        (lambda: app.db.add(Item(name="a")), {}, "changed objects"),
+        (app.insert, {}, "has written or locked rows. Move the writes"),
+        (lambda: app.db.add(Item(name="a")), {}, "changed objects. Move the writes"),
+        (app.insert, {"locks": [app.gid]}, "rows. Move the writes"),
         (app.db.begin, {}, "belongs to `begin"),
         (app.db.begin_nested, {}, "a savepoint"),
         (lambda: app.run("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"), {}, "its snapshot"),

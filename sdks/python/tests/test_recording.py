@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
-from libraries import Base, Item, both, done
+from libraries import Base, Item, both, done, over
 from sqlalchemy.orm import Session
 
 from handfast import Handfast, Template
@@ -43,6 +43,9 @@ class First(TestCase):
             tx.deliver("bus", "Placed", gettext_lazy("paid"))
         assert (rows.count(), callbacks) == (1, [print])
         assert [one.data for one in recorded().delivered] == ["paid"]
+        with self.assertRaisesRegex(ValueError, "leave `atomic`"), transaction.atomic():
+            with hf.transaction() as tx:
+                tx.join("shop", "default")
 
     test_b = test_a
 
@@ -124,6 +127,41 @@ def test_a_fixture_rolls_back_what_requests_have_written(
         assert connection.scalars(sa.select(Item.name)).all() == []
     start = RecordedStart("booking", None, "b-1", {"note": TEXT}, {"who": TEXT})
     assert (handfast_recorded.started, len(commits)) == ([start], 1)
+
+
+@pytest.mark.anyio
+@both("session")
+@pytest.mark.parametrize("has_fixture", [False, True])
+async def test_a_session_is_refused_as_in_production(app, has_fixture, handfast_recorded):
+    engine = app.db.get_bind()
+    of_snapshot = "its snapshot" if engine.dialect.name == "postgresql" else "only PostgreSQL"
+    for before, level, locks, cause in [
+        (lambda db: db.add(Item(name="a")), "READ COMMITTED", None, "Move the writes"),
+        (lambda db: db.get(Item, "user"), "SERIALIZABLE", None, of_snapshot),
+        (lambda db: db.get(Item, "user"), "READ COMMITTED", ["a"], "block's locks"),
+    ]:
+        with contextlib.ExitStack() as stack:
+            bind = engine.execution_options(isolation_level=level)
+            if has_fixture:
+                bind = stack.enter_context(bind.connect())
+                bind.begin()
+            session = stack.enter_context(Session(bind))
+            before(session)
+            with pytest.raises(ValueError, match=cause), app.hf.transaction(locks=locks) as tx:
+                tx.join("db", session)
+                tx.start_saga("booking", {}, "b")
+    assert handfast_recorded.started == []
+
+
+@pytest.mark.anyio
+@over([("postgres", "session"), ("postgres", "async_session"), ("postgres", "psycopg")])
+async def test_an_earlier_write_is_refused(app, handfast_recorded):
+    await app.run("SELECT 1")
+    await app.insert()
+    with pytest.raises(ValueError, match="in a transaction already"):
+        async with app.joined():
+            pytest.fail("it has joined")
+    await done(app.db.rollback())
 
 
 @pytest.mark.parametrize("processes", ["1", "2"])

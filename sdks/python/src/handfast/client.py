@@ -20,6 +20,7 @@ from ._blocks.retry import retry
 from ._client import waiting_runs
 from ._client.async_client import AsyncHandfast
 from ._client.run_list import RunList
+from ._fields.keywords import check_attempts
 from ._fields.labels import Labels
 from ._io import BlockingIo, block, block_until_cancelled
 from ._link import test_mode
@@ -112,6 +113,7 @@ class Handfast(BlockingClient):
             return work(tx)
 
         require_kind(work, is_async=False)
+        check_attempts(options)
         return block(retry(gid, lambda name: self.transaction(name, **options), run, attempts))
 
     def join(self, headers: Headers) -> Joined:

@@ -32,9 +32,11 @@ class RecordedBlock(Open):
 
     async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
         try:
-            await local.check(may_adopt=True)
+            await local.check(may_adopt=self._may_adopt)
         except ValueError:
             local = savepoint_in(local)
+            # This check refuses again, unless the open transaction can be the test's own.
+            await local.check(may_adopt=self._may_adopt)
         unseal(local.db)
         try:
             await local.begin(None)

@@ -17,6 +17,7 @@ from .._blocks.open_transaction import Sessions
 from .._blocks.outbox import OpenOutbox
 from .._blocks.recorded_block import RecordedBlock, RecordedOutbox
 from .._blocks.retry import retry
+from .._fields.keywords import check_attempts
 from .._fields.labels import Labels
 from .._io import AsyncIo
 from .._link import test_mode
@@ -90,6 +91,7 @@ class AsyncHandfast(AsyncClient):
         **options: Any,
     ) -> T:
         """As `Handfast.retry`."""
+        check_attempts(options)
         return await retry(gid, lambda name: self.transaction(name, **options), work, attempts)
 
     def join(self, headers: Headers) -> AsyncJoined:

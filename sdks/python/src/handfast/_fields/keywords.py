@@ -20,7 +20,8 @@ _INNER = {
     "defaults": wire.Defaults.__annotations__,
 }
 # For these, the keyword with the nearest spelling means something else.
-_IN_RETRY = {"timeout": "call", "attempts": "attempts", "max_attempts": "attempts"}
+_MEAN_ATTEMPTS = ("attempts", "max_attempts", "retries", "max_retries")
+_IN_RETRY = {"timeout": "call", **dict.fromkeys(_MEAN_ATTEMPTS, "attempts")}
 
 
 def check(
@@ -30,15 +31,28 @@ def check(
     for name, value in fields.items():
         # A keyword that is `None` is never sent.
         if name not in known and value is not None:
-            raise unknown(name, {*known, *named}, place)
+            raise unknown(name, {*known, *named}, place, value)
+        if name in ("retry", "undo_retry") and type(value) is int and value:
+            cure = f'write `{name}={{"attempts": {value}}}`'
+            raise TypeError(f"`{name}` of {place} is a dictionary: {cure}")
         if name in _INNER and isinstance(value, Mapping):
             check(value, _INNER[name], f"`{name}` of {place}")
 
 
-def unknown(name: str, known: Collection[str], place: str) -> TypeError:
+def check_attempts(options: Mapping[str, Any]) -> None:
+    """For `hf.retry`, whose other options are checked by its transaction."""
+    for name in _MEAN_ATTEMPTS:
+        if options.get(name) is not None:
+            raise unknown(name, ["attempts"], "`retry`")
+
+
+def unknown(name: str, known: Collection[str], place: str, value: object = None) -> TypeError:
+    shown = value if type(value) is int and name in _MEAN_ATTEMPTS else "..."
     choices = sorted({*known} - {name, "if", "try"})
     if "retry" in known and name in _IN_RETRY:
-        cure = f'write `retry={{"{_IN_RETRY[name]}": ...}}`'
+        cure = f'write `retry={{"{_IN_RETRY[name]}": {shown}}}`'
+    elif "attempts" in known and name in _MEAN_ATTEMPTS:
+        cure = "did you mean `attempts`?"
     elif nearest := difflib.get_close_matches(str(name), choices, 1):
         cure = f"did you mean `{nearest[0]}`?"
     else:

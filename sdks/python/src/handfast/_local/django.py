@@ -220,13 +220,15 @@ class _Django:
 class InSavepoint(_Django):
     """A block of the test mode, as an inner `atomic`."""
 
-    async def begin(self, session: wire.Session | None) -> None:
-        if not all(getattr(one, "_from_testcase", True) for one in self.db.atomic_blocks):
+    async def check(self, *, may_adopt: bool = False) -> None:
+        of_test_case = [getattr(one, "_from_testcase", True) for one in self.db.atomic_blocks]
+        if any(of_test_case) and not of_test_case[-1]:
+            raise in_use(_LEAVE_ATOMIC)
+        if not all(of_test_case):
             why = (
                 "a block joins inside an `atomic`, which fails in production unless it is a test's"
             )
             logging.getLogger("handfast").warning("%s: %s", why, _LEAVE_ATOMIC)
-        await super().begin(session)
 
     def _take_callbacks(self) -> None:
         """They stay where `captureOnCommitCallbacks` looks for them."""

@@ -364,5 +364,10 @@ class _Psycopg:
 class InSavepoint(_Psycopg):
     """A block of the test mode, as an inner `transaction()`."""
 
+    async def check(self, *, may_adopt: bool = False) -> None:
+        """Only a `transaction()` can be the test's own."""
+        if getattr(self.db, "_num_transactions", None) == 0:
+            await super().check()
+
     async def roll_back(self) -> None:
         await self._leave(psycopg.Rollback())

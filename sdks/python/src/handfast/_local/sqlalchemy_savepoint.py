@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from functools import partial
 from typing import Any
 
 from sqlalchemy import Connection
@@ -9,9 +11,14 @@ from sqlalchemy.orm import Session
 
 from .._db.connection import _in_transaction
 from .._db.session_events import replaced
-from .late_join import has_explicit_transaction
+from .late_join import has_explicit_transaction, require_only_reads
 from .session_hooks import ignore, run_logged
 from .sqlalchemy import _SqlAlchemy
+
+_INSIDE_BEGIN = (
+    "a block joins inside a session's `begin()` or savepoint, which fails in production unless it "
+    "is a test's: let the block begin the transaction"
+)
 
 
 class InSavepoint(_SqlAlchemy):
@@ -19,11 +26,17 @@ class InSavepoint(_SqlAlchemy):
         target = getattr(db, "sync_session", None) or getattr(db, "sync_connection", db)
         super().__init__(db, target)
         self._outer_savepoint = target.get_nested_transaction()
-        # On PostgreSQL, the application's own transaction would have been adopted.
-        may_be_own = isinstance(self._bind, Connection) or self.database != "postgres"
-        self._commits_session = (
-            isinstance(target, Session) and may_be_own and not has_explicit_transaction(target)
-        )
+        self._commits_session = isinstance(target, Session) and not has_explicit_transaction(target)
+
+    async def check(self, *, may_adopt: bool = False) -> None:
+        """A transaction that a session has begun by itself counts as the application's."""
+        target = self._target
+        if not isinstance(target, Session) or not target.in_transaction():
+            return
+        if has_explicit_transaction(target):
+            logging.getLogger("handfast").warning(_INSIDE_BEGIN)
+        else:
+            await self._run(partial(require_only_reads, target, may_adopt, in_test=True))
 
     def _begin_in_library(self) -> None:
         target = self._target
