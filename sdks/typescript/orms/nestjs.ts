@@ -40,7 +40,7 @@ export class ParcelsController {
 
   constructor(dataSource: DataSource) {
     const { master: pool } = dataSource.driver as unknown as { master: Pool };
-    const step = steps({ pool, secret: process.env.SIGNING_SECRET ?? "" });
+    const step = steps({ pool, joinPool: true, secret: process.env.SIGNING_SECRET ?? "" });
     this.handler = step.handler<{ id: number }>(({ body }) =>
       dataSource.getRepository("parcel").save({ item: body.id }),
     );

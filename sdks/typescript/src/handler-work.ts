@@ -1,4 +1,4 @@
-/** Runs a plain handler behind the barrier, with the pool's users in its transaction. */
+/** Runs a plain handler behind the barrier, and joins its pool if the application asks. */
 
 import { checkReturned, verdict } from "./answers.js";
 import * as barrier from "./barrier.js";
@@ -6,7 +6,7 @@ import { type CallHook, withHook } from "./call-hook.js";
 import { type ServiceCall, readTrace } from "./call.js";
 import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "./database.js";
 import { type Fence, guard } from "./fence.js";
-import { watchOtherPools } from "./sagas/other-pools.js";
+import { watchOtherPools, watchPools } from "./sagas/other-pools.js";
 import { Block, type Ending } from "./session/block.js";
 import type { DriverPool } from "./session/drivers/driver.js";
 import { targetOf } from "./session/joinable.js";
@@ -14,16 +14,20 @@ import { followTrails } from "./session/trail.js";
 
 /** Commits the work, unless the barrier has its result already. */
 export async function runHandler<P extends Pool>(
-  { pool, aroundCall }: { pool: P; aroundCall?: CallHook },
+  { pool, joinPool, aroundCall }: { pool: P; joinPool?: boolean; aroundCall?: CallHook },
   call: barrier.BarrierCall & Partial<ServiceCall>,
   work: (db: ConnectionOf<P>) => unknown,
   fence?: Fence,
 ): Promise<barrier.Settled> {
   const { gid, branch, kind, attempt } = call;
   const info = { gid, step: branch, verb: kind, attempt, ...readTrace((field) => call[field]) };
-  const block = new Block(true);
+  const block = joinPool ? new Block(true) : undefined;
+  const runWork = (db: ConnectionOf<P>): Promise<unknown> =>
+    block
+      ? withPoolCaptured(block, pool, db, work)
+      : confine(db, (confined) => watchPools(pool, () => work(confined)));
   const perform = async (db: ConnectionOf<P>): Promise<unknown> => {
-    const checked = async () => checkReturned(await withPoolCaptured(block, pool, db, work), kind);
+    const checked = async () => checkReturned(await runWork(db), kind);
     const hooked = () => withHook(aroundCall, info, checked);
     if (!fence) return hooked();
     await guard(db, fence);
@@ -40,7 +44,7 @@ export async function runHandler<P extends Pool>(
     if (keepsWork(settled)) ending = "committed";
     return settled;
   } finally {
-    await block.end(ending);
+    await block?.end(ending);
   }
 }
 

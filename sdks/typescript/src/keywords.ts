@@ -16,7 +16,8 @@ const OPTIONS = {
   retry: words(`${BLOCK} attempts`),
   outbox: words(`${RUN} ask deliver input labels deadlineMs`),
   worker: words("concurrency graceMs healthAddress onError aroundCall"),
-  steps: words("pool secret sagaPrefix toleranceMs rootPath bodyBytesMax onError aroundCall"),
+  steps: words(`pool joinPool secret sagaPrefix toleranceMs rootPath bodyBytesMax onError
+    aroundCall`),
 };
 
 /** The fields of a saga in code: those of the API, and the SDK's own. */

@@ -24,6 +24,11 @@ import { replyOf } from "./waiting.js";
 export interface StepOptions<P extends Pool> extends CallSettings {
   /** The database that the work changes. It has the table `handfast_barrier`. */
   readonly pool: P;
+  /**
+   * Whether queries on `pool` in `handler` and `finish` run in the call's transaction, as they do
+   * in a saga's transaction step. By default they commit by themselves, in each attempt.
+   */
+  readonly joinPool?: boolean;
   /** The path below which the functions of sagas are served. Default `/handfast/sagas`. */
   readonly sagaPrefix?: string;
   /** Runs around each call of a function, for tracing and error reporting. */

@@ -129,13 +129,37 @@ for (const { name, needs, open } of DATABASES) {
       assert.equal(warning.code, "HANDFAST_OTHER_POOL");
     });
 
-    test("a plain handler's pool writes behind the barrier, and by itself afterwards", async () => {
+    test("a plain handler that uses its pool warns", async (t) => {
+      await using db = await prepared(open);
+      const warned = t.mock.method(process, "emitWarning", () => undefined);
+      const step = steps({ pool: db.pool, ...QUIET });
+      // From then on, the pool asks for a block first.
+      await step.mount(step.saga("s", SETTINGS).transaction("a", { do: () => 1 }))(
+        sagaCall("s/1/a", { gid: "earlier" }),
+      );
+      const handler = step.handler(() => db.rows(INSERT).then(() => 1));
+      assert.equal(shown(await handler(sagaCall("a"))), "200 done");
+      assert.match(String(warned.mock.calls[0]?.arguments[0]), /a handler uses a pool.*joinPool/);
+    });
+
+    test("by default, a handler's work on the pool is independent of its refusal", async () => {
+      await using db = await prepared(open);
+      const handler = steps({ pool: db.pool, ...QUIET }).handler(async () => {
+        await assert.rejects(db.rows("SELECT * FROM missing"));
+        await db.rows(INSERT);
+        throw new Refusal();
+      });
+      assert.match(shown(await handler(sagaCall("a"))), /refused/);
+      assert.equal(await number(db, COUNT), 1);
+    });
+
+    test("with `joinPool`, the pool writes behind the barrier, and by itself later", async () => {
       await using db = await prepared(open);
       await db.rows("CREATE TABLE written (n int)");
       const responded = gate();
       let later: Promise<unknown> | undefined;
       let failures = 2;
-      const handler = steps({ pool: db.pool, ...QUIET }).handler(async () => {
+      const handler = steps({ pool: db.pool, joinPool: true, ...QUIET }).handler(async () => {
         await db.rows("INSERT INTO written VALUES (1)");
         if (failures-- > 0) throw new Error("not yet");
         later = responded.opened.then(() => db.rows("INSERT INTO written VALUES (10)"));
