@@ -6,6 +6,8 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
@@ -15,10 +17,12 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 
 /** Makes each persistence unit of a managed DataSource take part in the transactions. */
 final class JpaPostProcessor implements BeanPostProcessor, SmartInitializingSingleton {
+  private static final Log LOG = LogFactory.getLog(JpaPostProcessor.class);
+
   private final Supplier<HandfastTransactionManager> manager;
   private final boolean isCalledService;
 
-  /** The units on an ignored router with a managed target, which need a manager of their own. */
+  /** The units on an ignored router with a managed target, and without a manager of their own. */
   private final Set<EntityManagerFactory> unitsWithoutManager = ConcurrentHashMap.newKeySet();
 
   JpaPostProcessor(Supplier<HandfastTransactionManager> manager, boolean isCalledService) {
@@ -71,9 +75,9 @@ final class JpaPostProcessor implements BeanPostProcessor, SmartInitializingSing
 
   @Override
   public void afterSingletonsInstantiated() {
-    if (!unitsWithoutManager.isEmpty()) {
-      throw new IllegalStateException(
-          IgnoredEntityManager.routerRefusal(unitsWithoutManager.iterator().next()));
+    // The program may never choose such a target, so only a transaction that does is refused.
+    for (EntityManagerFactory unit : unitsWithoutManager) {
+      LOG.warn("Some transactions may be refused. " + IgnoredEntityManager.routerRefusal(unit));
     }
   }
 
@@ -87,7 +91,7 @@ final class JpaPostProcessor implements BeanPostProcessor, SmartInitializingSing
           || router.getResolvedDataSources().values().stream()
               .anyMatch(JpaPostProcessor::leadsToManagedSource);
     } catch (IllegalStateException e) {
-      // A router that finds its targets itself lists none, so each transaction checks instead.
+      // A router that finds its targets itself lists none, so there is nothing to warn of.
       return false;
     }
   }
