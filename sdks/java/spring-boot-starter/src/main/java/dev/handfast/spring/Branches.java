@@ -57,6 +57,7 @@ final class Branches {
   /** Whether the application has got the node's transaction, in any method of a request. */
   private AtomicBoolean isGivenOut = new AtomicBoolean();
 
+  private boolean hasReadUncommittedMethod;
   private int isolation;
   private Transaction global;
   private String writeRefusal;
@@ -96,6 +97,7 @@ final class Branches {
 
   /** For an outermost method in the request that has these branches. */
   Branches forMethod(boolean isReadOnly, int isolation) {
+    hasReadUncommittedMethod |= isolation == Connection.TRANSACTION_READ_UNCOMMITTED;
     var method = new Branches(null, isReadOnly, isolation, global);
     method.sessions = sessions;
     method.routerTargets = routerTargets;
@@ -144,6 +146,12 @@ final class Branches {
 
   boolean hasSessions() {
     return !sessions.isEmpty();
+  }
+
+  /** A request has its own sessions, so it sees others' writes only at READ UNCOMMITTED. */
+  boolean mayHaveSeenUncommitted() {
+    return hasReadUncommittedMethod
+        || sessions.values().stream().anyMatch(session -> !Guard.of(session).hasOnlyRead());
   }
 
   /** The tag of its meter. */

@@ -1,12 +1,16 @@
 package dev.handfast.spring;
 
+import java.lang.reflect.Method;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
+import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.cache.Cache;
 import org.springframework.cache.interceptor.CacheInterceptor;
+import org.springframework.cache.interceptor.CacheOperationInvoker;
+import org.springframework.cache.interceptor.CachePutOperation;
 import org.springframework.core.PriorityOrdered;
 import org.springframework.util.ReflectionUtils;
 import org.springframework.util.function.SingletonSupplier;
@@ -46,21 +50,38 @@ final class CachePostProcessor implements BeanPostProcessor, PriorityOrdered {
   private static final class ReportingInterceptor extends CacheInterceptor {
     private final Supplier<CallCaches> caches;
 
+    /** Spring stores through one method for both {@code @CachePut} and {@code @Cacheable}. */
+    private final ThreadLocal<Boolean> isInCachePut = ThreadLocal.withInitial(() -> false);
+
     ReportingInterceptor(Supplier<CallCaches> caches) {
       this.caches = caches;
     }
 
     @Override
-    protected Cache.ValueWrapper doGet(Cache cache, Object key) {
-      Cache.ValueWrapper found = super.doGet(cache, key);
-      if (found == null) {
-        caches.get().noteMiss(cache, key);
+    protected Object execute(
+        CacheOperationInvoker invoker, Object target, Method method, Object[] arguments) {
+      var operations =
+          getCacheOperationSource()
+              .getCacheOperations(method, AopProxyUtils.ultimateTargetClass(target));
+      boolean outer = isInCachePut.get();
+      isInCachePut.set(
+          operations != null && operations.stream().anyMatch(CachePutOperation.class::isInstance));
+      try {
+        return super.execute(invoker, target, method, arguments);
+      } finally {
+        isInCachePut.set(outer);
       }
-      return found;
+    }
+
+    @Override
+    protected Cache.ValueWrapper doGet(Cache cache, Object key) {
+      caches.get().beforeGet(cache, key);
+      return super.doGet(cache, key);
     }
 
     @Override
     protected <T> T doGet(Cache cache, Object key, Callable<T> loader) {
+      caches.get().beforeGet(cache, key);
       return super.doGet(cache, key, () -> noteLoaded(cache, key, loader.call()));
     }
 
@@ -71,14 +92,17 @@ final class CachePostProcessor implements BeanPostProcessor, PriorityOrdered {
     }
 
     private <T> T noteLoaded(Cache cache, Object key, T value) {
-      caches.get().noteMiss(cache, key);
-      caches.get().notePut(cache, key);
+      caches.get().noteLoad(cache, key);
       return value;
     }
 
     @Override
     protected void doPut(Cache cache, Object key, Object value) {
-      caches.get().notePut(cache, key);
+      if (isInCachePut.get()) {
+        caches.get().notePut(cache, key);
+      } else {
+        caches.get().noteLoad(cache, key);
+      }
       super.doPut(cache, key, value);
     }
 

@@ -2,15 +2,14 @@ package dev.handfast.spring;
 
 import dev.handfast.AbortedException;
 import dev.handfast.Handfast;
+import dev.handfast.spring.CacheChanges.Entry;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -23,32 +22,22 @@ import org.springframework.scheduling.concurrent.CustomizableThreadFactory;
 /**
  * Evicts what a called service's request has cached, since its caller may still roll back.
  *
- * <p>It evicts before the response, so no rolled-back value stays. It evicts again after the
- * commit, because another request may have cached the old row in between.
+ * <p>What can be loaded again is evicted before the response, and again after the commit, because
+ * another request may have cached the old row in between. An entry of {@code @CachePut} may exist
+ * nowhere else, so it stays unless the transaction is known to have aborted.
  */
 final class CallCaches implements AutoCloseable {
   private static final Log LOG = LogFactory.getLog(CallCaches.class);
   private static final Duration OUTCOME_WAIT = Duration.ofHours(1);
   private static final int WAITING_THREADS_MAX = 1000;
 
-  /** A null key stands for the whole cache. */
-  private record Entry(Cache cache, Object key) {
-    /** A transaction-aware cache does not put these two calls off. */
-    void evict() {
-      if (key == null) {
-        cache.invalidate();
-      } else {
-        cache.evictIfPresent(key);
-      }
-    }
-  }
-
-  /** A manager may make a new Cache object for each lookup, so an entry can be here twice. */
-  private record Entries(Set<Entry> missed, Set<Entry> changed) {}
-
   private final HandfastTransactionManager manager;
   private final Supplier<Handfast> client;
-  private final Map<ManagedTransaction, Entries> requests = new ConcurrentHashMap<>();
+  private final Map<ManagedTransaction, CacheChanges> requests = new ConcurrentHashMap<>();
+
+  /** The changes of requests that have responded, with the gid whose outcome they wait for. */
+  private final Map<CacheChanges, String> waiting = new ConcurrentHashMap<>();
+
   private final List<Supplier<List<Runnable>>> libraryEvictions = new CopyOnWriteArrayList<>();
   private final ExecutorService waiters;
 
@@ -59,58 +48,72 @@ final class CallCaches implements AutoCloseable {
     threads.setDaemon(true);
     waiters =
         new ThreadPoolExecutor(
-            0,
-            WAITING_THREADS_MAX,
-            1,
-            TimeUnit.MINUTES,
-            new SynchronousQueue<>(),
-            threads,
-            (task, pool) ->
-                LOG.warn("A cache may keep an old row: no thread is free to wait for the caller"));
+            0, WAITING_THREADS_MAX, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads);
     manager.observe(this::end);
   }
 
-  /** Adds the caches of a library, which are cleared after each request that has a session. */
+  /** Adds the caches of a library, which are cleared after each request that may have written. */
   void addLibrary(Supplier<List<Runnable>> evictions) {
     libraryEvictions.add(evictions);
   }
 
-  void noteMiss(Cache cache, Object key) {
-    Entries entries = entriesOfThread();
-    if (entries != null) {
-      entries.missed.add(new Entry(cache, key));
+  /** A caller can hear of its abort before the waiting thread does, and read at once. */
+  void beforeGet(Cache cache, Object key) {
+    var entry = new Entry(cache, key);
+    waiting.forEach(
+        (changes, gid) -> {
+          if (changes.hasPut(entry) && isKnownAborted(gid)) {
+            changes.evictPuts();
+          }
+        });
+  }
+
+  private boolean isKnownAborted(String gid) {
+    try {
+      client.get().await(gid, Duration.ZERO);
+      return false;
+    } catch (RuntimeException e) {
+      // The waiting thread warns if the outcome stays unknown.
+      return e instanceof AbortedException;
     }
   }
 
-  /** A value that fills a miss before the request's first work comes from committed rows. */
-  void notePut(Cache cache, Object key) {
-    Entries entries = entriesOfThread();
-    if (entries == null) {
+  /** A value that is loaded before the request's first work comes from committed rows. */
+  void noteLoad(Cache cache, Object key) {
+    CacheChanges changes = changesOfThread();
+    if (changes == null) {
       return;
     }
     Branches branches = manager.scope().transaction().branches();
     boolean mayHaveUnsentWork = branches.isCalledMethod() && !branches.isReadOnly();
+    if (hasWork(branches) || mayHaveUnsentWork) {
+      changes.addReloadable(new Entry(cache, key));
+    }
+  }
+
+  void notePut(Cache cache, Object key) {
     var entry = new Entry(cache, key);
-    if (!entries.missed.remove(entry) || hasWork(branches) || mayHaveUnsentWork) {
-      entries.changed.add(entry);
+    waiting.keySet().forEach(earlier -> earlier.forget(entry));
+    CacheChanges changes = changesOfThread();
+    if (changes != null) {
+      changes.addPut(entry);
     }
   }
 
   void noteEviction(Cache cache, Object key) {
-    Entries entries = entriesOfThread();
-    if (entries != null) {
-      entries.changed.add(new Entry(cache, key));
+    CacheChanges changes = changesOfThread();
+    if (changes != null) {
+      changes.addReloadable(new Entry(cache, key));
     }
   }
 
   /** Returns null unless the thread's work commits with a caller. */
-  private Entries entriesOfThread() {
+  private CacheChanges changesOfThread() {
     var scope = manager.scope();
     if (scope == null || scope.service() == null) {
       return null;
     }
-    return requests.computeIfAbsent(
-        scope.service().request(), request -> new Entries(new HashSet<>(), new HashSet<>()));
+    return requests.computeIfAbsent(scope.service().request(), request -> new CacheChanges());
   }
 
   private static boolean hasWork(Branches branches) {
@@ -118,48 +121,51 @@ final class CallCaches implements AutoCloseable {
   }
 
   private void end(ManagedTransaction request) {
-    Entries entries = requests.remove(request);
+    CacheChanges noted = requests.remove(request);
     Branches branches = request.branches();
-    if (!branches.isCalledService() || !hasWork(branches)) {
+    if (!branches.isCalledService() || !(hasWork(branches) || branches.mayHaveSeenUncommitted())) {
       return;
     }
-    List<Runnable> evictions = new ArrayList<>();
-    if (entries != null) {
-      entries.changed.forEach(entry -> evictions.add(entry::evict));
+    CacheChanges changes = noted == null ? new CacheChanges() : noted;
+    if (branches.mayHaveSeenUncommitted()) {
+      libraryEvictions.forEach(library -> changes.addLibrary(library.get()));
     }
-    if (branches.hasSessions()) {
-      libraryEvictions.forEach(library -> evictions.addAll(library.get()));
-    }
-    evict(evictions);
-    if (!evictions.isEmpty() && request.outcome() != Outcome.ROLLED_BACK) {
-      String gid = branches.gid();
-      waiters.execute(() -> evictAfterCommit(gid, evictions));
+    changes.evictReloadable();
+    if (request.outcome() == Outcome.ROLLED_BACK) {
+      // After a failed request that has only read, the caller can still commit.
+      if (branches.mayHaveSeenUncommitted() || branches.mayHaveBranches()) {
+        changes.evictPuts();
+      }
+    } else if (!changes.isEmpty()) {
+      waitInBackground(branches.gid(), changes);
     }
   }
 
-  private void evictAfterCommit(String gid, List<Runnable> evictions) {
+  private void waitInBackground(String gid, CacheChanges changes) {
+    waiting.put(changes, gid);
+    try {
+      waiters.execute(() -> evictAfterOutcome(gid, changes));
+    } catch (RejectedExecutionException e) {
+      waiting.remove(changes);
+      LOG.warn("A cache may differ from its database: no thread is free to wait for " + gid);
+    }
+  }
+
+  private void evictAfterOutcome(String gid, CacheChanges changes) {
     try {
       client.get().await(gid, OUTCOME_WAIT);
+      changes.evictReloadable();
     } catch (AbortedException e) {
-      return;
+      changes.evictPuts();
     } catch (RuntimeException e) {
       LOG.warn(
-          "A cache may keep an old row, because the outcome of "
+          "A cache may differ from its database, because the outcome of "
               + gid
               + " is unknown: let this service's token read its callers' transactions",
           e);
-    }
-    evict(evictions);
-  }
-
-  /** One cache's failure must not keep the others from being evicted. */
-  private static void evict(List<Runnable> evictions) {
-    for (Runnable eviction : evictions) {
-      try {
-        eviction.run();
-      } catch (RuntimeException e) {
-        LOG.error("An eviction has failed, so a cache may differ from its database", e);
-      }
+      changes.evictReloadable();
+    } finally {
+      waiting.remove(changes);
     }
   }
 

@@ -12,6 +12,7 @@ import jakarta.servlet.ServletException;
 import java.util.Map;
 import java.util.function.ToIntFunction;
 import javax.sql.DataSource;
+import org.apache.ibatis.cache.impl.PerpetualCache;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -173,12 +174,49 @@ class LibrariesTest extends ShopTestBase {
   void anOldRowThatIsCachedBeforeTheCommitIsEvictedAfterIt() throws Exception {
     in.required(
         () -> {
-          call(() -> items.takeAndPut(id));
+          call(() -> items.takeAndEvict(id));
           in.notSupported(() -> assertEquals(10, items.cached(id)));
         });
     while (items.cached(id) != 9) {
       Thread.sleep(10);
     }
+  }
+
+  @Test
+  void aValueThatIsOnlyInTheCacheOutlastsTheCommit() throws Exception {
+    Work work = both(() -> items.takeAndEvict(id), () -> items.keepCode(id, 4711));
+    rolledBack(() -> call(work));
+    in.required(
+        () -> {
+          call(work);
+          assertEquals(4711, items.cached(id));
+          cacheOfMyBatis().putObject(id, "marker");
+        });
+    // This cache is the last that the service evicts after the commit.
+    while (cacheOfMyBatis().getObject(id) != null) {
+      Thread.sleep(10);
+    }
+    assertBooks(100, 9);
+    assertEquals(4711, items.cached(id));
+  }
+
+  @Test
+  void onlyARequestThatWritesClearsTheCachesOfMyBatis() {
+    // The evictions that earlier tests have left waiting do not know this cache.
+    var fresh = new PerpetualCache(id);
+    depot.getBean(SqlSessionTemplate.class).getConfiguration().addCache(fresh);
+    fresh.putObject(id, "marker");
+    rolledBack(() -> call(() -> mapper().read(id)));
+    assertEquals(1, fresh.getSize());
+    rolledBack(() -> call(() -> items.take(id)));
+    assertEquals(0, fresh.getSize());
+  }
+
+  private static org.apache.ibatis.cache.Cache cacheOfMyBatis() {
+    return depot
+        .getBean(SqlSessionTemplate.class)
+        .getConfiguration()
+        .getCache(Warehouse.ItemMapper.class.getName());
   }
 
   private static Warehouse.ItemMapper mapper() {

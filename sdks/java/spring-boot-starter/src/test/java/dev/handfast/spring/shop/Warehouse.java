@@ -151,6 +151,11 @@ class Warehouse {
       return take(id);
     }
 
+    @CachePut(cacheNames = "items", key = "#p0")
+    public int keepCode(String id, int code) {
+      return code;
+    }
+
     @CacheEvict("items")
     public void takeAndEvict(String id) {
       take(id);
