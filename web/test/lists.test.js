@@ -13,7 +13,8 @@ const ORDER = {
       for_each: "input.lines",
       do: "POST /hold/{{item.sku}}",
       undo: "DELETE /hold/{{item.sku}}",
-      undo_retry: { attempts: 1 },
+      // The node refuses a declaration while a retry is under way, so none comes during the test.
+      undo_retry: { attempts: 1, first_ms: 300_000, cap_ms: 300_000 },
     }),
     step("card", "payments", { do: "POST /charge", undo: "POST /refund", on_refusal: "continue" }),
     {
@@ -38,6 +39,8 @@ const it = suite(async (stage) => {
     await stage.api("POST /v1/sagas/order:run", { gid, input });
   }
   await stage.reaches("bad", "stuck");
+  // The other items are compensated with the next attempt.
+  await stage.api("POST /v1/transactions/bad:retry", {});
 });
 
 const summary = (page) => page.getByRole("region", { name: "Summary" });
