@@ -98,7 +98,7 @@ describe("joins", { skip: needsPostgres.skip || needsMysql.skip }, () => {
       const [id, traceparent] = [newId(), `00-${"a".repeat(32)}-${"b".repeat(16)}-01`];
       const third = route(debit(id), kind);
       const second = route(async (tx) => {
-        const methods = ["deliver", "gid", "headers", "join", "joined"];
+        const methods = ["deliver", "gid", "headers", "join", "joined", "startSaga"];
         assert.deepEqual(Object.keys(tx).sort(), methods);
         await tx.deliver("tell", "mailer", { do: "POST /tell" });
         const headers = tx.headers();
