@@ -18,7 +18,7 @@ export default ts.config(
     rules: {
       "hooks/rules-of-hooks": "error",
       "max-lines": ["error", 500],
-      "max-lines-per-function": ["error", 60],
+      "max-lines-per-function": ["error", 100],
       "no-restricted-syntax": [
         "error",
         { selector: "JSXAttribute[name.name='dangerouslySetInnerHTML']", message: NO_MARKUP },

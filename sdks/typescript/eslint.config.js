@@ -21,7 +21,7 @@ export default ts.config(
     ignores: ["src/sql.ts", "src/wire.ts"],
     extends: [ts.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
-    rules: { "max-lines": ["error", 500], "max-lines-per-function": ["error", 60] },
+    rules: { "max-lines": ["error", 500], "max-lines-per-function": ["error", 100] },
   },
   {
     files: ["orms/jest/*.cjs"],

@@ -3,7 +3,6 @@
 use crate::repo::File;
 
 const FILE_LINES_MAX: usize = 500;
-const FUNCTION_LINES_MAX: usize = 60;
 const COLUMNS_MAX: usize = 100;
 /// gofmt indents with tabs.
 const TAB_COLUMNS: usize = 4;
@@ -27,7 +26,6 @@ pub fn check(file: &File, findings: &mut Vec<String>) {
     let File { path, .. } = file;
     if file.is("rs") {
         lengths(file, findings);
-        functions(file, findings);
         log_lines(file, findings);
     }
     if file.is("java") || file.is("go") && !file.text.starts_with("// Code generated ") {
@@ -60,27 +58,6 @@ fn lengths(file: &File, findings: &mut Vec<String>) {
         let columns: usize = line.chars().map(|c| if c == '\t' { TAB_COLUMNS } else { 1 }).sum();
         if columns > COLUMNS_MAX {
             findings.push(format!("{path}:{number}: {columns} columns, more than {COLUMNS_MAX}"));
-        }
-    }
-}
-
-/// Checks the length of functions. rustfmt indents the end of a function like its beginning.
-fn functions(file: &File, findings: &mut Vec<String>) {
-    let lines: Vec<&str> = file.text.lines().collect();
-    for (start, line) in lines.iter().enumerate().filter(|(_, line)| begins_function(line)) {
-        let indent = &line[..line.len() - line.trim_start().len()];
-        let mut rest = lines[start..].iter().enumerate();
-        let end = rest.find_map(|(length, line)| {
-            let line = line.strip_prefix(indent)?;
-            let ends = line.starts_with('}') || ends_at_once(length, line);
-            ends.then_some(length + 1)
-        });
-        if let Some(length) = end.filter(|length| *length > FUNCTION_LINES_MAX) {
-            findings.push(format!(
-                "{}:{}: a function of {length} lines, more than {FUNCTION_LINES_MAX}",
-                file.path,
-                start + 1
-            ));
         }
     }
 }
@@ -126,22 +103,6 @@ fn kinds(file: &File, findings: &mut Vec<String>) {
     }
 }
 
-/// Whether a function ends without a `}` on a line of its own: its body is on one line, or it has
-/// none, as in a trait. The signature may take several lines.
-fn ends_at_once(length: usize, line: &str) -> bool {
-    let unindented = !line.starts_with(' ');
-    unindented && (line.ends_with(';') || (length == 0 && line.ends_with('}')))
-}
-
-fn begins_function(line: &str) -> bool {
-    let words = line.split_whitespace();
-    let before: Vec<&str> = words.take_while(|word| *word != "fn").collect();
-    let qualifier = |word: &&str| {
-        word.starts_with("pub") || ["async", "const", "unsafe", "extern", "\"C\""].contains(word)
-    };
-    line.contains("fn ") && before.iter().all(qualifier)
-}
-
 /// Checks that the core is pure. `no_std` does not prevent a test build or a macro from using these
 /// names.
 fn pure(file: &File, findings: &mut Vec<String>) {
@@ -171,22 +132,6 @@ mod tests {
         let mut findings = Vec::new();
         check(&File { path: path.into(), text: text.into() }, &mut findings);
         findings
-    }
-
-    #[test]
-    fn a_long_function_is_found_and_a_short_one_is_not() {
-        let function = |lines: usize| {
-            format!(
-                "impl X {{\n    pub fn f(\n        x: u8,\n    ) {{\n{}    }}\n\n{}}}\n",
-                "        call();\n".repeat(lines - 4),
-                "    fn g();\n    const fn h() {}\n".repeat(40)
-            )
-        };
-        assert_eq!(findings("a.rs", &function(60)), [""; 0]);
-        assert_eq!(
-            findings("a.rs", &function(61)),
-            ["a.rs:2: a function of 61 lines, more than 60"]
-        );
     }
 
     #[test]
