@@ -160,7 +160,8 @@ install_test() { $python_sdk/check install >&2; }
 # run_test [PYTEST ARGUMENTS]
 run_test() {
     install_test
-    export PYTHONPYCACHEPREFIX="${PYTHONPYCACHEPREFIX:-$PWD/$python_sdk/.venv/pycache}"
-    BOOKING_START=$PWD/start \
-        exec $python_sdk/.venv/bin/pytest -q -p no:cacheprovider ../test_booking.py "$@"
+    local environment=$PWD/$python_sdk/.venv
+    export BOOKING_START=$PWD/start
+    export PYTHONPYCACHEPREFIX="${PYTHONPYCACHEPREFIX:-$environment/pycache}"
+    cd .. && exec "$environment/bin/pytest" -q -p no:cacheprovider --tb=short test_booking.py "$@"
 }

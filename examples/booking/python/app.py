@@ -1,0 +1,72 @@
+"""The ticket office's HTTP API."""
+
+from typing import Annotated
+from uuid import UUID
+
+from fastapi import FastAPI, Header, HTTPException
+from pydantic import BaseModel, Field
+from saga import BookingInput, booking
+from sqlalchemy import select
+from sqlalchemy.dialects.postgresql import insert
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from tables import DATABASE_URL, Booking, FreeSeats, Seat
+
+from handfast import AsyncHandfast
+from handfast.idempotency import AsgiMiddleware, Rule
+
+hf = AsyncHandfast()
+sessions = async_sessionmaker(create_async_engine(DATABASE_URL))
+app = FastAPI()
+
+# `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+rule = Rule(
+    route="POST /bookings", key_required=True, if_unknown="run", retry=[500, 503], lease_ms=5000
+)
+app.add_middleware(AsgiMiddleware, hf=hf, service="booking", rules=[rule])
+
+Text = Annotated[str, Field(min_length=1, max_length=64, pattern=r"^[^\x00-\x1f]*$")]
+
+
+class NewBooking(BaseModel):
+    customer: Text
+    seat: Text
+    card: Text
+
+
+class BookingStatus(BaseModel):
+    id: UUID
+    customer: str
+    seat: str
+    status: str
+    reason: str | None
+
+
+@app.post("/bookings", status_code=202)
+async def book(
+    new: NewBooking, id: Annotated[UUID, Header(alias="Idempotency-Key")]
+) -> dict[str, UUID]:
+    async with sessions() as db, hf.transaction(deadline=5) as tx:
+        await tx.join("db", db)
+        if await db.get(Seat, new.seat) is None:
+            raise HTTPException(422, "`seat`: there is no such seat")
+        save = insert(Booking).values(id=id, customer=new.customer, seat=new.seat)
+        is_new = await db.scalar(save.on_conflict_do_nothing().returning(Booking.id))
+        if is_new:
+            input = BookingInput(id, new.customer, new.seat, new.card)
+            await tx.start_saga(booking, input, f"booking-{id}")
+    return {"id": id}
+
+
+@app.get("/bookings/{id}", response_model=BookingStatus)
+async def show_booking(id: UUID) -> Booking:
+    async with sessions() as db:
+        row = await db.get(Booking, id)
+    if row is None:
+        raise HTTPException(404, "there is no such booking")
+    return row
+
+
+@app.get("/free-seats")
+async def show_free_seats() -> dict[str, int]:
+    async with sessions() as db:
+        return {row.section: row.free for row in await db.scalars(select(FreeSeats))}

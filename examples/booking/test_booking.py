@@ -1,0 +1,321 @@
+"""Drives the booking whose script `BOOKING_START` names, and judges it by the other side's books.
+
+The tests share one stage, and each has seats of its own.
+"""
+
+import contextlib
+import os
+import signal
+import subprocess
+import threading
+import time
+import uuid
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import httpx
+import psycopg
+import pytest
+from provider import Provider
+
+PATIENCE_SECONDS = 120
+
+
+def until(condition):
+    """Polls for a state of another process, and returns the condition's first true value."""
+    end, pause = time.monotonic() + PATIENCE_SECONDS, 0.02
+    while not (value := condition()):
+        assert time.monotonic() < end, "the booking makes no progress"
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.25)
+    return value
+
+
+class HoldingProvider(Provider):
+    """Charges the card `held` at once, but responds only while `responds` is set."""
+
+    def __init__(self):
+        super().__init__(0)
+        self.responds, self.holds = threading.Event(), threading.Event()
+
+    def charge(self, key, card, amount):
+        response = super().charge(key, card, amount)
+        if card == "held":
+            self.holds.set()
+            self.responds.wait(PATIENCE_SECONDS)
+        return response
+
+
+@dataclass
+class Request:
+    seat: str
+    card: str = "visa"
+    customer: str = "ann@example.test"
+    id: str = field(default_factory=lambda: str(uuid.uuid4()))
+
+    def body(self):
+        return {"customer": self.customer, "seat": self.seat, "card": self.card}
+
+
+class Stage:
+    def __init__(self, process, server, provider):
+        self.provider, self.printed, self.accepted = provider, {}, {}
+        self.http = httpx.Client(trust_env=False, timeout=60)
+        threading.Thread(target=self.read_output, args=[process.stdout], daemon=True).start()
+        while "application" not in self.printed:
+            assert process.poll() is None, "the stage has ended"
+            time.sleep(0.1)
+        address, _, self.database = self.printed["database"].rpartition("/")
+        self.server = server or address
+        self.db = self.connect(autocommit=True)
+
+    def read_output(self, lines):
+        for line in lines:
+            name, _, value = line.strip().partition(": ")
+            self.printed[name] = value
+
+    def connect(self, **options):
+        return psycopg.connect(self.server, dbname=self.database, **options)
+
+    def rows(self, sql, *parameters):
+        return self.db.execute(sql, parameters).fetchall()
+
+    def get(self, server, path):
+        return self.http.get(self.printed[server] + path)
+
+    def command(self, *arguments):
+        program = os.environ.get("HANDFAST_BINARY", "handfast")
+        env = {"PATH": os.environ["PATH"], "HANDFAST_SERVER": self.printed["node"]}
+        return subprocess.check_output([program, *arguments], env=env, text=True)
+
+    def post(self, key, headers=(), **body):
+        """Sends the request again until its outcome is known, as a client must."""
+        headers = {"Content-Type": "application/json", **dict(headers)}
+        headers.update({"Idempotency-Key": key} if key else {})
+
+        def final_response():
+            with contextlib.suppress(httpx.TransportError):
+                url = self.printed["application"] + "/bookings"
+                response = self.http.post(url, headers=headers, **body)
+                if response.status_code != 409 and response.status_code < 500:
+                    return response
+
+        return until(final_response)
+
+    def book(self, request, headers=()):
+        response = self.post(request.id, headers, json=request.body())
+        assert (response.status_code, response.json()) == (202, {"id": request.id})
+        self.accepted[request.id] = request
+        return response
+
+    def outcome(self, request):
+        """Waits for the end of a booking, and returns `confirmed` or the reason for rejection."""
+        ended = "SELECT status, reason FROM bookings WHERE id = %s AND status <> 'pending'"
+        [(status, reason)] = until(lambda: self.rows(ended, request.id))
+        assert (status, reason is None) in [("confirmed", True), ("rejected", False)]
+        return reason or status
+
+    def run(self, request):
+        return self.get("node", f"/v1/transactions/booking-{request.id}").json()
+
+    def charges(self, card):
+        return [charge for charge in self.provider.books() if charge["card"] == card]
+
+    @contextlib.contextmanager
+    def blocked_at(self, table, begin_work):
+        """Holds the work at its first write to the table, so that a kill is sure to hit it."""
+        waiting = """SELECT 1 FROM pg_locks JOIN pg_database ON pg_database.oid = database
+            WHERE datname = current_database() AND relation = %s::regclass AND NOT granted"""
+        with self.connect() as db:
+            db.execute(f"LOCK {table} IN EXCLUSIVE MODE")
+            result = begin_work()
+            until(lambda: self.rows(waiting, table))
+            yield result
+
+
+@pytest.fixture(scope="module")
+def provider():
+    with HoldingProvider() as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server
+        server.responds.set()
+        server.shutdown()
+
+
+@pytest.fixture(scope="module")
+def stage(provider):
+    server = os.environ.get("HANDFAST_TEST_POSTGRES", "").partition(",")[0]
+    server = os.environ.get("BOOKING_POSTGRES", server)
+    env = {
+        **os.environ,
+        "BOOKING_POSTGRES": server,
+        "BOOKING_PORT": "0",
+        "BOOKING_PROVIDER": f"http://127.0.0.1:{provider.server_port}",
+    }
+    start = os.environ.get("BOOKING_START") or Path(__file__).parent / "python/start"
+    with subprocess.Popen([start], env=env, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            stage = Stage(process, server, provider)
+            with stage.db, stage.http:
+                yield stage
+        finally:
+            process.terminate()
+
+
+def check_books(stage):
+    """Each confirmed booking has one charge, one ticket and one event, and no other has any."""
+    requests = list(stage.accepted.values())
+    confirmed = [request for request in requests if stage.outcome(request) == "confirmed"]
+    until(lambda: not stage.get("node", "/v1/transactions?state=open").json()["transactions"])
+
+    saved = stage.rows("SELECT id::text, customer, seat FROM bookings")
+    assert sorted(saved) == sorted((each.id, each.customer, each.seat) for each in requests)
+    prepared = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
+    until(lambda: not stage.rows(prepared))
+
+    tickets = stage.rows("SELECT booking::text, seat, charge FROM tickets")
+    sold = sorted((booking, seat) for booking, seat, _ in tickets)
+    assert sold == sorted((each.id, each.seat) for each in confirmed)
+
+    prices = dict(stage.rows("SELECT id, price FROM seats"))
+    due = [(charge, stage.accepted[id].card, prices[seat]) for id, seat, charge in tickets]
+    kept = [charge for charge in stage.provider.books() if not charge["refunded"]]
+    assert sorted((each["id"], each["card"], each["amount"]) for each in kept) == sorted(due)
+
+    events = stage.get("node", "/v1/events").json()["events"]
+    recorded = sorted(
+        ((event["stream"], event["type"], event["data"]) for event in events),
+        key=lambda event: event[0],
+    )
+    assert recorded == [
+        (f"booking-{id}", "TicketIssued", {"booking": id, "seat": seat, "customer": customer})
+        for id, seat, customer in sorted((each.id, each.seat, each.customer) for each in confirmed)
+    ]
+
+    unsold = "SELECT section FROM seats WHERE id NOT IN (SELECT seat FROM tickets)"
+    free = Counter(section for (section,) in stage.rows(unsold))
+    until(lambda: stage.rows("SELECT sum(free) FROM free_seats")[0][0] <= free.total())
+    assert stage.get("application", "/free-seats").json() == free
+
+
+def test_a_repeated_request_books_once(stage):
+    request = Request("A1", customer="Zoë '; -- {{input.card}}")
+    with ThreadPoolExecutor(3) as threads:
+        list(threads.map(stage.book, [request] * 3))
+    assert stage.book(request).headers["Idempotency-Replayed"] == "true"
+
+    other_seat = stage.post(request.id, json={**request.body(), "seat": "A2"})
+    assert (other_seat.status_code, other_seat.json()["code"]) == (422, "key_reused")
+
+    # Another caller has other keys, so the handler runs again, as it does after a crash.
+    assert "Idempotency-Replayed" not in stage.book(request, {"Cookie": "a=b"}).headers
+
+    assert stage.outcome(request) == "confirmed"
+    assert stage.get("application", f"/bookings/{request.id}").json() == {
+        "id": request.id,
+        "customer": request.customer,
+        "seat": "A1",
+        "status": "confirmed",
+        "reason": None,
+    }
+    check_books(stage)
+
+
+def test_bad_requests_book_nothing(stage):
+    request = Request("B1")
+    good = request.body()
+    bodies = [[], {}, {"customer": "ann", "seat": "B1"}, {**good, "seat": "Z9"}]
+    bodies += [{**good, name: bad} for name in good for bad in (None, "", "x" * 65, "a\0b", {})]
+    # A refusal does not use up the key.
+    for body in bodies:
+        assert stage.post(request.id, json=body).status_code in (400, 422), body
+    assert stage.post(request.id, content="{").status_code in (400, 422)
+    for key in (None, "no-uuid"):
+        assert stage.post(key, json=good).status_code in (400, 422), key
+    assert stage.get("application", f"/bookings/{request.id}").status_code == 404
+    assert stage.get("application", "/bookings/no-uuid").status_code in (400, 404, 422)
+
+    stage.book(request)
+    assert stage.outcome(request) == "confirmed"
+    check_books(stage)
+
+
+def test_one_of_the_customers_who_race_for_a_seat_pays(stage):
+    requests = [Request("A3", "racer", f"racer-{number}") for number in range(5)]
+    # Without the lock, every run would pass `quote` and charge before the first ticket exists.
+    with (
+        ThreadPoolExecutor(5) as threads,
+        stage.blocked_at("tickets", lambda: list(threads.map(stage.book, requests))),
+    ):
+        assert len(stage.charges("racer")) == 1
+    assert Counter(map(stage.outcome, requests)) == {"confirmed": 1, "seat taken": 4}
+    assert len(stage.charges("racer")) == 1
+    check_books(stage)
+
+
+def test_a_declined_card_leaves_the_seat_free(stage):
+    declined, second = Request("A4", "declined"), Request("A4")
+    stage.book(declined)
+    assert stage.outcome(declined) == "card declined"
+    shown = stage.get("application", f"/bookings/{declined.id}").json()
+    assert (shown["status"], shown["reason"]) == ("rejected", "card declined")
+    stage.book(second)
+    assert stage.outcome(second) == "confirmed"
+    check_books(stage)
+
+
+def test_a_bug_pauses_runs_until_its_fix(stage):
+    resumed, cancelled = Request("A5", "patient", "bob"), Request("A6", "impatient", "eve")
+    rival = Request("A5", "rival")
+    stage.db.execute("ALTER TABLE tickets RENAME charge TO payment")
+    try:
+        stage.book(resumed)
+        stage.book(cancelled)
+        until(lambda: all(stage.run(each).get("stuck") for each in (resumed, cancelled)))
+        stage.book(rival)
+        listed = stage.command("tx", "ls", "--label", "customer=bob")
+        assert resumed.id in listed and cancelled.id not in listed
+
+        stage.command("tx", "abort", f"booking-{cancelled.id}", "--reason", "she has called")
+        assert stage.outcome(cancelled) == stage.run(cancelled)["reason"]["code"]
+        assert [charge["refunded"] for charge in stage.charges("impatient")] == [True]
+    finally:
+        stage.db.execute("ALTER TABLE tickets RENAME payment TO charge")
+
+    assert stage.get("application", f"/bookings/{resumed.id}").json()["status"] == "pending"
+    stage.command("tx", "retry", "--saga", "booking", "--state", "stuck", "--yes")
+    assert [stage.outcome(resumed), stage.outcome(rival)] == ["confirmed", "seat taken"]
+    assert [len(stage.charges("patient")), len(stage.charges("rival"))] == [1, 0]
+    check_books(stage)
+
+
+@pytest.mark.parametrize(
+    ("victims", "seats"),
+    [(["app", "worker"], ["A7", "A8", "A9", "B2"]), (["node"], ["B3", "B4", "B5", "A10"])],
+    ids=["app-and-worker", "node"],
+)
+def test_the_books_agree_after_a_kill(stage, victims, seats):
+    counting, issuing, charging, saving = requests = [Request(seat) for seat in seats]
+    charging.card = "held"
+    stage.provider.responds.clear()
+    stage.provider.holds.clear()
+    charges_before = len(stage.provider.books())
+
+    with ThreadPoolExecutor(1) as threads, contextlib.ExitStack() as held:
+        held.callback(stage.provider.responds.set)
+        held.enter_context(stage.blocked_at("free_seats", lambda: stage.book(counting)))
+        assert stage.outcome(counting) == "confirmed"
+        held.enter_context(stage.blocked_at("tickets", lambda: stage.book(issuing)))
+        stage.book(charging)
+        assert stage.provider.holds.wait(PATIENCE_SECONDS)
+        at_insert = stage.blocked_at("bookings", lambda: threads.submit(stage.book, saving))
+        response = held.enter_context(at_insert)
+        for victim in victims:
+            os.kill(int(stage.printed[f"process {victim}"]), signal.SIGKILL)
+    response.result()
+
+    assert [stage.outcome(request) for request in requests] == ["confirmed"] * 4
+    assert len(stage.provider.books()) == charges_before + 4
+    check_books(stage)

@@ -1,0 +1,1 @@
+export { default } from "../../../sdks/typescript/eslint.config.js";

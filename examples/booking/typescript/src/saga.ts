@@ -1,0 +1,76 @@
+// The saga of a booking. The application starts its runs, and the worker runs its functions.
+
+import { Refusal, saga, template } from "handfast";
+import { z } from "zod";
+
+import { chargeCard, refundCharge } from "./provider.js";
+import { pool } from "./settings.js";
+
+const BookingInput = z.object({
+  id: z.string(),
+  customer: z.string(),
+  seat: z.string(),
+  card: z.string(),
+});
+
+export const booking = saga("booking", {
+  version: 1,
+  input: BookingInput,
+  pool,
+  // One run at a time has the seat, so nobody pays for a seat that another customer gets.
+  locks: [template("seat/{{input.seat}}")],
+  labels: { customer: template("{{input.customer}}") },
+  deadline: "1d",
+  onExhausted: "pause",
+})
+  .transaction("quote", {
+    async do({ input, db }) {
+      const { rows } = await db.query<{ price: number }>(
+        "SELECT price FROM seats WHERE id = $1 AND NOT EXISTS (SELECT FROM tickets WHERE seat = $1)",
+        [input.seat],
+      );
+      if (!rows[0]) throw new Refusal("seat taken");
+      return rows[0].price;
+    },
+  })
+  .external("charge", {
+    needs: ["quote"],
+    do: ({ input, outputs, key, signal }) => chargeCard(input.card, outputs.quote, key, signal),
+    // By the key, because the charge's id is unknown if the provider's response was lost.
+    undo: ({ key, signal }) => refundCharge(key, signal),
+  })
+  .transaction("issue", {
+    needs: ["charge"],
+    retry: { attempts: 3 },
+    async do({ input, outputs, db }) {
+      const insert = "INSERT INTO tickets (booking, seat, charge) VALUES ($1, $2, $3)";
+      await db.query(insert, [input.id, input.seat, outputs.charge]);
+    },
+    async undo({ input, db }) {
+      await db.query("DELETE FROM tickets WHERE booking = $1", [input.id]);
+    },
+  })
+  .branch("record", {
+    resource: "events",
+    kind: "deliver",
+    message: {
+      type: "TicketIssued",
+      to: template("booking-{{input.id}}"),
+      data: {
+        booking: template("{{input.id}}"),
+        seat: template("{{input.seat}}"),
+        customer: template("{{input.customer}}"),
+      },
+    },
+  })
+  .afterCommit("confirm", {
+    async do({ input, db }) {
+      await db.query("UPDATE bookings SET status = 'confirmed' WHERE id = $1", [input.id]);
+    },
+  })
+  .afterAbort("reject", {
+    async do({ input, reason, db }) {
+      const update = "UPDATE bookings SET status = 'rejected', reason = $2 WHERE id = $1";
+      await db.query(update, [input.id, reason.body ?? reason.code]);
+    },
+  });
