@@ -67,7 +67,7 @@ class _Snapshot:
     async def _enter(self) -> None:
         if self._cut is not None:
             raise RuntimeError("this block runs already: ask the client for a new one")
-        options = {"own": VOTES_MS / 1000, "reads": True}
+        options = {"node_wait_seconds": VOTES_MS / 1000, "reads": True}
         self._cut = await self._link.json("POST", "/v1/cuts", self._request, **options)
 
     async def _join(self, resource: str, db: Any, is_async: bool) -> None:

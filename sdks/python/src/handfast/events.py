@@ -268,7 +268,7 @@ async def read_page(
         "query": json.dumps([names]) if names else None,
         "upcast": which.get("upcast"),
     }
-    page = await link.json("GET", "/v1/events", query=query, own=wait)
+    page = await link.json("GET", "/v1/events", query=query, node_wait_seconds=wait)
     events = [Event.of(event) for event in page["events"] if stream in (None, event["stream"])]
     return [event for event in events if event.at_ms >= (since_ms or 0)], page["next"]
 

@@ -139,7 +139,9 @@ class _Worker:
         while not self._is_ending():
             sent, take = time.monotonic(), {**self._take, "request": request}
             try:
-                taken = await self._link.json("POST", f"{self._path}:take", take, own=self._wait)
+                taken = await self._link.json(
+                    "POST", f"{self._path}:take", take, node_wait_seconds=self._wait
+                )
             except (HandfastError, Unknown) as error:
                 if not may_pass(error):
                     raise

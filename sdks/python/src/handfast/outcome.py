@@ -282,12 +282,14 @@ async def submit(
         work = 0
     else:
         own_steps.warn_of_branches(sent)
-    own = lock_time(fields) + min(work, seconds_of(fields, "deadline", float("inf")))
+    node_wait_seconds = lock_time(fields) + min(work, seconds_of(fields, "deadline", float("inf")))
     body = {**fields, "gid": gid, "branches": sent}
     # A snapshot read is not recorded, so there is nothing to ask for later.
     headers, reads = trace(traceparent), fields.get("isolation") == "snapshot"
     path, is_made = "/v1/transactions", "gid" not in fields
-    gid, call = await begin(link, path, body, is_made, headers=headers, own=own, reads=reads)
+    gid, call = await begin(
+        link, path, body, is_made, headers=headers, node_wait_seconds=node_wait_seconds, reads=reads
+    )
     return seen_in(link, gid, call)
 
 
@@ -298,7 +300,9 @@ async def run_saga(
         return await _run_own_version(link, name, within, traceparent, fields)
     # This also converts a framework's values, as for `tx.start_saga`.
     fields["input"] = literal(fields["input"])
-    return await _run_stored(link, name, fields, headers=trace(traceparent), own=within)
+    return await _run_stored(
+        link, name, fields, headers=trace(traceparent), node_wait_seconds=within
+    )
 
 
 async def run_to_commit(
@@ -310,8 +314,10 @@ async def run_to_commit(
         within = _RUN_SECONDS if within is None else within
         return committed(link, await run_saga(link, name, within, traceparent, **fields))
     backoff = Backoff(0.05, 1, math.inf if within is None else within)
-    own = min(backoff.left(), _RUN_SECONDS)
-    seen = await _run_own_version(link, name, own, traceparent, fields, repeats=backoff)
+    node_wait_seconds = min(backoff.left(), _RUN_SECONDS)
+    seen = await _run_own_version(
+        link, name, node_wait_seconds, traceparent, fields, repeats=backoff
+    )
     return await wait(link, seen["gid"], backoff.left(), seen)
 
 
@@ -355,7 +361,10 @@ async def _run_stored(
             if repeats is None or _is_refused(call) or not await repeats.wait(link.io):
                 raise
         left = repeats.left()
-        options |= {"own": min(left, _RUN_SECONDS), "patience": min(left, link.timeout)}
+        options |= {
+            "node_wait_seconds": min(left, _RUN_SECONDS),
+            "patience": min(left, link.timeout),
+        }
         _, repeated = await begin(link, path, {**body, "gid": gid}, False, **options)
         call = Call(repeated.last, may_have_acted=True)
 
@@ -372,7 +381,7 @@ async def _run_own_version(
         raise ValueError(f"`{saga}` runs only with its own version")
     headers, input = trace(traceparent) | saga._headers(), saga._write_input(fields["input"])
     fields = {**fields, "input": input.sent, "version": saga.version}
-    options = {"headers": headers, "own": within, "lean": saga._in_workers}
+    options = {"headers": headers, "node_wait_seconds": within, "lean": saga._in_workers}
     try:
         return await _run_stored(link, saga.name, fields, repeats, **options)
     except BadRequest as error:
@@ -391,7 +400,7 @@ async def _run_own_version(
         if repeated == fields:
             raise
     if repeats:
-        options["own"] = min(repeats.left(), within)
+        options["node_wait_seconds"] = min(repeats.left(), within)
     return await _run_stored(link, name, repeated, repeats, **options)
 
 

@@ -105,7 +105,9 @@ async def test_a_worker_keeps_its_lease_and_returns_what_is_left(handfast_node):
 
         async def take(wait_ms):
             body = {"worker": "other", "wait_ms": wait_ms}
-            taken = await hf._link.json("POST", "/v1/groups/billing:take", body, own=5)
+            taken = await hf._link.json(
+                "POST", "/v1/groups/billing:take", body, node_wait_seconds=5
+            )
             return [each["event"]["data"] for each in taken.get("events", [])]
 
         async def slow(event):

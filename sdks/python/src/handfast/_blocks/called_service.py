@@ -133,7 +133,9 @@ class Called(Work):
             branch["after"] = [self._prefix + name for name in branch["after"]]
         return await super().add(branch)
 
-    async def _session(self, branch: wire.SessionBranch, own: float = 0) -> wire.Session:
+    async def _session(
+        self, branch: wire.SessionBranch, node_wait_seconds: float = 0
+    ) -> wire.Session:
         name = self._prefix + branch["name"]
         # In a serializable transaction, the node first waits for the database's lock.
         session = await super()._session({**branch, "name": name}, VOTES_MS / 1000)
@@ -155,13 +157,15 @@ class Called(Work):
         self._doubtful.discard(addition.name)
         self._added.add(addition.name)
 
-    async def _post(self, branch: Any, own: float = 0) -> Call:
+    async def _post(self, branch: Any, node_wait_seconds: float = 0) -> Call:
         if self._refusal:
             raise self._refusal
         # A request that is cancelled may have arrived.
         had_added, self._may_have_added = self._may_have_added, True
         path = f"{self._path}/branches"
-        call = await self.link.call("POST", path, branch, headers=self._credentials, own=own)
+        call = await self.link.call(
+            "POST", path, branch, headers=self._credentials, node_wait_seconds=node_wait_seconds
+        )
         last = call.last
         is_accepted = isinstance(last, ReceivedResponse) and last.status < 300
         self._may_have_added = had_added or is_accepted or call.may_have_acted

@@ -118,7 +118,9 @@ class Leasable(Open):
         number, deadline = leased.number, leased.deadline
         return {"number": number, "deadline": deadline, "first": first, "index": index}
 
-    async def _new_session(self, branch: wire.SessionBranch, own: float) -> wire.Session:
+    async def _new_session(
+        self, branch: wire.SessionBranch, node_wait_seconds: float
+    ) -> wire.Session:
         leased = self._leased
         if leased and (template := leased.lease.templates.get(branch["resource"])):
             with self._lock:
@@ -127,7 +129,7 @@ class Leasable(Open):
                 if self._state is _State.LEASED and fits:
                     self._leased_sessions.append(branch)
                     return template.session(self._values(leased, index))
-        return await super()._new_session(branch, own)
+        return await super()._new_session(branch, node_wait_seconds)
 
     async def _begin_branch(self, name: str, resource: str, local: Local) -> Local:
         try:
@@ -167,9 +169,9 @@ class Leasable(Open):
             self._seal_until_joined(name, db)
         return await super()._begin_branch(name, resource, local_of(db, is_async))
 
-    async def _post(self, branch: Any, own: float = 0) -> Call:
+    async def _post(self, branch: Any, node_wait_seconds: float = 0) -> Call:
         await self._open()
-        return await super()._post(branch, own)
+        return await super()._post(branch, node_wait_seconds)
 
     def _require_calls(self) -> Calls:
         if self._state is not _State.OPEN:

@@ -87,13 +87,20 @@ class Open(Work):
             body.setdefault("joinable", True)
         if self._declared:
             body["sessions"] = self._declared
-        own = lock_time(self._fields)
+        node_wait_seconds = lock_time(self._fields)
         path = "/v1/transactions"
         try:
-            opening = begin(self.link, path, body, self._is_made, headers=headers, own=own)
+            opening = begin(
+                self.link,
+                path,
+                body,
+                self._is_made,
+                headers=headers,
+                node_wait_seconds=node_wait_seconds,
+            )
             self._gid, call = await opening
         except asyncio.CancelledError as error:
-            self.link.io.spawn(self._abort_unseen(body, own, error))
+            self.link.io.spawn(self._abort_unseen(body, node_wait_seconds, error))
             raise
         return call
 
@@ -120,12 +127,16 @@ class Open(Work):
         self._note(seen)
         self._is_open = True
 
-    async def _abort_unseen(self, body: dict[str, Any], own: float, error: BaseException) -> None:
+    async def _abort_unseen(
+        self, body: dict[str, Any], node_wait_seconds: float, error: BaseException
+    ) -> None:
         """Frees the locks of a transaction that a cancelled request has opened."""
         with contextlib.suppress(HandfastError, Unknown):
             await self.link.json("GET", self._path, patience=0)
             # This fails if the gid belongs to another run.
-            await self.link.json("POST", "/v1/transactions", body, own=own, patience=0)
+            await self.link.json(
+                "POST", "/v1/transactions", body, node_wait_seconds=node_wait_seconds, patience=0
+            )
             await self._abort(error, None)
 
     def _trace(self) -> dict[str, str]:
@@ -145,18 +156,21 @@ class Open(Work):
         self._has_database_branch |= "sql" in branch
         return output
 
-    async def _post(self, branch: Any, own: float = 0) -> Call:
-        return await self.link.call("POST", f"{self._path}/branches", branch, own=own)
+    async def _post(self, branch: Any, node_wait_seconds: float = 0) -> Call:
+        return await self.link.call(
+            "POST", f"{self._path}/branches", branch, node_wait_seconds=node_wait_seconds
+        )
 
     async def _send(self, addition: Addition) -> Any:
-        link, name, own, body = self.link, addition.name, addition.seconds, addition.body
-        backoff = Backoff(0.02, 1, own + link.timeout)
+        link, name, body = self.link, addition.name, addition.body
+        node_wait_seconds = addition.seconds
+        backoff = Backoff(0.02, 1, node_wait_seconds + link.timeout)
         was_doubtful = name in self._doubtful
         self._doubtful.add(name)
         self._has_branch_to_apply |= addition.kind not in _NOT_APPLIED
         if body and addition.kind == "step":
             own_steps.warn_of_step(body)
-        call = await self._post(body, own)
+        call = await self._post(body, node_wait_seconds)
         try:
             seen = seen_in(link, self.gid, call)
         except HandfastError:
@@ -171,21 +185,26 @@ class Open(Work):
                 seen = await link.json("GET", self._path, patience=0)
                 # The transaction's deadline ends a wait, so only a silent node ends this one.
                 if seen.get("waiting"):
-                    backoff.extend(own + link.timeout - backoff.left())
+                    backoff.extend(node_wait_seconds + link.timeout - backoff.left())
             self._note(seen)
         self._doubtful.discard(name)
         return output_of(view)
 
-    async def _session(self, branch: wire.SessionBranch, own: float = 0) -> wire.Session:
+    async def _session(
+        self, branch: wire.SessionBranch, node_wait_seconds: float = 0
+    ) -> wire.Session:
         name, self._has_database_branch = branch["name"], True
         if (declared := self._declared.get(name, branch["resource"])) != branch["resource"]:
             raise ValueError(f"`sessions` gives `{name}` the resource `{declared}`: join that one")
         # Under `serializable`, the node first waits for the database's lock.
-        own = vote_time(self._fields) if "isolation" in self._fields else own
-        return self._statements.get(name) or await self._new_session(branch, own)
+        if "isolation" in self._fields:
+            node_wait_seconds = vote_time(self._fields)
+        return self._statements.get(name) or await self._new_session(branch, node_wait_seconds)
 
-    async def _new_session(self, branch: wire.SessionBranch, own: float) -> wire.Session:
-        return await super()._session(branch, own)
+    async def _new_session(
+        self, branch: wire.SessionBranch, node_wait_seconds: float
+    ) -> wire.Session:
+        return await super()._session(branch, node_wait_seconds)
 
     def _check_complete(self) -> None:
         if self.aborted:
@@ -227,10 +246,13 @@ class Open(Work):
 
     async def _commit_with_own(self, kept: list[str]) -> None:
         """The `kept` sessions commit on their connections, but only after a 200 to this request."""
-        body, own = {**self._commit_body(), "own_commits": kept}, vote_time(self._fields)
+        body = {**self._commit_body(), "own_commits": kept}
+        node_wait_seconds = vote_time(self._fields)
         sent = time.monotonic()
         try:
-            call = await self._command("commit", body, own=own, patience=0, once=True)
+            call = await self._command(
+                "commit", body, node_wait_seconds=node_wait_seconds, patience=0, once=True
+            )
         except BaseException:
             await self.link.io.shielded(self._let_go(kept))
             raise
@@ -247,7 +269,7 @@ class Open(Work):
             return
         # While MariaDB has the connection, nobody else can finish its branch.
         await self.link.io.shielded(self._let_go(kept))
-        patience = self.link.timeout - max(0.0, time.monotonic() - sent - own)
+        patience = self.link.timeout - max(0.0, time.monotonic() - sent - node_wait_seconds)
         is_aborted = seen is not None and seen["outcome"] == "aborted"
         ask_again = patience > 0 and not is_aborted
         self.result = await (self._commit(patience) if ask_again else self._result_of(call))
@@ -284,17 +306,21 @@ class Open(Work):
         if self._fields.get("ack") == "decided":
             return
         body = {**self._commit_body(), "ack": "applied"}
-        call = await self._command("commit", body, own=_APPLY_WAIT, patience=0)
+        call = await self._command("commit", body, node_wait_seconds=_APPLY_WAIT, patience=0)
         with contextlib.suppress(HandfastError, Unknown):
             if (seen := seen_in(self.link, self.gid, call))["outcome"] == "committed":
                 self.result = Committed(seen)
 
     async def _commit(self, patience: float | None = None) -> Committed:
-        body, own = self._commit_body(), 0 if "ask" in self._fields else vote_time(self._fields)
+        body = self._commit_body()
+        node_wait_seconds = 0 if "ask" in self._fields else vote_time(self._fields)
         if self._has_database_branch or "joined" in body:
             # The caller's next read expects its writes.
-            body["ack"], own = "applied", own + _APPLY_WAIT
-        call = await self._command("commit", body, own=own, patience=patience)
+            body["ack"] = "applied"
+            node_wait_seconds += _APPLY_WAIT
+        call = await self._command(
+            "commit", body, node_wait_seconds=node_wait_seconds, patience=patience
+        )
         return await self._result_of(call)
 
     async def _result_of(self, call: Call) -> Committed:

@@ -77,7 +77,7 @@ class Work:
     def _path(self) -> str:
         return path_of(self.gid)
 
-    async def _post(self, branch: Any, own: float = 0) -> Call:
+    async def _post(self, branch: Any, node_wait_seconds: float = 0) -> Call:
         """Asks the node to add a branch."""
         raise NotImplementedError
 
@@ -309,10 +309,12 @@ class Work:
             await local.begin(None)
         local.watch.refuse(_NOT_JOINED)
 
-    async def _session(self, branch: wire.SessionBranch, own: float = 0) -> wire.Session:
+    async def _session(
+        self, branch: wire.SessionBranch, node_wait_seconds: float = 0
+    ) -> wire.Session:
         link, backoff = self.link, Backoff(0.02, 1, self.link.timeout)
         while True:
-            call = await self._post(branch, own)
+            call = await self._post(branch, node_wait_seconds)
             if isinstance(call.last, ReceivedResponse) and call.last.status == 200:
                 answer = link.parsed(call)
                 if "begin" in answer:

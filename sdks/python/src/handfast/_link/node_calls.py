@@ -185,7 +185,7 @@ class Link:
         *,
         query: Mapping[str, Any] | None = None,
         headers: Mapping[str, str] | None = None,
-        own: float = 0,
+        node_wait_seconds: float = 0,
         patience: float | None = None,
         attempt: float | None = None,
         once: bool = False,
@@ -194,13 +194,15 @@ class Link:
     ) -> Call:
         """Attempts a request until it is answered, or `patience` is over (0: one round).
 
-        Up to `own` seconds, which the node itself may need, do not count. With `once`, the request
-        is sent again only while it is certain that no node has acted on it. With `reads`, it
-        changes nothing, so that a lost answer leaves nothing unknown. A `body` that is a function
-        is called for each attempt. With `lean`, it goes through `_lean_http`.
+        Up to `node_wait_seconds`, which the node itself may need, do not count. With `once`, the
+        request is sent again only while it is certain that no node has acted on it. With `reads`,
+        it changes nothing, so that a lost answer leaves nothing unknown. A `body` that is a
+        function is called for each attempt. With `lean`, it goes through `_lean_http`.
         """
         patience = self.timeout if patience is None else patience
-        attempt = own + (min(max(self.timeout, 1), 10) if attempt is None else attempt)
+        if attempt is None:
+            attempt = min(max(self.timeout, 1), 10)
+        attempt += node_wait_seconds
         fixed = None if callable(body) else self.encoded(body)
         backoff = self._retry_backoff(patience)
         at, within, arrived, failed = self.at, attempt, False, list[str]()
@@ -211,7 +213,8 @@ class Link:
             )
             sent = time.monotonic()
             last = await self._unless_silent(at, request, within)
-            own -= backoff.extend(min(own, time.monotonic() - sent) if patience else 0)
+            waited = min(node_wait_seconds, time.monotonic() - sent) if patience else 0
+            node_wait_seconds -= backoff.extend(waited)
             then = _next(method, last)
             arrived |= then is _Next.LOST
             moves = then in (_Next.ELSEWHERE, _Next.LOST)
@@ -232,7 +235,8 @@ class Link:
             if patience and not backoff.left():
                 break
             # An attempt without time would turn a certain refusal into an unknown result.
-            within = min(attempt, max(own + backoff.left(), 1)) if patience else attempt
+            if patience:
+                within = min(attempt, max(node_wait_seconds + backoff.left(), 1))
             if is_round_over:
                 failed = []
         if isinstance(last, Fault) and len(self.bases) > 1:
@@ -246,8 +250,8 @@ class Link:
             backoff.ends_with = cancellation._pending()
         return backoff
 
-    def headers(self, own: Mapping[str, str] | None) -> dict[str, str]:
-        sent = {**self._headers, **(own or {})}
+    def headers(self, extra: Mapping[str, str] | None) -> dict[str, str]:
+        sent = {**self._headers, **(extra or {})}
         if self._token:
             sent.setdefault("authorization", self._token.header())
         return sent

@@ -120,7 +120,7 @@ class Keys:
         while True:
             body = present(**begin, wait_ms=millis(wait) or None)
             try:
-                return await self._link.json("POST", self._path(key), body, own=wait)
+                return await self._link.json("POST", self._path(key), body, node_wait_seconds=wait)
             except BadRequest as error:
                 was_last = 0 < wait < _WAIT_MAX
                 wait = min(end - time.monotonic(), _WAIT_MAX)
