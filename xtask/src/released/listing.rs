@@ -60,11 +60,6 @@ impl Listing {
         text
     }
 
-    /// How many names and members it has.
-    pub fn count(&self) -> usize {
-        self.0.values().map(Members::len).sum()
-    }
-
     /// The names of this listing that `today` breaks, each with a description.
     pub fn differences(&self, today: &Self) -> BTreeMap<String, String> {
         let mut differences = BTreeMap::new();
