@@ -9,7 +9,7 @@
   </parent>
 
   <artifactId>handfast-core</artifactId>
-  <description>The client: transactions, sessions over JDBC, sagas, the outbox and locks.</description>
+  <description>The client: transactions, sessions over JDBC, sagas, events, keys and locks.</description>
 
   <dependencies>
     <dependency>

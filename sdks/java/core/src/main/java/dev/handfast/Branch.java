@@ -2,6 +2,7 @@ package dev.handfast;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -44,6 +45,14 @@ public final class Branch extends Fields {
    */
   public static Branch start(String name, SagaRun run) {
     return delivery(name, "sagas").action(run.toStart());
+  }
+
+  /**
+   * Events that are appended, in this order, if and only if the transaction commits. Separate
+   * branches append in any order.
+   */
+  public static Branch events(String name, NewEvent... events) {
+    return new Branch(prepare(name, "events").plus("events", List.of(events)));
   }
 
   /** A wait for a signal or a time. */
@@ -89,6 +98,24 @@ public final class Branch extends Fields {
   /** The operations at a shard, as JSON values. */
   public Branch keys(Object... operations) {
     return new Branch(plus("keys", List.of(operations)));
+  }
+
+  /** Aborts the transaction unless the one stream of the branch's events is in this state. */
+  public Branch expect(Expect state) {
+    return new Branch(plus("expect", state.value));
+  }
+
+  /** Adds a condition like {@link #expect}, for any stream. */
+  public Branch check(CharSequence stream, Expect state) {
+    List<StreamCheck> checks = new ArrayList<>(list("checks", StreamCheck.class));
+    checks.add(new StreamCheck(stream, state));
+    return new Branch(plus("checks", checks));
+  }
+
+  private static final class StreamCheck extends Fields {
+    StreamCheck(CharSequence stream, Expect state) {
+      super(Map.of("stream", NewEvent.nameOf(stream), "expect", state.value));
+    }
   }
 
   /** The isolation level of the statements. */

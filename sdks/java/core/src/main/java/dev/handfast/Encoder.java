@@ -1,5 +1,6 @@
 package dev.handfast;
 
+import dev.handfast.internal.Json;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.time.Duration;
@@ -11,6 +12,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.UUID;
 
 /**
@@ -51,12 +53,53 @@ record Encoder(JsonCodec codec, boolean isDefinition) {
       return statement(statement, isInCall);
     } else if (value instanceof List<?> items) {
       return items.stream().map(item -> value(item, isInCall)).toList();
+    } else if (value instanceof Fields.EventData data) {
+      return eventData(Values.wholeTree(codec, data.value()));
     } else if (value instanceof Fields.WithTemplates wrapped) {
       return exact(wrapped.value(), true);
     } else if (value instanceof Fields.WithTemplatesInSagas wrapped) {
       return exact(wrapped.value(), isDefinition);
     }
     return exact(value, false);
+  }
+
+  /** For a plain append, in which nothing is a template. It has only an id that it was given. */
+  Map<String, Object> encodePlain(NewEvent event) {
+    Map<String, Object> tree = new LinkedHashMap<>();
+    event.fields.forEach(
+        (name, value) ->
+            tree.put(
+                name,
+                value instanceof Fields.EventData data
+                    ? sorted(Json.parse(Values.wholeJson(codec, data.value())))
+                    : value(value, false)));
+    return tree;
+  }
+
+  /** The node compares a repeated event's text, and each JVM has its own order for a Map.of. */
+  private static Object sorted(Object tree) {
+    if (tree instanceof Map<?, ?> map) {
+      Map<Object, Object> fields = new TreeMap<>();
+      map.forEach((key, item) -> fields.put(key, sorted(item)));
+      return fields;
+    }
+    return tree instanceof List<?> items ? items.stream().map(Encoder::sorted).toList() : tree;
+  }
+
+  /** The node keeps all digits of an event's numbers, except in a definition. */
+  private Object eventData(Object tree) {
+    if (tree instanceof List<?> items) {
+      return items.stream().map(this::eventData).toList();
+    } else if (tree instanceof Map<?, ?> map) {
+      Map<Object, Object> fields = new TreeMap<>();
+      map.forEach((key, item) -> fields.put(Values.exact(key, false), eventData(item)));
+      return fields;
+    } else if (tree instanceof String text
+        && text.startsWith(Template.MARK)
+        && Template.wholeExpression(text.substring(Template.MARK.length())) == null) {
+      throw new IllegalArgumentException("a template must be one whole value, such as {{pay.id}}");
+    }
+    return tree instanceof Number && !isDefinition ? tree : Values.exact(tree, true);
   }
 
   private Object exact(Object value, boolean hasTemplates) {

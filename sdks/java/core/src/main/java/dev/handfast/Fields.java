@@ -14,6 +14,13 @@ abstract class Fields {
   /** A value in which the node reads templates only if it is in a saga's definition. */
   record WithTemplatesInSagas(Object value) {}
 
+  /** JSON that the node stores as it is, apart from strings that are exactly one template. */
+  record EventData(Object value) {
+    EventData {
+      Objects.requireNonNull(value, "leave a value out instead of giving null");
+    }
+  }
+
   final Map<String, Object> fields;
 
   Fields(Map<String, Object> fields) {

@@ -265,6 +265,14 @@ public final class Handfast {
   }
 
   /**
+   * Takes a consistent snapshot of PostgreSQL resources and {@code events}. Connections can join it
+   * for 60 s.
+   */
+  public Cut cut(String... resources) {
+    return new Cut(calls.transport, List.of(resources));
+  }
+
+  /**
    * Ends a wait, whose output the data becomes. It is safe to repeat.
    *
    * @throws ProblemException with the code {@code too_late} if the run no longer waits for it

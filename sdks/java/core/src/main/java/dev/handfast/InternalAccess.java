@@ -8,6 +8,8 @@ import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import java.util.function.BooleanSupplier;
 import java.util.function.Function;
@@ -73,6 +75,35 @@ final class InternalAccess extends Internals {
   @Override
   public String plainJson(JsonCodec codec, Object value) {
     return Values.plainJson(codec, value);
+  }
+
+  @Override
+  public String wholeJson(JsonCodec codec, Object value) {
+    return Values.wholeJson(codec, value);
+  }
+
+  @Override
+  public Map<String, Object> encodeEvent(NewEvent event, JsonCodec codec) {
+    return new Encoder(codec, false).encodePlain(event);
+  }
+
+  @Override
+  public Map<String, Object> encodeAppend(Expect state, List<NewEvent> events, JsonCodec codec) {
+    List<Object> trees = new ArrayList<>();
+    for (NewEvent event : events) {
+      Map<String, Object> tree = encodeEvent(event, codec);
+      tree.putIfAbsent("id", event.generatedId());
+      trees.add(tree);
+    }
+    // The node takes an expectation only if all events are for one stream.
+    return state == Expect.ANY
+        ? Map.of("events", trees)
+        : Map.of("events", trees, "expect", state.value);
+  }
+
+  @Override
+  public HandfastException failureOf(Response response) {
+    return Outcome.failureOf(response);
   }
 
   @Override

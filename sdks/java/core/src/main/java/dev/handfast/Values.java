@@ -64,7 +64,12 @@ final class Values {
 
   /** As {@link #plainJson}, but also with what the codec's settings lose, such as an empty list. */
   static String wholeJson(JsonCodec codec, Object value) {
-    return withoutTemplate(treeOf(value, other -> writeWhole(codec, other)));
+    return withoutTemplate(wholeTree(codec, value));
+  }
+
+  /** Is {@link #treeOf}, with what the codec's settings lose. */
+  static Object wholeTree(JsonCodec codec, Object value) {
+    return treeOf(value, other -> writeWhole(codec, other));
   }
 
   /** Keeps the usual form where that loses nothing, because a condition may test for a field. */

@@ -11,6 +11,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -24,10 +25,10 @@ import org.junit.jupiter.api.Test;
 
 /** The SDK's types, and the fields that it reads, against docs/openapi.json. */
 class OpenApiTest {
-  // The SDK sets these itself; `hold` is for callers that have no block, and the last four are for
-  // the event store.
+  // The SDK sets these itself; `hold` is for callers that have no block, and the SDK reads
+  // events outside transactions.
   private static final Set<String> LEFT_OUT =
-      Set.of("open", "owner", "joinable", "wait", "hold", "events", "expect", "checks", "read");
+      Set.of("open", "owner", "joinable", "wait", "hold", "read");
   private static final Map<String, String> READ_AS =
       Map.of(
           "text", "string", "number", "integer", "flag", "boolean", "object", "object", "objects",
@@ -52,6 +53,8 @@ class OpenApiTest {
             List.of(Request.of("a").ask("shop", Call.of("POST /ask"))),
             "Branch",
             List.of(Branch.step("a", "shop")),
+            "NewEvent",
+            List.of(NewEvent.of("a", "A")),
             "CallObject",
             List.of(Call.of("POST /"), Call.sql(sql), Call.message(Message.of("A"))),
             "Message",
@@ -162,6 +165,9 @@ class OpenApiTest {
                 Instant.EPOCH,
                 Template.of("{{a}}"),
                 new Fence("a", 1),
+                Expect.NONE,
+                Map.of(),
+                OffsetDateTime.MIN,
                 Call.of("POST /"),
                 Message.of("A"),
                 Retry.create(),

@@ -1,8 +1,10 @@
 package dev.handfast.internal;
 
+import dev.handfast.Expect;
 import dev.handfast.Handfast;
 import dev.handfast.HandfastException;
 import dev.handfast.JsonCodec;
+import dev.handfast.NewEvent;
 import dev.handfast.OpenTransaction;
 import dev.handfast.Request;
 import dev.handfast.SagaRun;
@@ -12,6 +14,7 @@ import dev.handfast.internal.jdbc.BorrowedConnection;
 import dev.handfast.internal.jdbc.Guard;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.Map;
 import java.util.function.BooleanSupplier;
 import java.util.function.Function;
@@ -87,6 +90,19 @@ public abstract class Internals {
 
   /** The JSON of a value that the node keeps as it is, with all digits. */
   public abstract String plainJson(JsonCodec codec, Object value);
+
+  /** As {@link #plainJson}, but also with what the codec's settings lose, such as an empty list. */
+  public abstract String wholeJson(JsonCodec codec, Object value);
+
+  /** The JSON of an event outside a branch, with an id only if the application has given one. */
+  public abstract Map<String, Object> encodeEvent(NewEvent event, JsonCodec codec);
+
+  /** The body of a plain append. It is the same for the same objects, and so safe to repeat. */
+  public abstract Map<String, Object> encodeAppend(
+      Expect state, List<NewEvent> events, JsonCodec codec);
+
+  /** The exception for a response that is no success, if nothing is unknown to the caller. */
+  public abstract HandfastException failureOf(Response response);
 
   /** Makes a request that is safe to repeat, and decodes its response. */
   public final JsonObject send(Handfast client, String method, String path, Object body) {

@@ -2,12 +2,14 @@ package dev.handfast.internal;
 
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.util.AbstractMap;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BiConsumer;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -24,10 +26,15 @@ public final class Json {
       Pattern.compile("-?(?:0|[1-9][0-9]*)(\\.[0-9]+)?([eE][+-]?[0-9]+)?");
 
   private final String text;
+  private final boolean keepsRepeats;
   private int at;
 
-  private Json(String text) {
+  /** The fields of an object in their order, also those whose names are repeated. */
+  public record Pairs(List<Map.Entry<String, Object>> fields) {}
+
+  private Json(String text, boolean keepsRepeats) {
     this.text = text;
+    this.keepsRepeats = keepsRepeats;
   }
 
   /**
@@ -36,11 +43,19 @@ public final class Json {
    * @throws IllegalArgumentException if the text is not JSON
    */
   public static Object parse(String text) {
-    Json reader = new Json(text);
-    Object value = reader.value(0);
-    reader.skipBlanks();
-    if (reader.at < text.length()) {
-      throw reader.malformed();
+    return new Json(text, false).whole();
+  }
+
+  /** As {@link #parse}, but an object becomes {@link Pairs}. */
+  public static Object parseWithPairs(String text) {
+    return new Json(text, true).whole();
+  }
+
+  private Object whole() {
+    Object value = value(0);
+    skipBlanks();
+    if (at < text.length()) {
+      throw malformed();
     }
     return value;
   }
@@ -102,7 +117,7 @@ public final class Json {
     if (take("\"")) {
       return restOfString();
     } else if (take("{")) {
-      return restOfObject(depth);
+      return keepsRepeats ? restOfPairs(depth) : restOfMap(depth);
     } else if (take("[")) {
       return restOfArray(depth);
     } else if (take("true")) {
@@ -113,18 +128,28 @@ public final class Json {
     return take("null") ? null : number();
   }
 
-  private Map<String, Object> restOfObject(int depth) {
+  private Map<String, Object> restOfMap(int depth) {
     Map<String, Object> fields = new LinkedHashMap<>();
+    readFields(depth, fields::put);
+    return fields;
+  }
+
+  private Pairs restOfPairs(int depth) {
+    List<Map.Entry<String, Object>> fields = new ArrayList<>();
+    readFields(depth, (key, value) -> fields.add(new AbstractMap.SimpleEntry<>(key, value)));
+    return new Pairs(fields);
+  }
+
+  private void readFields(int depth, BiConsumer<String, Object> add) {
     if (!take("}")) {
       do {
         expect("\"");
         String key = restOfString();
         expect(":");
-        fields.put(key, value(depth + 1));
+        add.accept(key, value(depth + 1));
       } while (take(","));
       expect("}");
     }
-    return fields;
   }
 
   private List<Object> restOfArray(int depth) {

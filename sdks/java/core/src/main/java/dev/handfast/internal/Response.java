@@ -19,6 +19,16 @@ public record Response(
     return problem == null ? "" : problem.text("code");
   }
 
+  /** Whether a failure has to do with the node or the way to it, and not with the request. */
+  public boolean mayPass() {
+    boolean isFault = status >= 500 && !code().equals("events_unreadable");
+    return problem == null
+        || isFault
+        || status == 408
+        || status == 429
+        || problem.flag("retryable");
+  }
+
   /** The same response, after an earlier request that may have had an effect. */
   public Response afterLostAttempt() {
     return new Response(status, body, problem, why, true);

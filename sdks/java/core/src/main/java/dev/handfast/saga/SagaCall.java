@@ -181,6 +181,11 @@ public final class SagaCall<I> {
         refusal == null ? null : Json.write(refusal));
   }
 
+  /** The body of the refusal that caused the abort. It is empty if the abort had another cause. */
+  public <T> Optional<T> refusal(Class<T> type) {
+    return Optional.ofNullable(reason().body()).map(json -> codec.read(json, type));
+  }
+
   private String listExpression() {
     String expression = definition.listExpressionOf(function);
     if (expression == null) {

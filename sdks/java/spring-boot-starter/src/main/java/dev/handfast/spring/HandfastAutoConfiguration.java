@@ -2,6 +2,10 @@ package dev.handfast.spring;
 
 import dev.handfast.Handfast;
 import dev.handfast.JsonCodec;
+import dev.handfast.event.EventConsumer;
+import dev.handfast.event.EventStore;
+import dev.handfast.idempotency.IdempotencyFilter;
+import dev.handfast.idempotency.KeyRule;
 import dev.handfast.internal.Internals;
 import dev.handfast.jackson.Jackson2Codec;
 import dev.handfast.jackson.Jackson3Codec;
@@ -11,6 +15,9 @@ import dev.handfast.saga.SagaHandler;
 import dev.handfast.saga.Worker;
 import dev.handfast.service.CallHook;
 import dev.handfast.service.Service;
+import jakarta.servlet.DispatcherType;
+import jakarta.servlet.Filter;
+import jakarta.servlet.http.HttpServletRequest;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
@@ -188,6 +195,19 @@ public final class HandfastAutoConfiguration {
   @ConditionalOnProperty("handfast.url")
   static Locks handfastLocks(Handfast client) {
     return new Locks(client);
+  }
+
+  @Bean
+  @ConditionalOnMissingBean
+  @ConditionalOnProperty("handfast.url")
+  static EventStore handfastEventStore(Handfast client) {
+    return new EventStore(client);
+  }
+
+  @Bean
+  @ConditionalOnBean(EventConsumer.class)
+  static ConsumerLifecycle handfastConsumerLifecycle(ApplicationContext context) {
+    return new ConsumerLifecycle(context);
   }
 
   @Bean
@@ -391,6 +411,44 @@ public final class HandfastAutoConfiguration {
       registration.setUrlPatterns(properties.join().optionalPaths());
       registration.setEnabled(!properties.join().optionalPaths().isEmpty());
       return registration;
+    }
+
+    @Bean
+    @ConditionalOnProperty("handfast.idempotency.service")
+    static FilterRegistrationBean<Filter> handfastIdempotencyFilter(
+        BeanFactory beans, HandfastProperties properties, ObjectProvider<KeyRule> rules) {
+      String service = properties.idempotency().service();
+      Filter keys =
+          new IdempotencyFilter(
+              beans.getBean(Handfast.class), service, rules.orderedStream().toList());
+      // The node's own calls have keys too, and its retry after a 500 must run again.
+      Filter filter =
+          (request, response, chain) -> {
+            if (HandlerRoutes.serves((HttpServletRequest) request)) {
+              chain.doFilter(request, response);
+            } else {
+              keys.doFilter(request, response, chain);
+            }
+          };
+      var registration = new FilterRegistrationBean<>(filter);
+      registration.setName("handfastIdempotencyFilter");
+      registration.setDispatcherTypes(DispatcherType.REQUEST, DispatcherType.ASYNC);
+      // After Spring Security, and before the filter that joins a caller's transaction.
+      registration.setOrder(0);
+      return registration;
+    }
+
+    /** A rule without a filter would silently let each retry run again. */
+    @Bean
+    @ConditionalOnBean(KeyRule.class)
+    static SmartInitializingSingleton handfastKeyRuleCheck(BeanFactory beans) {
+      return () -> {
+        if (!beans.containsBean("handfastIdempotencyFilter")) {
+          throw new IllegalStateException(
+              "A KeyRule bean needs the filter: set `handfast.idempotency.service` to the name of"
+                  + " this service");
+        }
+      };
     }
 
     @Bean

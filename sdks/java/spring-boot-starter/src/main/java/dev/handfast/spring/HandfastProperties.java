@@ -32,6 +32,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param worker the worker for the sagas without a resource
  * @param tenantVariables the session variables by which a DelegatingDataSource chooses a tenant;
  *     without this property, their names decide
+ * @param idempotency the filter for the header Idempotency-Key
  */
 @NullMarked
 @ConfigurationProperties(prefix = "handfast", ignoreUnknownFields = false)
@@ -49,7 +50,8 @@ public record HandfastProperties(
     @DefaultValue List<String> localFirst,
     @DefaultValue("") String rootPath,
     @DefaultValue Worker worker,
-    @Nullable List<String> tenantVariables) {
+    @Nullable List<String> tenantVariables,
+    @DefaultValue Idempotency idempotency) {
 
   private static final Pattern PLACEHOLDER = Pattern.compile("^\\$\\{.*}$|\\$\\{[\\w.-]+}");
 
@@ -62,7 +64,41 @@ public record HandfastProperties(
     requireResolved("old-signing-secret", oldSigningSecret);
   }
 
-  /** Leaves {@code tenantVariables} unset. */
+  /** Leaves {@code idempotency} off. */
+  public HandfastProperties(
+      boolean enabled,
+      @Nullable String url,
+      @Nullable String token,
+      @Nullable String tokenFile,
+      Map<String, String> resources,
+      List<String> ignoredDataSources,
+      Join join,
+      @Nullable String signingSecret,
+      @Nullable String oldSigningSecret,
+      List<String> installTables,
+      List<String> localFirst,
+      String rootPath,
+      Worker worker,
+      @Nullable List<String> tenantVariables) {
+    this(
+        enabled,
+        url,
+        token,
+        tokenFile,
+        resources,
+        ignoredDataSources,
+        join,
+        signingSecret,
+        oldSigningSecret,
+        installTables,
+        localFirst,
+        rootPath,
+        worker,
+        tenantVariables,
+        new Idempotency(null));
+  }
+
+  /** Also leaves {@code tenantVariables} unset. */
   public HandfastProperties(
       boolean enabled,
       @Nullable String url,
@@ -201,6 +237,13 @@ public record HandfastProperties(
       this(enabled, concurrency, grace, null);
     }
   }
+
+  /**
+   * The filter for the header Idempotency-Key.
+   *
+   * @param service turns the filter on, and separates its keys from those of other services
+   */
+  public record Idempotency(@Nullable String service) {}
 
   /** Spring's binder keeps the text of a placeholder that it cannot resolve. */
   private static void requireResolved(String property, @Nullable String value) {

@@ -4,12 +4,15 @@ import dev.handfast.saga.SagaHandler;
 import dev.handfast.service.Handler;
 import dev.handfast.service.HandlerServlet;
 import jakarta.servlet.ServletContext;
+import jakarta.servlet.http.HttpServletRequest;
 import java.util.List;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.boot.web.servlet.ServletContextInitializer;
 
 /** Serves the sagas at their prefixes, and each Handler bean whose name is a servlet pattern. */
 final class HandlerRoutes implements ServletContextInitializer {
+  private static final String SERVLET_PREFIX = "handfast ";
+
   private final ListableBeanFactory beans;
 
   HandlerRoutes(ListableBeanFactory beans) {
@@ -21,13 +24,19 @@ final class HandlerRoutes implements ServletContextInitializer {
     beans.getBeansOfType(Handler.class).forEach((name, handler) -> serve(servlets, name, handler));
   }
 
+  /** Whether the request goes to one of these routes. */
+  static boolean serves(HttpServletRequest request) {
+    return String.valueOf(request.getHttpServletMapping().getServletName())
+        .startsWith(SERVLET_PREFIX);
+  }
+
   private static void serve(ServletContext servlets, String name, Handler handler) {
     List<String> patterns = name.startsWith("/") ? List.of(name) : List.of();
     if (handler instanceof SagaHandler sagas) {
       patterns = sagas.prefixes().stream().map(prefix -> prefix + "/*").toList();
     }
     for (String pattern : patterns) {
-      var servlet = servlets.addServlet("handfast " + pattern, new HandlerServlet(handler));
+      var servlet = servlets.addServlet(SERVLET_PREFIX + pattern, new HandlerServlet(handler));
       if (servlet == null || !servlet.addMapping(pattern).isEmpty()) {
         throw new IllegalStateException("Another servlet has the pattern " + pattern);
       }

@@ -1,5 +1,6 @@
 package dev.handfast.spring;
 
+import dev.handfast.event.EventConsumer;
 import dev.handfast.saga.Saga;
 import dev.handfast.saga.Worker;
 import java.util.List;
@@ -19,8 +20,9 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 
 /**
- * Lets an application with sagas start without a database. The starter brings Boot's support for
- * JDBC, whose DataSource stops the start if it has no address. Only then are those beans removed.
+ * Lets an application with sagas or consumers start without a database. The starter brings Boot's
+ * support for JDBC, whose DataSource stops the start if it has no address. Only then are those
+ * beans removed.
  */
 final class UnconfiguredDataSourceRemover implements BeanDefinitionRegistryPostProcessor {
   // The packages of Boot 3, and those of Boot 4.
@@ -45,7 +47,8 @@ final class UnconfiguredDataSourceRemover implements BeanDefinitionRegistryPostP
   @Override
   public void postProcessBeanDefinitionRegistry(BeanDefinitionRegistry registry) {
     if (registry instanceof ConfigurableListableBeanFactory beans
-        && Stream.of(Saga.class, Worker.class).anyMatch(type -> !namesOf(type, beans).isEmpty())
+        && Stream.of(Saga.class, Worker.class, EventConsumer.class)
+            .anyMatch(type -> !namesOf(type, beans).isEmpty())
         && !hasDatabase(beans)) {
       Stream.of(registry.getBeanDefinitionNames())
           .filter(name -> isOfBootJdbc(name, beans))

@@ -3,6 +3,7 @@ package dev.handfast.conformance;
 import dev.handfast.Branch;
 import dev.handfast.Call;
 import dev.handfast.Message;
+import dev.handfast.NewEvent;
 import dev.handfast.Responses;
 import dev.handfast.Retry;
 import dev.handfast.Sql;
@@ -33,6 +34,13 @@ record Branches(boolean isLiteral) {
   Branch branch(JsonObject fields) {
     String name = fields.text("name");
     String resource = fields.text("resource");
+    if (fields.get("events") != null) {
+      NewEvent[] events =
+          fields.objects("events").stream()
+              .map(event -> EventCommands.event(event.text("stream"), event))
+              .toArray(NewEvent[]::new);
+      return Branch.events(name, events);
+    }
     Branch branch =
         switch (fields.text("kind")) {
           case "step" -> Branch.step(name, resource);

@@ -40,6 +40,11 @@ public final class Main {
         case "cancel" -> Runs.cancel(command);
         case "session" -> new SessionCommand(command).run();
         case "serve" -> Server.serve(command);
+        case "append" -> EventCommands.append(command);
+        case "follow" -> EventCommands.follow(command);
+        case "consume" -> EventCommands.consume(command);
+        case "project" -> EventCommands.project(command);
+        case "cut" -> EventCommands.cut(command);
         default -> SagaCommands.run(command);
       };
     } catch (ProblemException e) {

@@ -35,6 +35,7 @@ final class Server {
     HttpServer server = create();
     Handfast client = command.client();
     server.createContext("/joined", exchange -> joined(client, exchange));
+    server.createContext("/keyed", new KeyedRoute(client, command.pool()));
     StepRoutes.add(server, command);
     return start(server);
   }

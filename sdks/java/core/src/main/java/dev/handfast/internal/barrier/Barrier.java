@@ -41,6 +41,9 @@ public record Barrier(DataSource source, JsonCodec codec) {
     Callable<Settled> run(Connection connection, byte[] begunAnswer) throws Exception;
   }
 
+  /** What the barrier needs to know of a call. */
+  private record Claim(String gid, String branch, String kind, Duration keep) {}
+
   /** Whether the table can be read. It throws only if there is no connection. */
   public static boolean isInstalled(DataSource source) throws SQLException {
     try (LocalTransaction local = LocalTransaction.begin(source)) {
@@ -55,6 +58,21 @@ public record Barrier(DataSource source, JsonCodec codec) {
 
   /** Runs the work if the call is the first of its kind and is not too late, and commits. */
   public Settled settle(ServiceCall call, Fence fenceOrNull, Work work) throws Exception {
+    Claim claim = new Claim(call.gid(), call.branch(), call.kind(), call.keep());
+    return settle(claim, fenceOrNull, work, true);
+  }
+
+  /** Runs work that cannot be refused, unless it has committed before, and returns its answer. */
+  public byte[] runOnce(String gid, String branch, Work work) throws Exception {
+    Settled settled = settle(new Claim(gid, branch, "do", Duration.ZERO), null, work, false);
+    if (settled.verdict() != Verdict.DONE) {
+      throw new SQLException("the barrier has refused or barred `" + branch + "` of " + gid);
+    }
+    return settled.answer();
+  }
+
+  private Settled settle(Claim call, Fence fenceOrNull, Work work, boolean mayRefuse)
+      throws Exception {
     Settled refusal;
     try (LocalTransaction local = LocalTransaction.begin(source)) {
       BarrierRow row = claim(local, call);
@@ -80,6 +98,9 @@ public record Barrier(DataSource source, JsonCodec codec) {
             answer -> result.set(record(local, row, call, answer.call())));
         return result.get();
       } catch (RuntimeException e) {
+        if (!mayRefuse) {
+          throw e;
+        }
         refusal = refusalIn(e);
         // Work that has ignored the loss of its transaction may have refused because of that.
         local.seal();
@@ -96,7 +117,7 @@ public record Barrier(DataSource source, JsonCodec codec) {
    * a framework's callbacks for the rollback run. The refused work has left nothing, so a call that
    * comes between the two transactions simply counts as the first.
    */
-  private Settled recordRefusal(ServiceCall call, Settled refusal) throws SQLException {
+  private Settled recordRefusal(Claim call, Settled refusal) throws SQLException {
     try (LocalTransaction local = LocalTransaction.begin(source)) {
       BarrierRow row = claim(local, call);
       Settled known = row.meet(call.kind());
@@ -106,13 +127,13 @@ public record Barrier(DataSource source, JsonCodec codec) {
     }
   }
 
-  private static BarrierRow claim(LocalTransaction local, ServiceCall call) throws SQLException {
+  private static BarrierRow claim(LocalTransaction local, Claim call) throws SQLException {
     BarrierRow row = BarrierRow.claim(local.sql(), call.gid(), call.branch(), call.keep());
     row.checkNotPartlyCommitted();
     return row;
   }
 
-  private static void claimAgain(LocalTransaction local, ServiceCall call, BarrierRow first)
+  private static void claimAgain(LocalTransaction local, Claim call, BarrierRow first)
       throws SQLException {
     BarrierRow row = claim(local, call);
     if (row.meet(call.kind()) != null || !Arrays.equals(row.output(), first.output())) {
@@ -120,7 +141,7 @@ public record Barrier(DataSource source, JsonCodec codec) {
     }
   }
 
-  private static boolean isBeginning(ServiceCall call) {
+  private static boolean isBeginning(Claim call) {
     return call.kind().equals("do") || call.kind().equals("try");
   }
 
@@ -148,8 +169,7 @@ public record Barrier(DataSource source, JsonCodec codec) {
     }
   }
 
-  private static Settled record(
-      LocalTransaction local, BarrierRow row, ServiceCall call, Settled result)
+  private static Settled record(LocalTransaction local, BarrierRow row, Claim call, Settled result)
       throws SQLException {
     local.seal();
     checkSize(result);

@@ -67,7 +67,11 @@ public final class SharedSql {
   }
 
   PreparedStatement prepare(String name, Object... parameters) throws SQLException {
-    PreparedStatement statement = connection.prepareStatement(texts(name).get(0));
+    return prepareText(texts(name).get(0), parameters);
+  }
+
+  PreparedStatement prepareText(String text, Object... parameters) throws SQLException {
+    PreparedStatement statement = connection.prepareStatement(text);
     try {
       for (int at = 0; at < parameters.length; at++) {
         statement.setObject(at + 1, parameters[at]);

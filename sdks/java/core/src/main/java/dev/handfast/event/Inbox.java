@@ -1,0 +1,125 @@
+package dev.handfast.event;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.handfast.Handfast;
+import dev.handfast.NewEvent;
+import dev.handfast.internal.Internals;
+import dev.handfast.internal.Json;
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.Sha256;
+import dev.handfast.internal.barrier.Barrier;
+import dev.handfast.internal.barrier.Settled;
+import dev.handfast.service.Database;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.TreeMap;
+
+/**
+ * Handles each event once, behind the barrier. The emitted events are the barrier's stored answer,
+ * so they commit with the work. If an event arrives again, they are appended again under the same
+ * ids. The row and the ids are those of the other SDKs' participants.
+ */
+final class Inbox implements GroupWorker.Handler {
+  private static final int EVENTS_MAX = 64;
+  private static final int BYTES_MAX = 60_000;
+  private static final int NAME_BYTES_MAX = 256;
+  private static final Set<String> EMITTED_FIELDS = Set.of("stream", "type", "data");
+
+  private final EventStore store;
+  private final String name;
+  private final Barrier barrier;
+  private final GroupWorker.Reaction reaction;
+
+  Inbox(Handfast client, String name, Database database, GroupWorker.Reaction reaction) {
+    if (!name.matches("[\\w.:-]{1,64}")) {
+      throw new IllegalArgumentException(
+          "the group's name `" + name + "` must be 1 to 64 letters, digits and . _ - :");
+    }
+    this.store = new EventStore(client);
+    this.name = name;
+    this.barrier = new Barrier(database.dataSource(), client.codec());
+    this.reaction = Objects.requireNonNull(reaction, "reaction");
+  }
+
+  @Override
+  public void handle(StoredEvent event) throws Exception {
+    String id = event.id().orElse(Long.toString(event.position()));
+    // After a restore, another event can have this position, but not at the same time.
+    String source =
+        event.id().isPresent()
+            ? event.metadataText("source").orElse("")
+            : "stored:" + event.appendedAt().toEpochMilli();
+    byte[] digest = Sha256.of(String.join("\0", name, source, id).getBytes(UTF_8));
+    String gid = "event-" + HexFormat.of().formatHex(digest, 0, 16);
+    Map<String, Object> cause =
+        Map.of("causationid", id, "correlationid", event.metadataText("correlationid").orElse(id));
+    byte[] stored =
+        barrier.runOnce(
+            gid,
+            name,
+            (connection, unused) -> {
+              List<NewEvent> emitted = reaction.run(connection, event);
+              return () -> new Settled(Settled.Verdict.DONE, encode(emitted, cause));
+            });
+    append(gid, (List<?>) Json.parse(new String(stored, UTF_8)), cause);
+  }
+
+  /** Refuses events that the node would refuse after the commit. */
+  private byte[] encode(List<NewEvent> emitted, Map<String, Object> cause) {
+    Objects.requireNonNull(emitted, "a participant has returned null: return List.of()");
+    if (emitted.size() > EVENTS_MAX) {
+      throw new IllegalArgumentException(
+          emitted.size() + " events are emitted: emit at most " + EVENTS_MAX);
+    }
+    List<Map<String, Object>> events =
+        emitted.stream().map(event -> Internals.get().encodeEvent(event, store.codec)).toList();
+    for (Map<String, Object> event : events) {
+      if (!EMITTED_FIELDS.containsAll(event.keySet())) {
+        throw new IllegalArgumentException(
+            "an emitted event has " + event.keySet() + ": give it only a stream, a type and data");
+      }
+      checkName((String) event.get("stream"));
+      checkName((String) event.get("type"));
+    }
+    byte[] json = Json.write(events).getBytes(UTF_8);
+    int size = json.length + Json.write(cause).getBytes(UTF_8).length;
+    if (size > BYTES_MAX && !events.isEmpty()) {
+      throw new IllegalArgumentException(
+          "the events and the ids of their cause have "
+              + size
+              + " bytes: emit at most "
+              + BYTES_MAX);
+    }
+    return json;
+  }
+
+  private static void checkName(String text) {
+    if (text.isEmpty()
+        || text.getBytes(UTF_8).length > NAME_BYTES_MAX
+        || text.chars().anyMatch(Character::isISOControl)) {
+      throw new IllegalArgumentException(
+          "the stream and type of an event must be 1 to 256 bytes, without control characters");
+    }
+  }
+
+  private void append(String gid, List<?> stored, Map<String, Object> cause) {
+    Map<String, Object> metadata = new TreeMap<>(cause);
+    metadata.put("source", name);
+    List<Object> events = new ArrayList<>();
+    for (Object each : stored) {
+      Map<String, Object> event = new HashMap<>(JsonObject.of(each).map());
+      event.put("id", gid + "/" + events.size());
+      event.put("metadata", metadata);
+      events.add(event);
+    }
+    if (!events.isEmpty()) {
+      store.send(Map.of("events", events));
+    }
+  }
+}

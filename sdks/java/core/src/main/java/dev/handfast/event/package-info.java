@@ -1,0 +1,2 @@
+/** The event store, consumer groups, participants and read models. */
+package dev.handfast.event;

@@ -1,0 +1,133 @@
+package dev.handfast.idempotency;
+
+import dev.handfast.Handfast;
+import jakarta.servlet.DispatcherType;
+import jakarta.servlet.Filter;
+import jakarta.servlet.FilterChain;
+import jakarta.servlet.ServletException;
+import jakarta.servlet.ServletRequest;
+import jakarta.servlet.ServletResponse;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+
+/**
+ * Runs each request with an {@code Idempotency-Key} once, and replays its response. The keys are at
+ * the node. Map it for the dispatches {@code REQUEST} and {@code ASYNC}, after authentication.
+ */
+public final class IdempotencyFilter implements Filter {
+  private static final String EXCHANGE = KeyedExchange.class.getName();
+  private static final Set<String> SAFE_METHODS =
+      Set.of("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT");
+
+  private final Keys keys;
+
+  /**
+   * @param service separates the keys of services that share a node
+   * @param rules a request follows the first that matches, or else the defaults
+   */
+  public IdempotencyFilter(Handfast client, String service, List<KeyRule> rules) {
+    this.keys = new Keys(client, service, rules);
+  }
+
+  @Override
+  public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
+      throws IOException, ServletException {
+    DispatcherType type = request.getDispatcherType();
+    Object running = request.getAttribute(EXCHANGE);
+    if (type == DispatcherType.ASYNC && running instanceof KeyedExchange exchange) {
+      exchange.dispatch(request, response, chain);
+    } else if (type == DispatcherType.REQUEST && running == null) {
+      HttpServletResponse httpResponse = (HttpServletResponse) response;
+      Reply reply = runOrReply((HttpServletRequest) request, httpResponse, chain);
+      if (reply != null) {
+        HeldResponse.send(reply, httpResponse);
+      }
+    } else {
+      chain.doFilter(request, response);
+    }
+  }
+
+  /** Returns null if the application has got the request. */
+  private Reply runOrReply(
+      HttpServletRequest request, HttpServletResponse response, FilterChain chain)
+      throws IOException, ServletException {
+    RequestHead head = headOf(request);
+    if (SAFE_METHODS.contains(head.method())) {
+      Reply polled = List.of("GET", "HEAD").contains(head.method()) ? keys.poll(head) : null;
+      if (polled == null) {
+        chain.doFilter(request, response);
+      }
+      return polled;
+    }
+    // The container has decoded this path, and removed dot segments and parameters.
+    String path = request.getServletPath() + Objects.requireNonNullElse(request.getPathInfo(), "");
+    KeyRule rule = keys.ruleFor(head.method(), path);
+    if (!head.values(rule.keyHeader).isEmpty()) {
+      return runOnce(rule, head, request, response, chain);
+    } else if (rule.isKeyRequired) {
+      String detail = "This operation is idempotent and it requires correct usage of ";
+      return Refusal.KEY_MISSING.reply(rule, detail + rule.keyHeader + ".");
+    }
+    chain.doFilter(request, response);
+    return null;
+  }
+
+  private Reply runOnce(
+      KeyRule rule,
+      RequestHead head,
+      HttpServletRequest request,
+      HttpServletResponse response,
+      FilterChain chain)
+      throws IOException, ServletException {
+    if (request.getContentLengthLong() > rule.requestBytesMax) {
+      return tooLong(rule);
+    }
+    // The whole body comes first, so that a client that hangs up before has begun nothing.
+    BufferedRequest buffered;
+    try {
+      buffered = new BufferedRequest(request, head.mediaType(), rule.requestBytesMax);
+    } catch (IOException e) {
+      return Refusal.BODY_BROKEN.reply(rule, "The body broke off. The request did not run.");
+    }
+    if (buffered.content.length > rule.requestBytesMax) {
+      return tooLong(rule);
+    }
+    Keys.Admission admission = keys.begin(rule, head, buffered.content);
+    if (admission instanceof Reply reply) {
+      return reply;
+    }
+    KeyRun run = ((Keys.Admitted) admission).run();
+    if (run == null) {
+      response.setHeader(HeldResponse.STORED_HEADER, "false");
+      chain.doFilter(buffered, response);
+      return null;
+    }
+    var exchange = new KeyedExchange(rule, run, new HeldResponse(response, rule.responseBytesMax));
+    buffered.exchange = exchange;
+    request.setAttribute(EXCHANGE, exchange);
+    request.setAttribute(KeyRun.ATTRIBUTE, run);
+    exchange.dispatch(buffered, exchange.response, chain);
+    return null;
+  }
+
+  private static Reply tooLong(KeyRule rule) {
+    return Refusal.BODY_TOO_LONG.reply(
+        rule, "The body of a request with a key has at most " + rule.requestBytesMax + " bytes.");
+  }
+
+  private static RequestHead headOf(HttpServletRequest request) {
+    String root = request.getContextPath();
+    String uri = request.getRequestURI();
+    return new RequestHead(
+        request.getMethod(),
+        root,
+        uri.startsWith(root) ? uri.substring(root.length()) : uri,
+        Objects.requireNonNullElse(request.getQueryString(), ""),
+        name -> Collections.list(request.getHeaders(name)));
+  }
+}

@@ -1,0 +1,260 @@
+package dev.handfast.idempotency;
+
+import dev.handfast.Handfast;
+import dev.handfast.JsonCodec;
+import dev.handfast.internal.Backoff;
+import dev.handfast.internal.Internals;
+import dev.handfast.internal.JsonObject;
+import dev.handfast.internal.NodeRequest;
+import dev.handfast.internal.Renewal;
+import dev.handfast.internal.Response;
+import dev.handfast.internal.Transport;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.Semaphore;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The keys of one service at a node: what happens to a request before it runs. */
+final class Keys {
+  static final System.Logger LOG = System.getLogger("dev.handfast");
+
+  private static final String POLL_ROOT = "/.handfast/keys/";
+  private static final Pattern POLLED =
+      Pattern.compile(Pattern.quote(POLL_ROOT) + "([^/]+)/([A-Z]+)(/.*)");
+  // A structured field (RFC 8941), which may have parameters.
+  private static final Pattern QUOTED_KEY =
+      Pattern.compile("\"((?:[^\"\\\\]|\\\\[\"\\\\]){1,255})\"\\s*(?:;.*)?");
+  // Some proxies cut requests after a minute or sooner.
+  private static final long WAIT_MILLIS_MAX = 25_000;
+  private static final int FOLLOW_UPS_MAX = 256;
+
+  private final Transport transport;
+  private final JsonCodec codec;
+  private final String service;
+  private final List<KeyRule> rules = new ArrayList<>();
+  private final Semaphore followUps = new Semaphore(FOLLOW_UPS_MAX);
+
+  /** A request either runs, or gets a response at once. */
+  sealed interface Admission permits Reply, Admitted {}
+
+  /** The run is null if the request runs without the node. */
+  record Admitted(KeyRun run) implements Admission {}
+
+  Keys(Handfast client, String service, List<KeyRule> ownRules) {
+    if (!service.matches("(?!\\.\\.?$)[!-~]{1,200}")) {
+      throw new IllegalArgumentException(
+          "the service's name must be 1 to 200 of visible ASCII, without spaces");
+    }
+    for (KeyRule rule : ownRules) {
+      rule.require(
+          rules.stream().noneMatch(earlier -> earlier.route.hides(rule.route)),
+          "it never applies, because an earlier rule does: change the order");
+      rules.add(rule);
+    }
+    rules.add(KeyRule.all());
+    this.transport = Internals.get().transport(client);
+    this.codec = client.codec();
+    this.service = service;
+  }
+
+  KeyRule ruleFor(String method, String decodedPath) {
+    return rules.stream().filter(it -> it.route.matches(method, decodedPath)).findFirst().get();
+  }
+
+  /** Returns null unless the header is there once, and is a valid key. */
+  private static String keyIn(List<String> values) {
+    String text = values.size() == 1 ? values.get(0) : "";
+    Matcher quoted = QUOTED_KEY.matcher(text);
+    if (quoted.matches()) {
+      return validOrNull(quoted.group(1).replaceAll("\\\\(.)", "$1"));
+    }
+    return text.matches("[^ \"\\\\]+") ? validOrNull(text) : null;
+  }
+
+  /** A key becomes a segment of a path, where dots have another meaning. */
+  private static String validOrNull(String key) {
+    return key.matches("(?!\\.\\.?$)[ -~]{1,255}") ? key : null;
+  }
+
+  Admission begin(KeyRule rule, RequestHead head, byte[] body) {
+    String key = keyIn(head.values(rule.keyHeader));
+    String caller = Fingerprint.callerOf(rule, head);
+    if (key == null) {
+      String form = "` must be sent once, with 1 to 255 of visible ASCII, other than . and ..";
+      return Refusal.KEY_INVALID.reply(rule, "`" + rule.keyHeader + form);
+    } else if (caller == null && rule.isCallerRequired) {
+      String detail = "The request has none of these: " + String.join(", ", rule.caller) + ".";
+      return Refusal.CALLER_MISSING.reply(rule, detail);
+    }
+    Fingerprint fingerprint = Fingerprint.of(rule, head, body);
+    Map<String, Object> begin = bodyOf(fingerprint.parts(), caller);
+    begin.put("if_unknown", rule.runsIfUnknown ? "run" : "refuse");
+    begin.put("request", UUID.randomUUID().toString());
+    if (rule.lease != null) {
+      begin.put("lease_ms", rule.lease.toMillis());
+    }
+    if (rule.retain != null) {
+      begin.put("retain_ms", rule.retain.toMillis());
+    }
+    Response response = askAndWait(key, begin, rule.wait);
+    JsonObject begun = bodyIn(response);
+    if (begun != null) {
+      return begun.text("state").equals("done")
+          ? Reply.replayed(rule, begun)
+          : new Admitted(new KeyRun(transport, codec, rule, head, key, begun));
+    } else if (response.code().equals("key_running") && rule.acceptsIfRunning) {
+      String route = "/" + head.method() + head.path();
+      return Reply.accepted(head.root() + POLL_ROOT + Transport.escape(key) + route);
+    } else if (response.code().equals("key_reused")) {
+      return reused(rule, response.problem().texts("differs"), fingerprint.isOfWholeBody());
+    } else if (isAboutKey(response)) {
+      return refuse(rule, response.code());
+    } else if (response.problem() != null && List.of(400, 413, 422).contains(response.status())) {
+      String detail = response.problem().text("detail") + ". The request did not run.";
+      return Refusal.KEYS_REFUSED.reply(rule, detail);
+    }
+    LOG.log(Level.WARNING, "idempotency keys are not available: " + response.why());
+    // A node that is busy may have recorded an earlier part of the wait.
+    if (response.mayPass() && (response.mayHaveArrived() || response.status() != 0)) {
+      followUp(key, begin);
+    }
+    return rule.runsWithoutStore ? new Admitted(null) : refuse(rule, "keys_away");
+  }
+
+  /** Responds to a poll for a long request. Returns null for any other address. */
+  Reply poll(RequestHead head) {
+    Matcher polled = POLLED.matcher(head.path());
+    if (!polled.matches()) {
+      return null;
+    }
+    KeyRule rule = ruleFor(polled.group(2), Route.decode(polled.group(3)));
+    String key = validOrNull(Route.decode(polled.group(1)));
+    // Nobody was given this address. It must not show responses to those who only know a key.
+    if (!rule.acceptsIfRunning || key == null) {
+      return refuse(rule, "no_such_key");
+    }
+    Map<String, String> route = Fingerprint.ofRoute(polled.group(2), polled.group(3));
+    Response response =
+        ask(key, plus(bodyOf(route, Fingerprint.callerOf(rule, head)), "look", true));
+    JsonObject done = bodyIn(response);
+    if (done != null) {
+      return Reply.replayed(rule, done);
+    } else if (response.code().equals("key_running")) {
+      return Reply.accepted(head.root() + head.path());
+    } else if (isAboutKey(response)) {
+      return refuse(rule, response.code());
+    }
+    return refuse(rule, response.mayPass() ? "keys_away" : "no_such_key");
+  }
+
+  private static boolean isAboutKey(Response response) {
+    return List.of("key_running", "key_unknown", "no_such_key").contains(response.code());
+  }
+
+  private static Reply refuse(KeyRule rule, String code) {
+    return switch (code) {
+      case "key_running" ->
+          Refusal.KEY_RUNNING.reply(rule, "A request with the same key is being processed.");
+      case "key_unknown" ->
+          Refusal.KEY_UNKNOWN.reply(rule, "An earlier run of this request broke off.");
+      case "no_such_key" ->
+          Refusal.NO_SUCH_KEY.reply(
+              rule, "It was never sent, it may be tried again, or its answer has expired.");
+      default ->
+          Refusal.KEYS_AWAY.reply(rule, "Their store does not answer. The request did not run.");
+    };
+  }
+
+  private static Reply reused(KeyRule rule, List<String> differs, boolean isOfWholeBody) {
+    // If the body's fields were not compared, they are not named.
+    List<String> parts =
+        differs.stream()
+            .map(part -> isOfWholeBody && part.startsWith("body /") ? "body" : part)
+            .distinct()
+            .toList();
+    String detail = "The key was used for a request with another " + String.join(", ", parts) + ".";
+    return Refusal.KEY_REUSED.reply(rule, detail, Map.of("differs", parts));
+  }
+
+  private static Map<String, Object> bodyOf(Map<String, String> fingerprint, String caller) {
+    Map<String, Object> body = new HashMap<>(Map.of("fingerprint", fingerprint));
+    return caller == null ? body : plus(body, "caller", caller);
+  }
+
+  private static Map<String, Object> plus(Map<String, Object> body, String name, Object value) {
+    Map<String, Object> copy = new HashMap<>(body);
+    copy.put(name, value);
+    return copy;
+  }
+
+  private static JsonObject bodyIn(Response response) {
+    return response.isSuccess() ? JsonObject.parse(response.body()) : null;
+  }
+
+  static String pathOf(String scope, String key) {
+    return "/v1/keys/" + Transport.escape(scope) + "/" + Transport.escape(key);
+  }
+
+  private Response ask(String key, Map<String, Object> body) {
+    Duration wait = Duration.ofMillis((Long) body.getOrDefault("wait_ms", 0L));
+    String path = pathOf(service, key) + ":begin";
+    return transport.send(NodeRequest.of("POST", path, body).nodeTime(wait));
+  }
+
+  private Response askAndWait(String key, Map<String, Object> begin, Duration wait) {
+    long began = System.nanoTime();
+    // The first request does not wait, so that a node that is away is noticed in time.
+    Response response = ask(key, begin);
+    boolean wasLast = false;
+    while (response.code().equals("key_running") && !wasLast) {
+      long leftMillis = wait.minusNanos(System.nanoTime() - began).toMillis();
+      wasLast = leftMillis <= WAIT_MILLIS_MAX;
+      if (leftMillis > 0) {
+        response = ask(key, plus(begin, "wait_ms", Math.min(leftMillis, WAIT_MILLIS_MAX)));
+      }
+    }
+    return response;
+  }
+
+  /** Ends a run that nobody works on. At the end of its lease, it would count as unknown. */
+  private void followUp(String key, Map<String, Object> begin) {
+    Runnable task =
+        () -> {
+          try {
+            Backoff backoff = new Backoff(KeyRun.FIRST_PAUSE, KeyRun.KEEP_TRYING);
+            boolean isDone;
+            do {
+              isDone = giveBack(key, plus(begin, "if_unknown", "refuse"));
+            } while (!isDone && backoff.pause());
+          } finally {
+            followUps.release();
+          }
+        };
+    if (followUps.tryAcquire()) {
+      Renewal.runLater(0, task);
+    }
+  }
+
+  /** Returns false if the node is still away. */
+  private boolean giveBack(String key, Map<String, Object> begin) {
+    // The look comes first, so that a begin that never arrived creates no key.
+    Response response = ask(key, plus(begin, "look", true));
+    if (response.code().equals("key_running")) {
+      // The begin's `request` gets its own run, and no other.
+      response = ask(key, begin);
+      JsonObject run = bodyIn(response);
+      if (run != null && run.text("state").equals("running")) {
+        String path = pathOf(run.text("scope"), key) + ":complete";
+        Object body = Map.of("owner", run.text("owner"), "end", "retry");
+        response = transport.send(NodeRequest.of("POST", path, body));
+      }
+    }
+    return response.isSuccess() || isAboutKey(response) || !response.mayPass();
+  }
+}

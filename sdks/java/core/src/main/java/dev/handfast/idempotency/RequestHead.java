@@ -1,0 +1,29 @@
+package dev.handfast.idempotency;
+
+import java.util.List;
+import java.util.Locale;
+import java.util.function.Function;
+
+/**
+ * A request without its body, as it was received.
+ *
+ * @param root the application's context path
+ * @param path the path after the root, still percent-encoded
+ * @param headers returns the values for a name in any case
+ */
+record RequestHead(
+    String method, String root, String path, String query, Function<String, List<String>> headers) {
+  List<String> values(String name) {
+    return headers.apply(name);
+  }
+
+  /** It is empty for a compressed body, which is only bytes. */
+  String contentType() {
+    List<String> types = values("content-encoding").isEmpty() ? values("content-type") : List.of();
+    return types.isEmpty() ? "" : types.get(0);
+  }
+
+  String mediaType() {
+    return contentType().split(";", 2)[0].strip().toLowerCase(Locale.ROOT);
+  }
+}
