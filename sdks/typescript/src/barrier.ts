@@ -12,7 +12,7 @@ import {
   checkAnswer,
   claim,
   write,
-} from "./barrier-row.js";
+} from "./handlers/barrier-row.js";
 import { type CallKind, LOCAL } from "./call.js";
 import {
   type Connection,
@@ -27,7 +27,7 @@ import {
 } from "./database.js";
 import { BARRIER } from "./sql.js";
 
-export { ANSWER_BYTES_MAX, type BarrierCall, BarrierError } from "./barrier-row.js";
+export { ANSWER_BYTES_MAX, type BarrierCall, BarrierError } from "./handlers/barrier-row.js";
 
 /** The maximum number of branches that one {@link prune} deletes. */
 export const PRUNE_MAX = 1000;

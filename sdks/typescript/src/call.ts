@@ -1,6 +1,6 @@
 /** The headers of Handfast's calls to a service. */
 
-import type { Trace } from "./transport.js";
+import type { Trace } from "./link/transport.js";
 
 const KINDS = ["do", "undo", "try", "confirm", "cancel", "ask"] as const;
 

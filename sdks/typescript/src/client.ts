@@ -1,18 +1,25 @@
 /** The client of a node. */
 
-import { type AuditOptions, entries } from "./audit.js";
-import { type Snapshot, type SnapshotOptions, runSnapshot } from "./cut.js";
+import { type AuditOptions, entries } from "./client/audit.js";
+import { type Snapshot, type SnapshotOptions, runSnapshot } from "./blocks/cut.js";
 import type { ConnectionOf, Pool } from "./database.js";
 import { Events } from "./events/events.js";
-import { Flows } from "./flows.js";
+import { Flows } from "./client/flows.js";
 import type { AnyHeaders } from "./joining/headers.js";
 import { type Prepared, runCalled } from "./joining/join.js";
 import { refuseEmptying } from "./json.js";
-import { warnOfUnknownOptions } from "./keywords.js";
-import { type RunFilter, listRuns } from "./list.js";
-import { type Lease, type LockOptions, acquire, isHeld } from "./lock.js";
-import { type Outbox, type OutboxOptions, recordOutbox, runOutbox } from "./outbox.js";
-import { type Committed, type Finished, type Outcome, orThrow, pathOf, poll } from "./outcome.js";
+import { warnOfUnknownOptions } from "./fields/keywords.js";
+import { type RunFilter, listRuns } from "./client/list.js";
+import { type Lease, type LockOptions, acquire, isHeld } from "./client/lock.js";
+import { type Outbox, type OutboxOptions, recordOutbox, runOutbox } from "./blocks/outbox.js";
+import {
+  type Committed,
+  type Finished,
+  type Outcome,
+  orThrow,
+  pathOf,
+  poll,
+} from "./client/outcome.js";
 import {
   type RunOptions,
   type SubmitOptions,
@@ -30,17 +37,17 @@ import {
   DefinitionStrings,
   type Templated,
   type TransactionRequest,
-} from "./strings.js";
-import { testMode } from "./test-mode.js";
+} from "./fields/strings.js";
+import { testMode } from "./blocks/test-mode.js";
 import {
   type CalledTransaction,
   type Transaction,
   type TransactionOptions,
   runTransaction,
-} from "./transaction.js";
-import { type ClientOptions, Transport, escape } from "./transport.js";
-import { type RetryOptions, runTries } from "./tries.js";
-import { type Started, started } from "./waiting.js";
+} from "./blocks/transaction.js";
+import { type ClientOptions, Transport, escape } from "./link/transport.js";
+import { type RetryOptions, runTries } from "./blocks/tries.js";
+import { type Started, started } from "./client/waiting.js";
 import type * as wire from "./wire.js";
 import { Worker, type WorkerOptions } from "./workers/worker.js";
 

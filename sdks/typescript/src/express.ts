@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
-import { errorResponse } from "./error-response.js";
+import { errorResponse } from "./handlers/error-response.js";
 import { isRefusal } from "./joining/calls.js";
 import { joinedNone } from "./joining/headers.js";
 import { buffered, respondJoined } from "./joining/join.js";
@@ -14,10 +14,10 @@ import { collectEndListeners } from "./node/end-listeners.js";
 import { incoming, pathOf } from "./node/request.js";
 import { Outgoing } from "./node/response.js";
 import { replaceMethod } from "./session/drivers/driver.js";
-import { makeSteps, type StepOptions, type Steps } from "./steps.js";
-import type { CalledTransaction } from "./transaction.js";
+import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
+import type { CalledTransaction } from "./blocks/transaction.js";
 
-export { LATER, Refusal } from "./answers.js";
+export { LATER, Refusal } from "./handlers/answers.js";
 export { runOf } from "./keys/keys.js";
 export { keepBody } from "./node/request.js";
 

@@ -1,14 +1,14 @@
 /** Whole transactions and sagas: what is sent, and how long the node may need for it. */
 
-import { Backoff } from "./backoff.js";
+import { Backoff } from "./link/backoff.js";
 import { PausedError } from "./errors.js";
-import { msOf } from "./durations.js";
+import { msOf } from "./fields/durations.js";
 import { Decimal, type Loss, findLoss, fitsNumber, refuseEmptying } from "./json.js";
-import { literalLabels } from "./labels.js";
-import { type Outcome, outcomeOf, pollBegun, refusalOf } from "./outcome.js";
-import { waitSignal } from "./step-signal.js";
-import type { Strings, TransactionRequest } from "./strings.js";
-import type { Call, CallOptions, Trace, Transport } from "./transport.js";
+import { literalLabels } from "./fields/labels.js";
+import { type Outcome, outcomeOf, pollBegun, refusalOf } from "./client/outcome.js";
+import { waitSignal } from "./workers/step-signal.js";
+import type { Strings, TransactionRequest } from "./fields/strings.js";
+import type { Call, CallOptions, Trace, Transport } from "./link/transport.js";
 import type * as wire from "./wire.js";
 
 /** The node's defaults. */

@@ -1,10 +1,10 @@
 /** What a service needs in any framework. */
 
-export { LATER, Refusal } from "./answers.js";
+export { LATER, Refusal } from "./handlers/answers.js";
 export * as barrier from "./barrier.js";
 export { BarrierError } from "./barrier.js";
 export { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";
-export type { CallHook, CallInfo } from "./call-hook.js";
+export type { CallHook, CallInfo } from "./handlers/call-hook.js";
 export { localTransaction } from "./database.js";
 export type { Connection, ConnectionOf, Pool } from "./database.js";
 export * from "./events/index.js";
@@ -18,5 +18,10 @@ export type { Schema, StandardSchema } from "./sagas/schema.js";
 export type { SagaStart, StartFields } from "./sagas/start-branch.js";
 export type { SagaRun } from "./sagas/start.js";
 export type { SagaAttempt, SagaCall, SagaSettings, WorkerSagaSettings } from "./sagas/types.js";
-export { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
-export { type Step, type StepOptions, type Steps } from "./steps.js";
+export {
+  BadSignature,
+  type Secrets,
+  type SignedRequest,
+  verifySignature,
+} from "./handlers/signature.js";
+export { type Step, type StepOptions, type Steps } from "./handlers/steps.js";

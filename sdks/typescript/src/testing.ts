@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 
-import { Backoff } from "./backoff.js";
+import { Backoff } from "./link/backoff.js";
 import { Handfast } from "./client.js";
 import type { AnySaga } from "./sagas/saga.js";
-import { Transport } from "./transport.js";
+import { Transport } from "./link/transport.js";
 import type * as wire from "./wire.js";
 import type { Worker, WorkerOptions } from "./workers/worker.js";
 
@@ -19,7 +19,7 @@ export {
   type RecordedStart,
   type Recording,
   recording,
-} from "./recording.js";
+} from "./blocks/recording.js";
 
 const LOG_LINES_MAX = 200;
 

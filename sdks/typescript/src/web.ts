@@ -3,14 +3,14 @@
 import type { Handfast } from "./client.js";
 import type { Pool } from "./database.js";
 import { UsageError } from "./errors.js";
-import { BadBody, type Incoming } from "./incoming.js";
+import { BadBody, type Incoming } from "./handlers/incoming.js";
 import { buffered, respondJoined } from "./joining/join.js";
 import { type KeyOptions, Keys } from "./keys/keys.js";
-import { makeSteps, type StepOptions, type Steps } from "./steps.js";
-import type { CalledTransaction } from "./transaction.js";
+import { makeSteps, type StepOptions, type Steps } from "./handlers/steps.js";
+import type { CalledTransaction } from "./blocks/transaction.js";
 
-export { LATER, Refusal } from "./answers.js";
-export { errorResponse } from "./error-response.js";
+export { LATER, Refusal } from "./handlers/answers.js";
+export { errorResponse } from "./handlers/error-response.js";
 export { runOf } from "./keys/keys.js";
 
 /** A handler of requests. */

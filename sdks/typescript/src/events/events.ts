@@ -2,11 +2,11 @@
 
 import { randomUUID } from "node:crypto";
 
-import { Backoff } from "../backoff.js";
+import { Backoff } from "../link/backoff.js";
 import type { Pool } from "../database.js";
 import { UnknownError } from "../errors.js";
-import { persist } from "../retry.js";
-import { escape, type Transport } from "../transport.js";
+import { persist } from "../link/retry.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { DecidedEvent, Decider } from "./decider.js";
 import { Group } from "./group.js";

@@ -1,6 +1,6 @@
 /** Consumer groups: workers that share the events of a node. */
 
-import { escape, type Transport } from "../transport.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { type EventHandler, Worker, type WorkOptions } from "./worker.js";
 

@@ -1,6 +1,6 @@
 /** Refuses events and handlers of which a part would be lost without an error. */
 
-import { refuseGenerator } from "../answers.js";
+import { refuseGenerator } from "../handlers/answers.js";
 import { writeData } from "../sagas/values.js";
 
 const VALUES = ["data", "metadata", "personal"] as const;

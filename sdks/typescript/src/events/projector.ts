@@ -2,7 +2,7 @@
 
 import { EventEmitter, once } from "node:events";
 
-import { Backoff } from "../backoff.js";
+import { Backoff } from "../link/backoff.js";
 import {
   confine,
   type ConnectionOf,
@@ -11,8 +11,8 @@ import {
   requireTransaction,
 } from "../database.js";
 import { messageOf, ProblemError } from "../errors.js";
-import { mayPass } from "../retry.js";
-import { escape, type Transport } from "../transport.js";
+import { mayPass } from "../link/retry.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { EventFilter, Events } from "./events.js";
 import { handled } from "./losses.js";

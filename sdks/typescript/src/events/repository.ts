@@ -1,9 +1,9 @@
 /** Loads streams with a decider, decides and appends, and does so again if others were faster. */
 
-import { Backoff } from "../backoff.js";
+import { Backoff } from "../link/backoff.js";
 import { ProblemError } from "../errors.js";
-import { type Branch, asText } from "../strings.js";
-import { escape, type Transport } from "../transport.js";
+import { type Branch, asText } from "../fields/strings.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { type Decider, DeciderError, Rules } from "./decider.js";
 import { type Events, upcastText } from "./events.js";

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { messageOf } from "../errors.js";
 import { parseJson, stringifyJson } from "../json.js";
-import { escape, type Transport } from "../transport.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 
 /** How and when snapshots are taken. Without `everyEvents` and `everyMs`, only on demand. */

@@ -3,10 +3,10 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 
-import { sleep } from "../backoff.js";
+import { sleep } from "../link/backoff.js";
 import { messageOf } from "../errors.js";
-import { hasCode, persist } from "../retry.js";
-import type { CallOptions, Transport } from "../transport.js";
+import { hasCode, persist } from "../link/retry.js";
+import type { CallOptions, Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { type EventFilter, upcastText } from "./events.js";
 import { handled } from "./losses.js";

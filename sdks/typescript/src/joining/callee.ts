@@ -1,10 +1,10 @@
 /** The requests of a service that has been called with a ticket. */
 
 import { ProblemError } from "../errors.js";
-import { Member, statementsIn } from "../member.js";
-import { type Outcome, outcomeOf } from "../outcome.js";
+import { Member, statementsIn } from "../blocks/member.js";
+import { type Outcome, outcomeOf } from "../client/outcome.js";
 import { type RunOptions, VOTES_MS } from "../request.js";
-import type { Call, Transport } from "../transport.js";
+import type { Call, Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { type AnyHeaders, JOIN, JOIN_METHOD, OWNER, headerOf, parseJoin } from "./headers.js";
 

@@ -1,9 +1,9 @@
 /** The calls of one block to other services. Each needs a response of its own that has joined. */
 
-import type { Additions } from "../additions.js";
+import type { Additions } from "../blocks/additions.js";
 import { HandfastError } from "../errors.js";
-import type { Member } from "../member.js";
-import { traceHeaders } from "../transport.js";
+import type { Member } from "../blocks/member.js";
+import { traceHeaders } from "../link/transport.js";
 import { type FetchProgress, forgetFetches, watchFetches } from "./fetches.js";
 import {
   type AnyHeaders,

@@ -1,11 +1,11 @@
 /** The block of a called service: it is prepared, and the caller commits. */
 
-import { problem } from "../incoming.js";
+import { problem } from "../handlers/incoming.js";
 import { warn } from "../log.js";
 import type { RunOptions } from "../request.js";
-import { Run } from "../run.js";
-import type { CalledTransaction } from "../transaction.js";
-import type { Transport } from "../transport.js";
+import { Run } from "../blocks/run.js";
+import type { CalledTransaction } from "../blocks/transaction.js";
+import type { Transport } from "../link/transport.js";
 import { Callee, JoinRefused, checkMethod } from "./callee.js";
 import { isRefusal } from "./calls.js";
 import { type AnyHeaders, JOINED, formatJoined, joinedNone } from "./headers.js";

@@ -2,7 +2,7 @@
 
 import { createHash, type Hash } from "node:crypto";
 
-import type { Incoming } from "../incoming.js";
+import type { Incoming } from "../handlers/incoming.js";
 import { JOIN } from "../joining/headers.js";
 import { at, type Canonical, canonical } from "./canonical.js";
 import type { Rule } from "./rule.js";

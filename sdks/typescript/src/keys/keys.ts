@@ -3,8 +3,8 @@
 import { BadCall, readKey } from "../call.js";
 import type { Handfast } from "../client.js";
 import { messageOf, ProblemError } from "../errors.js";
-import { BadBody, type Incoming } from "../incoming.js";
-import { hasCode } from "../retry.js";
+import { BadBody, type Incoming } from "../handlers/incoming.js";
+import { hasCode } from "../link/retry.js";
 import type * as wire from "../wire.js";
 import { callerOf, fingerprint, ofRoute, splitPath } from "./fingerprint.js";
 import { refuse } from "./refusal.js";

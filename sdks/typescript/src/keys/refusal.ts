@@ -1,6 +1,6 @@
 /** What callers are told instead of a response of the service. */
 
-import { problem } from "../incoming.js";
+import { problem } from "../handlers/incoming.js";
 import type { Rule } from "./rule.js";
 
 const SAME_KEY = "Send the same request again, with the same key.";

@@ -4,13 +4,13 @@ import { createHash, randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 
-import { Backoff, TIMER_MS_MAX } from "../backoff.js";
+import { Backoff, TIMER_MS_MAX } from "../link/backoff.js";
 import { ProblemError, UnknownError, messageOf } from "../errors.js";
 import { parseJson, refuseEmptying, stringifyJson } from "../json.js";
 import { warn } from "../log.js";
 import { findRounding } from "../request.js";
-import { hasCode, mayPass, persist } from "../retry.js";
-import { type CallOptions, escape, type Transport } from "../transport.js";
+import { hasCode, mayPass, persist } from "../link/retry.js";
+import { type CallOptions, escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { add } from "./fingerprint.js";
 

@@ -4,7 +4,7 @@ import type { IncomingMessage } from "node:http";
 import { types } from "node:util";
 
 import { UsageError } from "../errors.js";
-import { BadBody, type Incoming } from "../incoming.js";
+import { BadBody, type Incoming } from "../handlers/incoming.js";
 
 const bodies = new WeakMap<IncomingMessage, Uint8Array>();
 

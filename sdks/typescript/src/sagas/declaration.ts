@@ -1,14 +1,14 @@
 /** A saga in code without its types: checks what is declared, and builds the definition. */
 
 import type { Pool } from "../database.js";
-import { msOf } from "../durations.js";
+import { msOf } from "../fields/durations.js";
 import { mayTakeOutput, outputForNothing, readsOnlyOtherFields } from "../frozen/index.js";
-import { misspeltField } from "../keywords.js";
+import { misspeltField } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import { exactBranch } from "../request.js";
 import { parseJson, stringifyJson } from "../json.js";
-import { type Branch, DefinitionStrings } from "../strings.js";
-import { type Template, template } from "../template.js";
+import { type Branch, DefinitionStrings } from "../fields/strings.js";
+import { type Template, template } from "../fields/template.js";
 import type * as wire from "../wire.js";
 import { jsonSchemaOf } from "./defaults.js";
 import { type Schema, describe, isStandard } from "./schema.js";

@@ -3,8 +3,8 @@
  * No rollback takes their effects back, so the undo follows every do that may have begun.
  */
 
-import { sleep } from "../backoff.js";
-import { NOTHING, type Row, checkAnswer } from "../barrier-row.js";
+import { sleep } from "../link/backoff.js";
+import { NOTHING, type Row, checkAnswer } from "../handlers/barrier-row.js";
 import type { Settled, Verdict } from "../barrier.js";
 import type { ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";

@@ -1,8 +1,8 @@
 /** A run of a saga as its caller sees it: its typed outputs, and what it can be told. */
 
-import { Committed, orThrow, pathOf, poll } from "../outcome.js";
-import type { Transport } from "../transport.js";
-import type { Started } from "../waiting.js";
+import { Committed, orThrow, pathOf, poll } from "../client/outcome.js";
+import type { Transport } from "../link/transport.js";
+import type { Started } from "../client/waiting.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import type { AnySaga } from "./saga.js";

@@ -1,8 +1,8 @@
 /** Calls one function of a saga, for the route and for workers alike. */
 
-import { LATER, Refusal, checkReturned, decode, verdict } from "../answers.js";
+import { LATER, Refusal, checkReturned, decode, verdict } from "../handlers/answers.js";
 import * as barrier from "../barrier.js";
-import { type CallHook, withHook } from "../call-hook.js";
+import { type CallHook, withHook } from "../handlers/call-hook.js";
 import { type ServiceCall, readTrace } from "../call.js";
 import { type Connection, confine, type Pool, transaction } from "../database.js";
 import { UsageError } from "../errors.js";

@@ -5,8 +5,8 @@
 
 import { randomBytes } from "node:crypto";
 
-import { Backoff, sleep } from "../backoff.js";
-import { type BarrierCall, type Row, claim, write } from "../barrier-row.js";
+import { Backoff, sleep } from "../link/backoff.js";
+import { type BarrierCall, type Row, claim, write } from "../handlers/barrier-row.js";
 import { type Pool, text, transaction } from "../database.js";
 import { isConflict } from "../errors.js";
 

@@ -1,7 +1,13 @@
 /** Answers the node's calls of the functions of the sagas that a process has. */
 
-import { type CallWork, type OnFunction, decode, respond, respondLater } from "../answers.js";
-import type { CallHook } from "../call-hook.js";
+import {
+  type CallWork,
+  type OnFunction,
+  decode,
+  respond,
+  respondLater,
+} from "../handlers/answers.js";
+import type { CallHook } from "../handlers/call-hook.js";
 import { BadCall, type ServiceCall } from "../call.js";
 import type { Pool } from "../database.js";
 import { type Declaration, addVersion } from "./declaration.js";

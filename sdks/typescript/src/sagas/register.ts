@@ -2,7 +2,7 @@
 
 import { HandfastError, ProblemError } from "../errors.js";
 import { warn } from "../log.js";
-import { escape, type Transport } from "../transport.js";
+import { escape, type Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { Declaration } from "./declaration.js";
 import { outdatedDefaults } from "./defaults.js";

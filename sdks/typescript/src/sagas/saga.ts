@@ -1,7 +1,7 @@
 /** The builder of a saga in code. Its type grows with the output of each branch. */
 
 import type { ConnectionOf, Pool } from "../database.js";
-import type { Branch, DefinitionOptions } from "../strings.js";
+import type { Branch, DefinitionOptions } from "../fields/strings.js";
 import type * as wire from "../wire.js";
 import { Declaration, type Declared } from "./declaration.js";
 import type { Accepted, Parsed, Schema, StandardSchema } from "./schema.js";

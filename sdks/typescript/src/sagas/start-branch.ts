@@ -1,11 +1,11 @@
 /** The start of a saga as a delivery, which happens if and only if its transaction commits. */
 
 import { findLoss, refuseEmptying } from "../json.js";
-import { suggestion } from "../keywords.js";
-import { labelsOrNone } from "../labels.js";
-import { type Branch, asText } from "../strings.js";
-import { Template } from "../template.js";
-import { type Transport, escape } from "../transport.js";
+import { suggestion } from "../fields/keywords.js";
+import { labelsOrNone } from "../fields/labels.js";
+import { type Branch, asText } from "../fields/strings.js";
+import { Template } from "../fields/template.js";
+import { type Transport, escape } from "../link/transport.js";
 import type { AnySaga } from "./saga.js";
 import { inputToSend } from "./start.js";
 

@@ -3,10 +3,10 @@
 import { ProblemError } from "../errors.js";
 import { stringifyJson } from "../json.js";
 import { warn } from "../log.js";
-import { type Outcome, pathOf } from "../outcome.js";
+import { type Outcome, pathOf } from "../client/outcome.js";
 import { Block } from "../session/block.js";
-import { testMode } from "../test-mode.js";
-import { type CallOptions, type Transport, escape } from "../transport.js";
+import { testMode } from "../blocks/test-mode.js";
+import { type CallOptions, type Transport, escape } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { defaultsIn, isTime } from "./defaults.js";
 import type { AnySaga } from "./saga.js";

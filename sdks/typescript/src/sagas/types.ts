@@ -1,8 +1,8 @@
 /** The declarations of a saga in code, and the types that flow from one branch to the next. */
 
 import type { Pool } from "../database.js";
-import type { Branch, Templated } from "../strings.js";
-import type { Trace } from "../transport.js";
+import type { Branch, Templated } from "../fields/strings.js";
+import type { Trace } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import type { AsJson, Schema } from "./schema.js";
 

@@ -1,6 +1,6 @@
 /** Tells the node which blocks a database has committed, so that it notices if one is lost. */
 
-import type { Transport } from "../transport.js";
+import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { withoutScope } from "./scope.js";
 

@@ -1,7 +1,7 @@
 /** Gids and statements from the node, with which blocks begin without a request. */
 
 import type { RunOptions } from "../request.js";
-import type { Transport } from "../transport.js";
+import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { Reports } from "./lease-reports.js";
 import type { Statements } from "./quick-begin.js";

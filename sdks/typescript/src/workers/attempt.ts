@@ -1,8 +1,8 @@
 /** Runs one call in a worker, and turns its end into a result for the node. */
 
-import { type CallSettings, respond } from "../answers.js";
+import { type CallSettings, respond } from "../handlers/answers.js";
 import type { Settled } from "../barrier.js";
-import type { CallHook } from "../call-hook.js";
+import type { CallHook } from "../handlers/call-hook.js";
 import { type ServiceCall, readTrace, withKeepMs } from "../call.js";
 import { UsageError } from "../errors.js";
 import { parseJson } from "../json.js";
@@ -17,7 +17,7 @@ import {
   invokeOutside,
 } from "../sagas/invoke.js";
 import { OMITTED } from "../sagas/values.js";
-import { withStepSignal } from "../step-signal.js";
+import { withStepSignal } from "./step-signal.js";
 import type * as wire from "../wire.js";
 import { exceptionOf } from "./exception.js";
 

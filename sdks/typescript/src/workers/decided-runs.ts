@@ -1,8 +1,8 @@
 /** A caller learns an outcome before the undos and deliveries, which its worker must still run. */
 
-import { Backoff } from "../backoff.js";
+import { Backoff } from "../link/backoff.js";
 import { warn } from "../log.js";
-import type { Transport } from "../transport.js";
+import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 
 const WAIT_MS_MAX = 10_000;

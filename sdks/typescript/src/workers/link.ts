@@ -5,7 +5,7 @@ import { hostname } from "node:os";
 
 import { ProblemError } from "../errors.js";
 import { warn } from "../log.js";
-import { type Call, type Transport, escape } from "../transport.js";
+import { type Call, type Transport, escape } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { RenewalThread } from "./renewal-thread.js";
 

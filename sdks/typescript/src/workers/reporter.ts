@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 
-import { Backoff, sleep } from "../backoff.js";
+import { Backoff, sleep } from "../link/backoff.js";
 import { warn } from "../log.js";
 import type * as wire from "../wire.js";
 import { OMITTED_BODY } from "./attempt.js";

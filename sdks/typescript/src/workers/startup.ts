@@ -2,7 +2,7 @@
 
 import type { EventEmitter } from "node:events";
 
-import { Backoff } from "../backoff.js";
+import { Backoff } from "../link/backoff.js";
 import { createTable } from "../barrier.js";
 import { type Pool, transaction } from "../database.js";
 import { ProblemError, UnknownError, UnreachableError } from "../errors.js";
@@ -11,7 +11,7 @@ import { type Declaration, addVersion } from "../sagas/declaration.js";
 import { register } from "../sagas/register.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { targetOf } from "../session/joinable.js";
-import type { Transport } from "../transport.js";
+import type { Transport } from "../link/transport.js";
 import { PAUSE_MS_MAX, type WorkerLink, takeByStep } from "./link.js";
 
 /** The sagas of one worker. */

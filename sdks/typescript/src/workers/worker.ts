@@ -3,15 +3,15 @@
 import { once } from "node:events";
 import { setImmediate } from "node:timers/promises";
 
-import type { CallSettings } from "../answers.js";
-import { Backoff, TIMER_MS_MAX } from "../backoff.js";
-import type { CallHook } from "../call-hook.js";
+import type { CallSettings } from "../handlers/answers.js";
+import { Backoff, TIMER_MS_MAX } from "../link/backoff.js";
+import type { CallHook } from "../handlers/call-hook.js";
 import { messageOf } from "../errors.js";
-import { warnOfUnknownOptions } from "../keywords.js";
+import { warnOfUnknownOptions } from "../fields/keywords.js";
 import { warn } from "../log.js";
 import type { AnySaga } from "../sagas/saga.js";
 import { outsideTransaction } from "../session/scope.js";
-import type { Transport } from "../transport.js";
+import type { Transport } from "../link/transport.js";
 import type * as wire from "../wire.js";
 import { runAttempt } from "./attempt.js";
 import { awaitDecidedRuns } from "./decided-runs.js";

@@ -3,7 +3,7 @@
 import { EventEmitter, errorMonitor } from "node:events";
 import type { Socket } from "node:net";
 
-import { sleep } from "../../backoff.js";
+import { sleep } from "../../link/backoff.js";
 import { inCallersContext, withoutScope } from "../scope.js";
 import {
   type DriverConnection,

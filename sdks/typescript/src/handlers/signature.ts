@@ -2,7 +2,7 @@
 
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 
-import { warn } from "./log.js";
+import { warn } from "../log.js";
 
 const SIGNED = ["handfast-transaction", "handfast-branch", "handfast-call", "handfast-attempt"];
 const SECRET_BYTES_MIN = 16;

@@ -1,6 +1,6 @@
 /** The requests of one run of an open transaction. */
 
-import { AbortedError, ProblemError } from "./errors.js";
+import { AbortedError, ProblemError } from "../errors.js";
 import { Member, type Verb, statementsIn } from "./member.js";
 import {
   Committed,
@@ -11,7 +11,7 @@ import {
   outputOf,
   pathOf,
   pollBegun,
-} from "./outcome.js";
+} from "../client/outcome.js";
 import {
   type RunOptions,
   decisionMs,
@@ -19,13 +19,13 @@ import {
   sendNamed,
   stepMs,
   votesMs,
-} from "./request.js";
-import { hasCode } from "./retry.js";
-import type { SessionLease } from "./session/lease.js";
-import type { Session } from "./session/session.js";
-import type { TransactionRequest } from "./strings.js";
-import type { Call, Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+} from "../request.js";
+import { hasCode } from "../link/retry.js";
+import type { SessionLease } from "../session/lease.js";
+import type { Session } from "../session/session.js";
+import type { TransactionRequest } from "../fields/strings.js";
+import type { Call, Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** How long the node holds back its response to a commit with `ack: applied`. */
 const APPLY_MS = 5000;

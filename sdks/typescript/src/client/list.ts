@@ -1,9 +1,9 @@
 /** The list of runs and other transactions. */
 
-import { HandfastError } from "./errors.js";
-import { labelsOrNone } from "./labels.js";
-import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import { HandfastError } from "../errors.js";
+import { labelsOrNone } from "../fields/labels.js";
+import type { Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** Selects transactions. All given conditions must hold. */
 export interface RunFilter {

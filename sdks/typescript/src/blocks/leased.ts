@@ -2,15 +2,15 @@
 
 import { createHash } from "node:crypto";
 
-import { AbortedError, isConflict } from "./errors.js";
+import { AbortedError, isConflict } from "../errors.js";
 import { Open } from "./open.js";
-import { Committed, type Outcome, outcomeOf, pathOf } from "./outcome.js";
-import type { RunOptions } from "./request.js";
-import type { LeasedName, Template, Values } from "./session/lease.js";
-import type { LeasedBegin, Session } from "./session/session.js";
-import type { TransactionRequest } from "./strings.js";
-import type { Call, CallOptions, Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import { Committed, type Outcome, outcomeOf, pathOf } from "../client/outcome.js";
+import type { RunOptions } from "../request.js";
+import type { LeasedName, Template, Values } from "../session/lease.js";
+import type { LeasedBegin, Session } from "../session/session.js";
+import type { TransactionRequest } from "../fields/strings.js";
+import type { Call, CallOptions, Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 const SESSIONS_MAX = 10;
 /** The node judges any other name of a branch, before the block can commit under it. */

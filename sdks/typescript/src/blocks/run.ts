@@ -1,14 +1,14 @@
 /** One run of the application's block, up to the prepare: in the opener, or in a called service. */
 
 import { Additions } from "./additions.js";
-import { AbortedError, HandfastError, UnknownError, isConflict } from "./errors.js";
-import { Calls, UnaccountedCall } from "./joining/calls.js";
+import { AbortedError, HandfastError, UnknownError, isConflict } from "../errors.js";
+import { Calls, UnaccountedCall } from "../joining/calls.js";
 import type { Member } from "./member.js";
-import { Block, type Ending } from "./session/block.js";
-import { type JoinTarget, targetOf } from "./session/joinable.js";
-import { Session } from "./session/session.js";
+import { Block, type Ending } from "../session/block.js";
+import { type JoinTarget, targetOf } from "../session/joinable.js";
+import { Session } from "../session/session.js";
 import type { CalledTransaction } from "./transaction.js";
-import type * as wire from "./wire.js";
+import type * as wire from "../wire.js";
 
 /** It must end with {@link end}. */
 export class Run {

@@ -2,23 +2,23 @@
 
 import { type Answer, type CallSettings, accepting, decode, respond } from "./answers.js";
 import { NOTHING } from "./barrier-row.js";
-import * as barrier from "./barrier.js";
+import * as barrier from "../barrier.js";
 import type { CallHook } from "./call-hook.js";
-import { BadCall, type ServiceCall } from "./call.js";
-import type { Handfast } from "./client.js";
-import type { ConnectionOf, Pool } from "./database.js";
-import { TooLateError } from "./errors.js";
-import { readFence } from "./fence.js";
+import { BadCall, type ServiceCall } from "../call.js";
+import type { Handfast } from "../client.js";
+import type { ConnectionOf, Pool } from "../database.js";
+import { TooLateError } from "../errors.js";
+import { readFence } from "../fence.js";
 import { runHandler } from "./handler-work.js";
-import { warnOfUnknownOptions } from "./keywords.js";
-import { Declaration } from "./sagas/declaration.js";
-import { Mounted } from "./sagas/mounted.js";
-import { type Registered, register } from "./sagas/register.js";
-import { type AnySaga, Saga } from "./sagas/saga.js";
-import type { Schema } from "./sagas/schema.js";
-import type { SagaSettings } from "./sagas/types.js";
+import { warnOfUnknownOptions } from "../fields/keywords.js";
+import { Declaration } from "../sagas/declaration.js";
+import { Mounted } from "../sagas/mounted.js";
+import { type Registered, register } from "../sagas/register.js";
+import { type AnySaga, Saga } from "../sagas/saga.js";
+import type { Schema } from "../sagas/schema.js";
+import type { SagaSettings } from "../sagas/types.js";
 import { listSecrets } from "./signature.js";
-import { replyOf } from "./waiting.js";
+import { replyOf } from "../client/waiting.js";
 
 /** The settings of a service's handlers. */
 export interface StepOptions<P extends Pool> extends CallSettings {

@@ -1,13 +1,13 @@
 /** Accepts a call of Handfast, and turns the result of its work into a response. */
 
 import { BarrierError } from "./barrier-row.js";
-import type * as barrier from "./barrier.js";
-import { BadCall, type CallKind, readCall, type ServiceCall } from "./call.js";
-import { UsageError } from "./errors.js";
-import { FencedOff } from "./fence.js";
+import type * as barrier from "../barrier.js";
+import { BadCall, type CallKind, readCall, type ServiceCall } from "../call.js";
+import { UsageError } from "../errors.js";
+import { FencedOff } from "../fence.js";
 import { BadBody, type Incoming, type ProblemParts, problem } from "./incoming.js";
-import { parseJson, stringifyJson } from "./json.js";
-import { logFailure } from "./log.js";
+import { parseJson, stringifyJson } from "../json.js";
+import { logFailure } from "../log.js";
 import { BadSignature, type Secrets, type SignedRequest, verifySignature } from "./signature.js";
 
 /** Which calls are accepted. */

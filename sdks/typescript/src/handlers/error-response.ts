@@ -1,7 +1,7 @@
 /** The responses to errors after which the same request can succeed. */
 
 import { problem } from "./incoming.js";
-import { hasCode } from "./retry.js";
+import { hasCode } from "../link/retry.js";
 
 /**
  * 409 for `lock_held` and 429 for `busy`, which idempotency keys do not store, so a retry runs the

@@ -1,16 +1,16 @@
 /** The test mode: blocks run locally, and their deliveries and starts are only recorded. */
 
-import { type Connection, requireTransaction } from "./database.js";
-import { AbortedError, UnknownError, isConflict } from "./errors.js";
-import { parseJson, stringifyJson } from "./json.js";
+import { type Connection, requireTransaction } from "../database.js";
+import { AbortedError, UnknownError, isConflict } from "../errors.js";
+import { parseJson, stringifyJson } from "../json.js";
 import { Open } from "./open.js";
-import { Committed, type Finished, type Outcome } from "./outcome.js";
-import type { Borrowed } from "./session/borrowed.js";
-import type { Session } from "./session/session.js";
-import type { TransactionRequest } from "./strings.js";
+import { Committed, type Finished, type Outcome } from "../client/outcome.js";
+import type { Borrowed } from "../session/borrowed.js";
+import type { Session } from "../session/session.js";
+import type { TransactionRequest } from "../fields/strings.js";
 import { needsNode, testMode } from "./test-mode.js";
-import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import type { Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 const START = "START /";
 const ESCAPED_BRACES = /\{\{'(\{\{?)'\}\}/g;

@@ -2,12 +2,12 @@
 
 import { hostname } from "node:os";
 
-import { Backoff } from "./backoff.js";
-import { ProblemError, UnknownError, messageOf } from "./errors.js";
-import { warn } from "./log.js";
-import { waitSignal } from "./step-signal.js";
-import { type Call, type Transport, escape } from "./transport.js";
-import type * as wire from "./wire.js";
+import { Backoff } from "../link/backoff.js";
+import { ProblemError, UnknownError, messageOf } from "../errors.js";
+import { warn } from "../log.js";
+import { waitSignal } from "../workers/step-signal.js";
+import { type Call, type Transport, escape } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** How long one request waits at most. Some proxies cut requests after a minute or sooner. */
 const WAIT_MS_MAX = 25_000;

@@ -1,12 +1,12 @@
 /** How a transaction ended, as far as that is known. */
 
-import { Backoff } from "./backoff.js";
-import { AbortedError, PausedError, ProblemError, UnknownError, messageOf } from "./errors.js";
-import { parseJson } from "./json.js";
-import { unmarked } from "./frozen/index.js";
-import { waitSignal } from "./step-signal.js";
-import { type Call, type CallOptions, type Transport, escape } from "./transport.js";
-import type * as wire from "./wire.js";
+import { Backoff } from "../link/backoff.js";
+import { AbortedError, PausedError, ProblemError, UnknownError, messageOf } from "../errors.js";
+import { parseJson } from "../json.js";
+import { unmarked } from "../frozen/index.js";
+import { waitSignal } from "../workers/step-signal.js";
+import { type Call, type CallOptions, type Transport, escape } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** The output of a branch, with all digits of its numbers. */
 export function outputOf(view: wire.BranchView): unknown {

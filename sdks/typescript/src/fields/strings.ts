@@ -1,10 +1,10 @@
 /** The places of a request in which the node reads templates, and how strings are written there. */
 
-import { Decimal, type LossRule, findLoss, refuseEmptying } from "./json.js";
+import { Decimal, type LossRule, findLoss, refuseEmptying } from "../json.js";
 import { labelsOrNone } from "./labels.js";
-import { writeData } from "./sagas/values.js";
+import { writeData } from "../sagas/values.js";
 import { Template, escapeTemplate } from "./template.js";
-import type * as wire from "./wire.js";
+import type * as wire from "../wire.js";
 
 /** The type `T` of the API, with a {@link Template} allowed in place of any free text. */
 export type Templated<T> = T extends string

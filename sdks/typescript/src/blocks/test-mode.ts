@@ -1,6 +1,6 @@
 /** Whether `recording` of `handfast/testing` stands in for the node. Only tests load the rest. */
 
-import { UsageError } from "./errors.js";
+import { UsageError } from "../errors.js";
 import type { Recorder } from "./recording.js";
 
 /** It holds for the whole process, so that it reaches the clients that the application has made. */

@@ -1,6 +1,6 @@
 /** Finds misspelt options and fields, which plain JavaScript does not, and names the right ones. */
 
-import { warn } from "./log.js";
+import { warn } from "../log.js";
 
 const words = (text: string): string[] => text.split(/\s+/);
 

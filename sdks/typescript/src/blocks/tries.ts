@@ -2,11 +2,11 @@
 
 import { createHash } from "node:crypto";
 
-import { Backoff } from "./backoff.js";
-import type { Finished } from "./outcome.js";
+import { Backoff } from "../link/backoff.js";
+import type { Finished } from "../client/outcome.js";
 import { Attempt, type Transaction, type TransactionOptions } from "./transaction.js";
-import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import type { Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** After so many tries of others, the latest one is looked up. */
 const SKIP_EVERY = 8;

@@ -1,8 +1,8 @@
 /** Flows: the node follows the events of a choreography, and shows each run as a whole. */
 
-import { type DefinitionOptions, DefinitionStrings, type Templated } from "./strings.js";
-import { escape, type Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import { type DefinitionOptions, DefinitionStrings, type Templated } from "../fields/strings.js";
+import { escape, type Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** Which runs of a flow to list. */
 export interface FlowRunOptions {

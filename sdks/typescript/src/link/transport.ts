@@ -12,8 +12,8 @@ import {
   UnknownError,
   UnreachableError,
   messageOf,
-} from "./errors.js";
-import { parseJson, stringifyJson } from "./json.js";
+} from "../errors.js";
+import { parseJson, stringifyJson } from "../json.js";
 import {
   type PlainRequest,
   Stopper,
@@ -21,10 +21,10 @@ import {
   dispatch,
   readWhole,
 } from "./responses.js";
-import { waitSignal } from "./step-signal.js";
-import { Strings } from "./strings.js";
-import { needsNode, testMode } from "./test-mode.js";
-import type * as wire from "./wire.js";
+import { waitSignal } from "../workers/step-signal.js";
+import { Strings } from "../fields/strings.js";
+import { needsNode, testMode } from "../blocks/test-mode.js";
+import type * as wire from "../wire.js";
 import { tokenOf } from "./token.js";
 
 /** A round is one attempt at each address, or at one that is busy. */

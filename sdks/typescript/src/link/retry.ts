@@ -1,7 +1,7 @@
 /** What background work does about errors. */
 
 import { Backoff } from "./backoff.js";
-import { HandfastError, ProblemError, UnknownError } from "./errors.js";
+import { HandfastError, ProblemError, UnknownError } from "../errors.js";
 
 /** Whether an error has to do with the node or the way to it, and not with the request. */
 export function mayPass(error: unknown): boolean {

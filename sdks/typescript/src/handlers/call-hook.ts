@@ -1,9 +1,9 @@
 /** The application's hook around each call of a function, for tracing and error reporting. */
 
-import type { CallKind } from "./call.js";
-import { UsageError, messageOf } from "./errors.js";
-import { warn } from "./log.js";
-import type { Trace } from "./transport.js";
+import type { CallKind } from "../call.js";
+import { UsageError, messageOf } from "../errors.js";
+import { warn } from "../log.js";
+import type { Trace } from "../link/transport.js";
 
 /** A call of a function, with the trace of its run. */
 export interface CallInfo extends Readonly<Trace> {

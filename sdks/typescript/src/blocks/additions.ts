@@ -2,17 +2,17 @@
 
 import { setImmediate } from "node:timers";
 
-import { Decimal, parseJson, stringifyJson } from "./json.js";
+import { Decimal, parseJson, stringifyJson } from "../json.js";
 import type { Member } from "./member.js";
-import { exactBranch } from "./request.js";
-import type { AnySaga } from "./sagas/saga.js";
-import { type SagaStart, type StartFields, startInBlock } from "./sagas/start-branch.js";
-import type { Block } from "./session/block.js";
-import type { Savepoint } from "./session/savepoints.js";
-import type { Scope } from "./session/scope.js";
-import { followTrails } from "./session/trail.js";
-import type { Branch, Strings } from "./strings.js";
-import type * as wire from "./wire.js";
+import { exactBranch } from "../request.js";
+import type { AnySaga } from "../sagas/saga.js";
+import { type SagaStart, type StartFields, startInBlock } from "../sagas/start-branch.js";
+import type { Block } from "../session/block.js";
+import type { Savepoint } from "../session/savepoints.js";
+import type { Scope } from "../session/scope.js";
+import { followTrails } from "../session/trail.js";
+import type { Branch, Strings } from "../fields/strings.js";
+import type * as wire from "../wire.js";
 
 const ENDED = "the transaction has ended: add branches inside its block";
 

@@ -1,6 +1,6 @@
 /** The audit trail: the commands that operators have given. */
-import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import type { Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** Selects entries of the audit trail. All given conditions must hold. */
 export interface AuditOptions {

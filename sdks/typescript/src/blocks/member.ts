@@ -1,12 +1,12 @@
 /** The requests that the opener of a transaction and a called service have in common. */
 
-import { Backoff } from "./backoff.js";
-import { type UnknownError, messageOf } from "./errors.js";
-import { type Outcome, outcomeOf, pathOf, unknown } from "./outcome.js";
-import type { RunOptions } from "./request.js";
-import type { LeasedBegin, LocalBegin, Session } from "./session/session.js";
-import type { Call, CallOptions, Trace, Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import { Backoff } from "../link/backoff.js";
+import { type UnknownError, messageOf } from "../errors.js";
+import { type Outcome, outcomeOf, pathOf, unknown } from "../client/outcome.js";
+import type { RunOptions } from "../request.js";
+import type { LeasedBegin, LocalBegin, Session } from "../session/session.js";
+import type { Call, CallOptions, Trace, Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** A command that decides a transaction. */
 export type Verb = "commit" | "abort";

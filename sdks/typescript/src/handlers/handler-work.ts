@@ -1,16 +1,16 @@
 /** Runs a plain handler behind the barrier, and joins its pool if the application asks. */
 
 import { checkReturned, verdict } from "./answers.js";
-import * as barrier from "./barrier.js";
+import * as barrier from "../barrier.js";
 import { type CallHook, withHook } from "./call-hook.js";
-import { type ServiceCall, readTrace } from "./call.js";
-import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "./database.js";
-import { type Fence, guard } from "./fence.js";
-import { watchOtherPools, watchPools } from "./sagas/other-pools.js";
-import { Block, type Ending } from "./session/block.js";
-import type { DriverPool } from "./session/drivers/driver.js";
-import { targetOf } from "./session/joinable.js";
-import { followTrails } from "./session/trail.js";
+import { type ServiceCall, readTrace } from "../call.js";
+import { type ConnectionOf, type Pool, confine, transaction, withOpening } from "../database.js";
+import { type Fence, guard } from "../fence.js";
+import { watchOtherPools, watchPools } from "../sagas/other-pools.js";
+import { Block, type Ending } from "../session/block.js";
+import type { DriverPool } from "../session/drivers/driver.js";
+import { targetOf } from "../session/joinable.js";
+import { followTrails } from "../session/trail.js";
 
 /** Commits the work, unless the barrier has its result already. */
 export async function runHandler<P extends Pool>(

@@ -1,6 +1,6 @@
 /** The labels by which a transaction is found. */
 
-import { refuseEmptying } from "./json.js";
+import { refuseEmptying } from "../json.js";
 import { Template } from "./template.js";
 
 /** The field of a request. It is absent without labels, because an older node refuses it. */

@@ -1,18 +1,18 @@
 /** Messages that leave if and only if a local transaction commits. */
 
 import { Additions } from "./additions.js";
-import { committed, mark } from "./barrier.js";
-import type { Connection, Pool } from "./database.js";
-import { messageOf } from "./errors.js";
+import { committed, mark } from "../barrier.js";
+import type { Connection, Pool } from "../database.js";
+import { messageOf } from "../errors.js";
 import { Open } from "./open.js";
-import { Committed, type Finished, type Outcome, outcomeOf, pathOf } from "./outcome.js";
-import type { RunOptions } from "./request.js";
-import { Block } from "./session/block.js";
-import { Borrowed } from "./session/borrowed.js";
-import { type JoinTarget, type Joinable, type Joined, targetOf } from "./session/joinable.js";
-import type { Branch, TransactionRequest } from "./strings.js";
+import { Committed, type Finished, type Outcome, outcomeOf, pathOf } from "../client/outcome.js";
+import type { RunOptions } from "../request.js";
+import { Block } from "../session/block.js";
+import { Borrowed } from "../session/borrowed.js";
+import { type JoinTarget, type Joinable, type Joined, targetOf } from "../session/joinable.js";
+import type { Branch, TransactionRequest } from "../fields/strings.js";
 import { type Transaction, runTransaction } from "./transaction.js";
-import type { Transport } from "./transport.js";
+import type { Transport } from "../link/transport.js";
 
 /** The settings of an outbox. */
 export interface OutboxOptions extends RunOptions {

@@ -1,10 +1,10 @@
 /** A consistent cut of several resources, read in the application's own connections. */
 
-import type { ConnectionOf, Pool } from "./database.js";
-import { type RunOptions, VOTES_MS } from "./request.js";
-import { Borrowed, driverPoolOf } from "./session/borrowed.js";
-import { type Transport, escape } from "./transport.js";
-import type * as wire from "./wire.js";
+import type { ConnectionOf, Pool } from "../database.js";
+import { type RunOptions, VOTES_MS } from "../request.js";
+import { Borrowed, driverPoolOf } from "../session/borrowed.js";
+import { type Transport, escape } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** The settings of a cut. */
 export interface SnapshotOptions extends RunOptions {

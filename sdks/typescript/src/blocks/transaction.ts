@@ -1,23 +1,23 @@
 /** A transaction as a block of code: it commits when the block returns, and aborts if it throws. */
 
-import type { ConnectionOf, Pool } from "./database.js";
-import type { CallResponse } from "./joining/calls.js";
-import { warnOfUnknownOptions } from "./keywords.js";
-import { labelsOrNone } from "./labels.js";
+import type { ConnectionOf, Pool } from "../database.js";
+import type { CallResponse } from "../joining/calls.js";
+import { warnOfUnknownOptions } from "../fields/keywords.js";
+import { labelsOrNone } from "../fields/labels.js";
 import { Leased } from "./leased.js";
 import { Open } from "./open.js";
-import { type Finished, orThrow } from "./outcome.js";
-import type { RunOptions } from "./request.js";
+import { type Finished, orThrow } from "../client/outcome.js";
+import type { RunOptions } from "../request.js";
 import { Run } from "./run.js";
-import type { AnySaga } from "./sagas/saga.js";
-import type { Accepted } from "./sagas/schema.js";
-import type { SagaStart, StartFields } from "./sagas/start-branch.js";
-import type { Joinable, Joined } from "./session/joinable.js";
-import { type LeasedName, SessionLeases } from "./session/lease.js";
-import type { Branch } from "./strings.js";
+import type { AnySaga } from "../sagas/saga.js";
+import type { Accepted } from "../sagas/schema.js";
+import type { SagaStart, StartFields } from "../sagas/start-branch.js";
+import type { Joinable, Joined } from "../session/joinable.js";
+import { type LeasedName, SessionLeases } from "../session/lease.js";
+import type { Branch } from "../fields/strings.js";
 import { testMode } from "./test-mode.js";
-import type { Transport } from "./transport.js";
-import type * as wire from "./wire.js";
+import type { Transport } from "../link/transport.js";
+import type * as wire from "../wire.js";
 
 /** The node's default deadline. */
 const DEADLINE_MS = 60_000;

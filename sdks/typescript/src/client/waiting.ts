@@ -1,10 +1,10 @@
 /** Runs that wait: their start, and the replies of their services. */
 
-import type { BarrierCall, Settled } from "./barrier.js";
-import { UnknownError } from "./errors.js";
-import { parseJson } from "./json.js";
+import type { BarrierCall, Settled } from "../barrier.js";
+import { UnknownError } from "../errors.js";
+import { parseJson } from "../json.js";
 import type { Outcome } from "./outcome.js";
-import type * as wire from "./wire.js";
+import type * as wire from "../wire.js";
 
 /** A run that the node has. `Handfast.wait` gives its outcome, also in another process. */
 export interface Started {

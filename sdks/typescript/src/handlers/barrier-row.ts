@@ -1,8 +1,8 @@
 /** The barrier's row of one branch: how it is locked, read and written. */
 
-import { checkName, type ServiceCall } from "./call.js";
-import { type Connection, dialectOf, execute, requireTransaction, text } from "./database.js";
-import { BARRIER } from "./sql.js";
+import { checkName, type ServiceCall } from "../call.js";
+import { type Connection, dialectOf, execute, requireTransaction, text } from "../database.js";
+import { BARRIER } from "../sql.js";
 
 /** The maximum length of an answer, in bytes. */
 export const ANSWER_BYTES_MAX = 64 * 1024;
