@@ -119,7 +119,7 @@ fn all_checks(target: &Path) -> Result<Vec<Check>> {
         roots.insert(checkout.name(), checkout.write(target)?);
     }
     for (checkout, path) in SUITES {
-        let script = Script::find(path);
+        let script = Script::find_released(path);
         let script = script.ok_or(format!("`{path}` is not a suite"))?;
         let script = script.below(&roots[checkout.name()]);
         for file in script.test_files()? {

@@ -34,15 +34,23 @@ pub static SCRIPTS: [Script; 12] = [
         "test_*.py",
         &["python3", "npm", "go", "mvn"],
     ),
-    Script::new("examples/shop/java/start", "../python", "test_*.py", &["python3", "mvn"]),
-    Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
-    Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
-    Script::new("examples/shop/go/start", "../python", "test_*.py", &["python3", "go"]),
+    Script::new("examples/booking/java/start", "..", "test_booking.py", &["python3", "mvn"]),
+    Script::new("examples/booking/python/start", "..", "test_booking.py", &["python3"]),
+    Script::new("examples/booking/typescript/start", "..", "test_booking.py", &["python3", "npm"]),
+    Script::new("examples/booking/go/start", "..", "test_booking.py", &["python3", "go"]),
     Script::new("examples/order/third-party/start", "", "test_books.py", &["npm", "mvn"]),
     Script::new("web/check", "test", "*.test.js", &["npm", "chromium"]),
     Script::new("sdks/python/check", "tests", "test_*.py", &["python3"]),
     Script::new("sdks/typescript/check", "", "*.test.?s", &["npm"]),
     Script::new("sdks/go/check", "", "go.mod", &["go"]),
+];
+
+/// The scripts that only the last release has, which `cargo xtask released` takes from Git.
+static ONLY_RELEASED: [Script; 4] = [
+    Script::new("examples/shop/java/start", "../python", "test_*.py", &["python3", "mvn"]),
+    Script::new("examples/shop/python/start", "", "test_*.py", &["python3"]),
+    Script::new("examples/shop/typescript/start", "test", "*.test.ts", &["npm"]),
+    Script::new("examples/shop/go/start", "../python", "test_*.py", &["python3", "go"]),
 ];
 
 impl Script {
@@ -58,6 +66,11 @@ impl Script {
     /// The script that is this suite.
     pub fn find(suite: &str) -> Option<&'static Self> {
         SCRIPTS.iter().find(|script| script.path == suite)
+    }
+
+    /// The script that is this suite in the last release.
+    pub fn find_released(suite: &str) -> Option<&'static Self> {
+        SCRIPTS.iter().chain(&ONLY_RELEASED).find(|script| script.path == suite)
     }
 
     /// Fails if a program that it needs is missing.
