@@ -1,5 +1,5 @@
 // Package handfast is the client of Handfast, a transaction coordinator: transactions over several
-// databases and services, sagas, an outbox and locks.
+// databases and services, sagas, an outbox, locks, events and idempotency keys.
 //
 // A function that runs a transaction returns a nil error only if it has committed. It returns an
 // [*AbortedError] if nothing of it happens, and an [*UnknownError] if that is not known yet. After
@@ -105,7 +105,11 @@ func (c *Client) post(
 }
 
 // decodeResponse returns an UnknownError if a request that changes something may have arrived.
+// For a request whose response has no body, into is nil.
 func decodeResponse(response transport.Response, method string, into any) error {
+	if response.Status == http.StatusNoContent && into == nil {
+		return nil
+	}
 	if response.IsSuccess() && wire.Decode(response.Body, into) == nil {
 		return nil
 	}

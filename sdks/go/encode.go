@@ -34,6 +34,8 @@ var onlyFor = map[string]string{
 // which the node reads templates, and `definition` one in which it does so only for a saga.
 type encoder struct {
 	isDefinition bool
+	// In an append outside a transaction, the node reads no templates, and keeps all digits.
+	isPlainAppend bool
 	// Whether statements are those of a call, and not of a branch that prepares.
 	isInCall bool
 }
@@ -77,9 +79,11 @@ func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 		if run, ok := value.Interface().(startBody); ok {
 			return e.start(run)
 		}
-		return exactTree(value.Interface(), hasTemplates)
+		return e.tree(value.Interface(), hasTemplates)
 	}
 	switch typed := value.Interface().(type) {
+	case object:
+		return e.tree(typed, hasTemplates)
 	case time.Duration:
 		if typed < 0 {
 			return nil, errors.New("a duration cannot be negative")
@@ -115,6 +119,13 @@ func (e encoder) value(value reflect.Value, hasTemplates bool) (any, error) {
 		return items, nil
 	}
 	return value.Interface(), nil
+}
+
+func (e encoder) tree(value any, hasTemplates bool) (any, error) {
+	if e.isPlainAppend {
+		return marshalPlain(value)
+	}
+	return exactTree(value, hasTemplates)
 }
 
 // shortForm returns the one field that the API also takes without its object.
@@ -215,14 +226,19 @@ func plainArgument(arg any) (any, error) {
 
 // plainJSON encodes a value that the node keeps as it is, with all digits.
 func plainJSON(value any) (json.RawMessage, error) {
-	text, err := json.Marshal(value)
-	if err == nil && bytes.Contains(text, []byte(templateMark)) {
-		err = errNoTemplate
-	}
+	text, err := marshalPlain(value)
 	if err != nil {
 		return nil, mistake("%w", err)
 	}
 	return text, nil
+}
+
+func marshalPlain(value any) (json.RawMessage, error) {
+	text, err := json.Marshal(value)
+	if err == nil && bytes.Contains(text, []byte(templateMark)) {
+		return nil, errNoTemplate
+	}
+	return text, err
 }
 
 func treeOf(value any) (tree any, err error) {

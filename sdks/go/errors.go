@@ -61,6 +61,11 @@ func (e *AbortedError) Error() string {
 
 func (e *AbortedError) Unwrap() error { return e.cause }
 
+// Is matches [ErrEventsConflict].
+func (e *AbortedError) Is(target error) bool {
+	return target == ErrEventsConflict && e.Code == "events_conflict"
+}
+
 func abortOf(view *wire.Transaction) *AbortedError {
 	reason := view.Reason
 	if reason == nil {
@@ -135,11 +140,13 @@ func withCure(cause, cure string) string {
 	return strings.TrimSuffix(cause, ".") + ". " + cure
 }
 
-// Is matches [ErrNotFound], [ErrTooLate] and [ErrLockHeld].
+// Is matches [ErrNotFound], [ErrTooLate], [ErrLockHeld], [ErrEventsConflict] and [ErrFencedOff].
 func (e *ProblemError) Is(target error) bool {
 	return (target == ErrNotFound && e.Status == 404) ||
 		(target == ErrTooLate && e.Code == "too_late") ||
-		(target == ErrLockHeld && e.Code == "lock_held")
+		(target == ErrLockHeld && e.Code == "lock_held") ||
+		(target == ErrEventsConflict && e.Code == "events_conflict") ||
+		(target == ErrFencedOff && e.Code == "fenced_off")
 }
 
 func problemOf(p *wire.Problem) *ProblemError {

@@ -20,8 +20,10 @@ var leftOut = map[reflect.Type][]string{
 	reflect.TypeFor[Request]():    {"open", "owner", "joinable", "sessions", "wait", "hold"},
 	reflect.TypeFor[SagaRun]():    {"wait"},
 	reflect.TypeFor[SagaConfig](): {"branches", "defaults"},
-	// The first four are for the event store, and the last is sent in the saga's defaults.
-	reflect.TypeFor[Branch](): {"events", "expect", "checks", "read", "on_exhausted"},
+	// The SDK reads events outside transactions, and sends `on_exhausted` in the saga's defaults.
+	reflect.TypeFor[Branch](): {"read", "on_exhausted"},
+	// It is made from KeyTag.
+	reflect.TypeFor[GroupSettings](): {"key"},
 }
 
 type apiSchemas map[string]object
@@ -76,6 +78,12 @@ func (all apiSchemas) check(t *testing.T, place string, typ reflect.Type, schema
 		all.check(t, place, typ.Elem(), forms[at]["items"].(object))
 	case typ.Kind() == reflect.Map && typ.Elem().Kind() != reflect.Interface:
 		all.check(t, place, typ.Elem(), forms[at]["additionalProperties"].(object))
+	case typ == reflect.TypeFor[EventCheck]():
+		fields := object{}
+		for _, form := range forms {
+			maps.Copy(fields, form["properties"].(object))
+		}
+		all.checkFields(t, place, typ, fields)
 	case typ.Kind() == reflect.Struct && typ != reflect.TypeFor[Statement]():
 		all.checkFields(t, place, typ, maps.Clone(forms[at]["properties"].(object)))
 	}
@@ -113,7 +121,9 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 	}
 	types := map[string]any{
 		"BeginTransaction": Request{}, "RunSaga": SagaRun{}, "SagaDefinition": SagaConfig{},
-		"Receipt": Receipt{}, "AbortReason": Reason{},
+		"Receipt": Receipt{}, "AbortReason": Reason{}, "AppendEvents": Append{},
+		"AppendedEvents": Appended{}, "GroupSettings": GroupSettings{},
+		"TakeCut": SnapshotRequest{},
 	}
 	for _, value := range []any{
 		wire.Transaction{}, wire.Problem{}, wire.SessionBranch{}, wire.CommitTransaction{},
@@ -121,6 +131,9 @@ func TestTypesAreThoseOfTheOpenAPIDocument(t *testing.T) {
 		wire.Lease{}, wire.Saga{}, wire.SagaLine{}, wire.TransactionPage{}, wire.Resource{},
 		wire.ClockTime{}, wire.WorkerPoll{}, wire.WorkerOrders{}, wire.TakeSessionLease{},
 		wire.SessionLease{}, wire.OpenLeased{}, wire.ReportDecided{}, wire.Defaults{},
+		wire.EventPage{}, wire.StreamPage{}, wire.TakeEvents{}, wire.TakenEvents{},
+		wire.EventsDone{}, wire.EventFailed{}, wire.ProjectionProgress{}, wire.Cut{},
+		wire.BeginKey{}, wire.KeyRun{}, wire.KeyReplay{}, wire.CheckpointKey{}, wire.CompleteKey{},
 	} {
 		types[reflect.TypeOf(value).Name()] = value
 	}

@@ -77,6 +77,11 @@ type Branch struct {
 	LockTimeout      time.Duration `api:"lock_timeout_ms"`
 	Fence            Fence         `api:"fence"`
 
+	// Events, Expect and Checks are as in an [Append], for the Resource "events".
+	Events []NewEvent   `api:"events"`
+	Expect Expect       `api:"expect"`
+	Checks []EventCheck `api:"checks"`
+
 	Do             Call          `api:"do"`
 	Undo           Call          `api:"undo"`
 	Try            Call          `api:"try"`

@@ -42,6 +42,8 @@ type Tx struct {
 	onLateWork func()
 	// The number in the name of its last start.
 	starts atomic.Int64
+	// The number in the name of its last append.
+	appends atomic.Int64
 
 	// It keeps the order of held branches, on which `after` and `order_key` depend.
 	heldMu sync.Mutex

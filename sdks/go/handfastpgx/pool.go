@@ -72,6 +72,25 @@ func (p *pinned) Scan(ctx context.Context, sql string, args []any, into ...any) 
 	return p.real.QueryRow(ctx, sql, args...).Scan(into...)
 }
 
+func (p *pinned) ScanAll(
+	ctx context.Context, sql string, read func(scan func(...any) error) error,
+) error {
+	if err := p.BeginNow(ctx); err != nil {
+		return err
+	}
+	rows, err := p.real.Query(ctx, sql)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := read(rows.Scan); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
 func (p *pinned) Handle(_ context.Context, guard *conn.Guard) (pgx.Tx, error) {
 	p.guard = guard
 	return &tx{pinned: p}, nil

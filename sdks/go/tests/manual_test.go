@@ -24,6 +24,7 @@ import (
 func TestTheManualShowsOnlyCodeThatRunsHere(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	code := words(string(must(os.ReadFile("manual_test.go"))))
+	code += words(string(must(os.ReadFile("manualevents_test.go"))))
 	for _, page := range []string{"../../../docs/reference/go.md", "../README.md"} {
 		text := string(must(os.ReadFile(page)))
 		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text, -1)

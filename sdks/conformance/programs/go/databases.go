@@ -22,6 +22,9 @@ type database interface {
 	join(ctx context.Context, tx *handfast.Tx, resource string) (session, error)
 	outbox(context.Context, *handfast.Client, handfast.Request, block) (handfast.Result, error)
 	fenced(context.Context, handfast.Fence, []string) error
+	catchUp(context.Context, *handfast.Client, handfast.ReadModelConfig, applyEvent) error
+	readSnapshot(context.Context, *handfast.Snapshot, join) ([]int64, error)
+	exec(ctx context.Context, statement string) error
 	serveSteps(*routes)
 	addFunction(saga *sagaDeclaration, kind string, hooked hookedFunction)
 }
@@ -31,6 +34,7 @@ type block func(context.Context, session, *handfast.Tx) error
 // session has the methods of a driver's transaction that the scenarios use.
 type session struct {
 	exec             func(ctx context.Context, statement string) error
+	scan             func(ctx context.Context, query string, into any) error
 	commit, rollback func(context.Context) error
 }
 
@@ -45,7 +49,12 @@ func (s session) execAll(ctx context.Context, statements []string, swallow bool)
 
 type typedDatabase[T any] struct {
 	*handfast.Database[T]
-	sessionOf func(T) session
+	sessionOf  func(T) session
+	execOnPool func(ctx context.Context, statement string) error
+}
+
+func (d typedDatabase[T]) exec(ctx context.Context, statement string) error {
+	return d.execOnPool(ctx, statement)
 }
 
 func (d typedDatabase[T]) join(ctx context.Context, tx *handfast.Tx, at string) (session, error) {
@@ -85,31 +94,57 @@ func databaseAt(address string) database {
 }
 
 func open(address string) database {
-	if !strings.HasPrefix(address, "mysql:") {
-		config, err := pgxpool.ParseConfig(address)
-		must(err)
-		config.MaxConns = 16
-		pool, err := pgxpool.NewWithConfig(context.Background(), config)
-		must(err)
-		return typedDatabase[pgx.Tx]{handfastpgx.New(pool), func(tx pgx.Tx) session {
-			return session{func(ctx context.Context, statement string) error {
-				_, err := tx.Exec(ctx, statement)
-				return err
-			}, tx.Commit, tx.Rollback}
-		}}
+	if strings.HasPrefix(address, "mysql:") {
+		return openMySQL(address)
 	}
+	config, err := pgxpool.ParseConfig(address)
+	must(err)
+	config.MaxConns = 16
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
+	must(err)
+	return typedDatabase[pgx.Tx]{
+		Database: handfastpgx.New(pool),
+		sessionOf: func(tx pgx.Tx) session {
+			return session{
+				exec: execOn(tx.Exec),
+				scan: func(ctx context.Context, query string, into any) error {
+					return tx.QueryRow(ctx, query).Scan(into)
+				},
+				commit:   tx.Commit,
+				rollback: tx.Rollback,
+			}
+		},
+		execOnPool: execOn(pool.Exec),
+	}
+}
+
+func openMySQL(address string) database {
 	parts, err := url.Parse(address)
 	must(err)
 	pool, err := sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s", parts.User, parts.Host, parts.Path))
 	must(err)
-	return typedDatabase[*sql.Tx]{handfast.SQL(pool), func(tx *sql.Tx) session {
-		return session{
-			exec: func(ctx context.Context, statement string) error {
-				_, err := tx.ExecContext(ctx, statement)
-				return err
-			},
-			commit:   func(context.Context) error { return tx.Commit() },
-			rollback: func(context.Context) error { return tx.Rollback() },
-		}
-	}}
+	return typedDatabase[*sql.Tx]{
+		Database: handfast.SQL(pool),
+		sessionOf: func(tx *sql.Tx) session {
+			return session{
+				exec: execOn(tx.ExecContext),
+				scan: func(ctx context.Context, query string, into any) error {
+					return tx.QueryRowContext(ctx, query).Scan(into)
+				},
+				commit:   func(context.Context) error { return tx.Commit() },
+				rollback: func(context.Context) error { return tx.Rollback() },
+			}
+		},
+		execOnPool: execOn(pool.ExecContext),
+	}
+}
+
+// execOn drops the result of a driver's method.
+func execOn[Result any](
+	exec func(context.Context, string, ...any) (Result, error),
+) func(context.Context, string) error {
+	return func(ctx context.Context, statement string) error {
+		_, err := exec(ctx, statement)
+		return err
+	}
 }

@@ -38,6 +38,11 @@ type command struct {
 	Literal, Declare, Swallow, Fail, Cancel bool
 	UntilLost                               bool `json:"until_lost"`
 
+	Stream, Group string
+	Events        []handfast.NewEvent
+	Count, Until  int
+	FailOnce      bool `json:"fail_once"`
+
 	TokenFile string `json:"token_file"`
 
 	Timeout  *int64 `json:"timeout_ms"`
@@ -64,6 +69,11 @@ var operations = map[string]func(*command, context.Context, *handfast.Client) (a
 	"session":         (*command).session,
 	"outbox":          (*command).outbox,
 	"lock":            (*command).lock,
+	"append":          (*command).append,
+	"follow":          (*command).follow,
+	"consume":         (*command).consume,
+	"project":         (*command).project,
+	"cut":             (*command).cut,
 	"serve":           (*command).serve,
 	"code_definition": (*command).codeDefinition,
 	"code_serve":      (*command).codeServe,

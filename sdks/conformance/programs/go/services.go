@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"io"
 	"net"
@@ -26,6 +27,11 @@ func (c *command) serve(ctx context.Context, hf *handfast.Client) (any, error) {
 	all := &routes{http.NewServeMux(), hf, service}
 	databaseAt(c.Database).serveSteps(all)
 	all.Handle("/joined", hf.Joining(http.HandlerFunc(joined)))
+	once, err := hf.Idempotency(keyed(databaseAt(c.Database)), "conformance")
+	if err != nil {
+		return nil, err
+	}
+	all.Handle("POST /keyed", once)
 	return c.listen(ctx, recovering(all, http.StatusInternalServerError))
 }
 
@@ -75,6 +81,18 @@ func (d typedDatabase[T]) serveSteps(all *routes) {
 		job, _ := jobs.Load(r.PathValue("gid"))
 		must(d.Finish(r.Context(), all.client, job.(*handfast.ServiceCall), work))
 	})
+}
+
+func keyed(db database) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var body struct{ SQL []string }
+		must(json.NewDecoder(r.Body).Decode(&body))
+		for _, statement := range body.SQL {
+			must(db.exec(r.Context(), statement))
+		}
+		w.WriteHeader(http.StatusCreated)
+		must(json.NewEncoder(w).Encode(object{"nonce": rand.Text()}))
+	}
 }
 
 func joined(w http.ResponseWriter, r *http.Request) {

@@ -49,6 +49,22 @@ func (p *pinned) Scan(ctx context.Context, query string, args []any, into ...any
 	return p.real.QueryRowContext(ctx, query, args...).Scan(into...)
 }
 
+func (p *pinned) ScanAll(
+	ctx context.Context, query string, read func(scan func(...any) error) error,
+) error {
+	rows, err := p.real.QueryContext(ctx, query)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := read(rows.Scan); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
 func (p *pinned) Handle(_ context.Context, guard *conn.Guard) (tx *sql.Tx, err error) {
 	p.guard = guard
 	p.proxy = sql.OpenDB(&proxy{real: p.real, guard: guard})
