@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"handfast"
+)
+
+var (
+	uuidForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+	textForm = regexp.MustCompile(`^[^\x00-\x1f]{1,64}$`)
+
+	errNoSuchSeat = errors.New("`seat`: there is no such seat")
+)
+
+func (o *office) serve(ctx context.Context, address string) error {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /bookings", o.book)
+	mux.HandleFunc("GET /bookings/{id}", o.showBooking)
+	mux.HandleFunc("GET /free-seats", o.showFreeSeats)
+	// `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+	handler, err := o.hf.Idempotency(mux, "booking", handfast.KeyRule{
+		Route:       "POST /bookings",
+		KeyRequired: true,
+		IfUnknown:   "run",
+		Retry:       []int{500, 503},
+		Lease:       5 * time.Second,
+	})
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Addr: address, Handler: handler, ReadTimeout: 30 * time.Second}
+	ended := make(chan error, 1)
+	go func() { ended <- server.ListenAndServe() }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return server.Shutdown(context.WithoutCancel(ctx))
+	}
+}
+
+func (o *office) book(w http.ResponseWriter, r *http.Request) {
+	input, err := readBooking(r)
+	if err != nil {
+		refuse(w, http.StatusUnprocessableEntity, err.Error())
+		return
+	}
+	save := func(ctx context.Context, tx *handfast.Tx) error { return o.save(ctx, tx, input) }
+	_, err = o.hf.Transaction(r.Context(), handfast.Request{Deadline: 5 * time.Second}, save)
+	switch {
+	case errors.Is(err, errNoSuchSeat):
+		refuse(w, http.StatusUnprocessableEntity, errNoSuchSeat.Error())
+	case err != nil:
+		fail(w, err)
+	default:
+		respond(w, http.StatusAccepted, map[string]string{"id": input.ID})
+	}
+}
+
+func readBooking(r *http.Request) (input bookingInput, _ error) {
+	if err := json.NewDecoder(r.Body).Decode(&input); err != nil {
+		return input, errors.New("the body must be JSON with `customer`, `seat` and `card`")
+	}
+	input.ID = strings.ToLower(handfast.KeyRunFrom(r.Context()).Key)
+	if !uuidForm.MatchString(input.ID) {
+		return input, errors.New("`Idempotency-Key` must be a UUID")
+	}
+	fields := map[string]string{"customer": input.Customer, "seat": input.Seat, "card": input.Card}
+	for name, text := range fields {
+		if !textForm.MatchString(text) {
+			return input, errors.New("`" + name + "` must be 1 to 64 characters, without controls")
+		}
+	}
+	return input, nil
+}
+
+// save inserts the booking and starts its saga, which commit together.
+func (o *office) save(ctx context.Context, tx *handfast.Tx, input bookingInput) error {
+	db, err := o.database.Join(ctx, tx, "db")
+	if err != nil {
+		return err
+	}
+	err = db.QueryRow(ctx, "SELECT FROM seats WHERE id = $1", input.Seat).Scan()
+	if errors.Is(err, pgx.ErrNoRows) {
+		return errNoSuchSeat
+	} else if err != nil {
+		return err
+	}
+	saved, err := db.Exec(ctx, `INSERT INTO bookings (id, customer, seat) VALUES ($1, $2, $3)
+		ON CONFLICT (id) DO NOTHING`, input.ID, input.Customer, input.Seat)
+	if err != nil || saved.RowsAffected() == 0 {
+		return err
+	}
+	return o.saga.StartIn(ctx, tx, "booking-"+input.ID, input)
+}
+
+func (o *office) showBooking(w http.ResponseWriter, r *http.Request) {
+	id := strings.ToLower(r.PathValue("id"))
+	if !uuidForm.MatchString(id) {
+		refuse(w, http.StatusBadRequest, "a booking's id is a UUID")
+		return
+	}
+	// The error of a query also comes with its rows.
+	rows, _ := o.pool.Query(r.Context(),
+		"SELECT id::text, customer, seat, status, reason FROM bookings WHERE id = $1::uuid", id)
+	switch booking, err := pgx.CollectOneRow(rows, pgx.RowToMap); {
+	case errors.Is(err, pgx.ErrNoRows):
+		refuse(w, http.StatusNotFound, "there is no such booking")
+	case err != nil:
+		fail(w, err)
+	default:
+		respond(w, http.StatusOK, booking)
+	}
+}
+
+func (o *office) showFreeSeats(w http.ResponseWriter, r *http.Request) {
+	var free json.RawMessage
+	const query = "SELECT json_object_agg(section, free) FROM free_seats"
+	if err := o.pool.QueryRow(r.Context(), query).Scan(&free); err != nil {
+		fail(w, err)
+		return
+	}
+	respond(w, http.StatusOK, free)
+}
+
+func respond(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body)
+}
+
+func refuse(w http.ResponseWriter, status int, detail string) {
+	respond(w, status, map[string]string{"detail": detail})
+}
+
+func fail(w http.ResponseWriter, err error) {
+	slog.Error("a request has failed", "error", err)
+	refuse(w, http.StatusServiceUnavailable, "send the same request again")
+}
