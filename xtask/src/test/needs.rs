@@ -74,6 +74,7 @@ pub fn programs(job: &Job) -> &'static [&'static str] {
             &["handfast-manual"]
         }
         "sdks/conformance/check" => &["handfast", "handfast-conformance"],
+        "examples/booking/rust/start" => &["handfast", "handfast-example-booking"],
         "client-tests" | "histories-tests" => &["handfast"],
         _ if suite.starts_with("example-") || Script::find(suite).is_some() => &["handfast"],
         _ => &[],

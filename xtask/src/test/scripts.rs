@@ -25,7 +25,7 @@ pub struct Script {
 }
 
 /// Every such script. The suites with the longest files come first.
-pub static SCRIPTS: [Script; 12] = [
+pub static SCRIPTS: [Script; 13] = [
     Script::new("crates/brokers/clients/check", "tests", "test_*.py", &["python3", "mvn"]),
     Script::new("sdks/java/check", "", "*/src/test", &["mvn"]),
     Script::new(
@@ -38,6 +38,7 @@ pub static SCRIPTS: [Script; 12] = [
     Script::new("examples/booking/python/start", "..", "test_booking.py", &["python3"]),
     Script::new("examples/booking/typescript/start", "..", "test_booking.py", &["python3", "npm"]),
     Script::new("examples/booking/go/start", "..", "test_booking.py", &["python3", "go"]),
+    Script::new("examples/booking/rust/start", "..", "test_booking.py", &["python3"]),
     Script::new("examples/order/third-party/start", "", "test_books.py", &["npm", "mvn"]),
     Script::new("web/check", "test", "*.test.js", &["npm", "chromium"]),
     Script::new("sdks/python/check", "tests", "test_*.py", &["python3"]),
