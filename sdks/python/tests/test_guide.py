@@ -1,0 +1,88 @@
+"""The guide quotes these tests, in its pages on testing and on versions."""
+
+from handfast import Saga, Template
+
+
+class FakeProvider:
+    def __init__(self):
+        self.charges = set()  # by idempotency key
+        self.insured = set()
+        self.lost_responses = 0
+
+    def charge(self, key):
+        self.charges.add(key)
+        if self.lost_responses > 0:
+            self.lost_responses -= 1
+            raise TimeoutError("the response is lost")
+
+
+def declare_booking(version, provider):
+    booking = Saga("booking", version=version, deadline="1d", on_exhausted="pause")
+
+    @booking.external
+    def charge(key: str):
+        provider.charge(key)
+
+    @charge.undo
+    def refund(key: str):
+        provider.charges.discard(key)
+
+    booking.wait("confirmed", signal="confirmed", within="30m")
+
+    if version >= 2:
+
+        @booking.after_commit
+        def insure(gid: str):
+            provider.insured.add(gid)
+
+    return booking
+
+
+def test_an_unconfirmed_booking_is_charged_once_and_refunded(handfast_sagas):
+    provider = FakeProvider()
+    provider.lost_responses = 2
+    booking = declare_booking(1, provider)
+    test = handfast_sagas(booking)
+
+    test.hf.start_saga(booking, gid="booking-1")
+    test.settle("booking-1")
+    assert len(provider.charges) == 1
+
+    test.advance("30m")
+    assert test.settle("booking-1")["state"] == "aborted"
+    assert not provider.charges
+
+
+def test_each_run_keeps_its_version(hf):
+    provider = FakeProvider()
+    old, new = declare_booking(1, provider), declare_booking(2, provider)
+    with hf.worker(old):
+        hf.start_saga(old, gid="monday")
+
+    with hf.worker(old, new):
+        hf.start_saga(new, gid="tuesday")
+        for gid in ("monday", "tuesday"):
+            hf.signal(gid, "confirmed")
+            hf.get_run(gid).wait()
+    assert provider.insured == {"tuesday"}
+
+
+def test_the_options_in_the_guide_s_tables(handfast_sagas):
+    child, saga = Saga("post-tickets", version=1), Saga("evening", version=1)
+
+    @child.external
+    def post(): ...
+
+    @saga.external(retry={"attempts": 8, "within": "1h", "first": "2s", "cap": "1m"})
+    def seat(): ...
+
+    @saga.external(after=[], timeout="1m")
+    def parking(): ...
+
+    @saga.external(after=["seat", "parking"])
+    def charge(): ...
+
+    saga.start_saga(child, {}, Template("post-{{gid}}"))
+    test = handfast_sagas(child, saga)
+    test.hf.start_saga(saga, gid="a")
+    assert [test.settle(gid)["state"] for gid in ("a", "post-a")] == ["committed"] * 2
