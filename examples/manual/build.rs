@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::Path};
 
-const PAGES: [&str; 3] = ["tutorials/own-code.md", "how-to/outbox.md", "how-to/cron-lock.md"];
+const PAGES: [&str; 3] = ["guide/databases.md", "how-to/outbox.md", "how-to/cron-lock.md"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let (mut modules, mut programs) = (String::new(), Vec::new());

@@ -1,7 +1,7 @@
-//! Runs the README, the tutorials and the how-to guides, each as one shell script.
+//! Runs the README, the tutorials, the guide and the how-to pages, each as one shell script.
 //!
 //! `HANDFAST_TEST_PAGES=first-hour,outbox` runs only those pages, and `first-hour-go` one language.
-//! Pages that use the databases of `first-transaction` or `own-code` need these in the list too.
+//! Pages that use the databases of `first-transaction` or `databases` need these in the list too.
 //!
 //! * A `sh` block is run, and must succeed. `<!-- exit 1 -->` before it expects another exit code,
 //!   and `<!-- not run -->` skips it.
@@ -127,14 +127,14 @@ fn tutorials_and_guides_work() {
     assert!(checked >= expected, "only {checked} outputs were compared");
 }
 
-/// The name and the text of each script. Tutorials come before guides, which build on them.
+/// The name and the text of each script. Later folders build on the earlier ones.
 fn pages() -> Vec<(String, String)> {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let sorted = |folder| {
         let entries = fs::read_dir(docs.join(folder)).unwrap();
         entries.map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>()
     };
-    let manual = ["tutorials", "how-to"].into_iter().flat_map(sorted);
+    let manual = ["tutorials", "guide", "how-to"].into_iter().flat_map(sorted);
     let mut pages = Vec::new();
     for file in [docs.join("../README.md")].into_iter().chain(manual) {
         let name = file.file_stem().unwrap().to_str().unwrap();

@@ -14,7 +14,7 @@ use xtask::{
 use crate::{handfast, run};
 
 const PAGE: &str = include_str!("../../../docs/tutorials/first-transaction.md");
-const SESSIONS_PAGE: &str = include_str!("../../../docs/tutorials/own-code.md");
+const SESSIONS_PAGE: &str = include_str!("../../../docs/guide/databases.md");
 
 /// The code blocks of the page that are in this language.
 fn blocks(language: &str) -> impl Iterator<Item = &'static str> {

@@ -100,7 +100,7 @@ fn sound_definitions_have_no_flaw_and_all_their_steps_are_reached() {
         travel.into(),
         block(include_str!("../../../../docs/reference/waiting.md"), "yaml").into(),
         block(include_str!("../../../../docs/how-to/call-a-service.md"), "yaml").into(),
-        block(include_str!("../../../../docs/how-to/wait-for-payment.md"), "yaml").into(),
+        block(include_str!("../../../../docs/guide/waiting.md"), "yaml").into(),
         include_str!("../../../../examples/order/order.yaml").into(),
         include_str!("../../../../examples/order/third-party/order.yaml").into(),
         saga(
