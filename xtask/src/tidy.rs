@@ -9,6 +9,7 @@ mod figures;
 mod modules;
 mod parts;
 mod paths;
+mod quotes;
 mod source;
 
 use crate::{Result, repo};
@@ -22,6 +23,7 @@ pub fn run() -> Result<()> {
         docs::check(file, &files, &mut findings);
     }
     figures::check(&files, &mut findings);
+    quotes::check(&files, &mut findings);
     modules::check(&files, &mut findings);
     parts::check(&files, &mut findings);
     crates::check_walls(&mut findings)?;
