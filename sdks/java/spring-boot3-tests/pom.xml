@@ -15,8 +15,8 @@
     <spring-boot.version>3.5.16</spring-boot.version>
     <maven.install.skip>true</maven.install.skip>
     <jar.skipIfEmpty>true</jar.skipIfEmpty>
-    <!-- The manual's applications and the comparison. -Dtest='*Test' runs all tests. -->
-    <test>ManualTest,ComparisonTest,MonitoringTest,WorkerApplicationTest</test>
+    <!-- The manual's applications, the filter and the comparison. -Dtest='*Test' runs all tests. -->
+    <test>ManualTest,IdempotencyTest,ComparisonTest,MonitoringTest,WorkerApplicationTest</test>
   </properties>
 
   <dependencyManagement>

@@ -50,9 +50,9 @@ final class NodeProxy {
   private void forward(HttpExchange exchange) throws IOException {
     try (exchange) {
       String path = exchange.getRequestURI().toString();
-      // Reports come from a thread of their own, at any time, and so also during later tests.
-      boolean isReport = path.endsWith(":report");
-      if (!isReport) {
+      // Reports and a group's requests come from threads of their own, also during later tests.
+      boolean isBackground = path.endsWith(":report") || path.startsWith("/v1/groups/");
+      if (!isBackground) {
         paths.add(path);
         authorization = exchange.getRequestHeaders().getFirst("Authorization");
       }
@@ -71,7 +71,9 @@ final class NodeProxy {
       }
       var response = client.send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
       Runnable loss = afterLostCommit;
-      if (loss != null && !isReport && paths.stream().anyMatch(seen -> seen.contains(":commit"))) {
+      if (loss != null
+          && !isBackground
+          && paths.stream().anyMatch(seen -> seen.contains(":commit"))) {
         loss.run();
         return;
       }

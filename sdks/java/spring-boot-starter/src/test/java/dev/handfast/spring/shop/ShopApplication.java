@@ -1,6 +1,12 @@
 package dev.handfast.spring.shop;
 
+import dev.handfast.Handfast;
+import dev.handfast.NewEvent;
 import dev.handfast.Retry;
+import dev.handfast.event.ConsumerGroup;
+import dev.handfast.event.EventFilter;
+import dev.handfast.event.GroupWorker;
+import dev.handfast.idempotency.KeyRule;
 import dev.handfast.saga.Saga;
 import dev.handfast.service.Database;
 import dev.handfast.service.Handler;
@@ -8,6 +14,8 @@ import dev.handfast.service.Refused;
 import dev.handfast.service.Service;
 import dev.handfast.spring.stock.Entry;
 import java.math.BigDecimal;
+import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.annotation.Qualifier;
@@ -92,6 +100,51 @@ class ShopApplication {
         .undo((call, nothing) -> routes.innerWork.run())
         .with(branch -> branch.retry(Retry.create().attempts(1)));
     return saga;
+  }
+
+  @Bean
+  @org.springframework.core.annotation.Order(1)
+  KeyRule requiredKeys() {
+    return KeyRule.of("/keyed/{*rest}").keyRequired().requestBytesMax(1000).responseBytesMax(1000);
+  }
+
+  @Bean
+  @org.springframework.core.annotation.Order(2)
+  KeyRule longRequests() {
+    return KeyRule.of("POST /long").waitAtMost(Duration.ZERO).acceptIfRunning();
+  }
+
+  @Bean
+  KeyRule payments() {
+    return KeyRule.of("POST /payments").keyRequired().lease(Duration.ofSeconds(10));
+  }
+
+  /** The filter must leave a handler's route alone, even if a rule names it. */
+  @Bean
+  KeyRule stepRoute() {
+    return KeyRule.of("/step");
+  }
+
+  /**
+   * The node's calls to the other controllers have keys, whose requests other tests would count.
+   */
+  @Bean
+  KeyRule otherRoutes() {
+    return KeyRule.all().keyHeader("Unused-Key");
+  }
+
+  @Bean
+  GroupWorker billing(Handfast hf, DataSource ledger, Accounts accounts) {
+    ConsumerGroup group = ConsumerGroup.of("billing", EventFilter.all().types("OrderPlaced"));
+    return GroupWorker.participant(
+        hf,
+        group,
+        Database.of(ledger),
+        (connection, event) -> {
+          Order order = event.data(Order.class);
+          accounts.findById(order.account()).orElseThrow().debit(order.price());
+          return List.of(NewEvent.of(event.stream(), "OrderBilled"));
+        });
   }
 
   @Bean("/step")
