@@ -120,7 +120,7 @@ func (r *keyRule) checkNames() error {
 	parts := slices.Concat(r.Headers, r.Fields)
 	isLong := func(name string) bool { return len(name) > partNameBytesMax }
 	if len(parts) > comparedPartsMax || slices.ContainsFunc(parts, isLong) {
-		const format = "Headers and Fields together can have %d names of up to %d bytes"
+		const format = "its Headers and Fields together can have %d names of up to %d bytes"
 		return fmt.Errorf(format, comparedPartsMax, partNameBytesMax)
 	}
 	return nil

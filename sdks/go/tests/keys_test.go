@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -128,4 +129,38 @@ func TestALargeResponseArrivesWholeAndIsNotStored(t *testing.T) {
 	check(t, first.Header.Get("Idempotency-Stored") == "false", first)
 	again, body := post()
 	check(t, again.StatusCode == http.StatusGone, body)
+}
+
+// busyForLong ends the attempts of a request at once, because its pause exceeds their time.
+func busyForLong() *http.Response {
+	body := io.NopCloser(strings.NewReader(`{"status": 503, "code": "busy", "title": "Busy"}`))
+	return &http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {"60"}}, Body: body}
+}
+
+func TestFailedRequestsToTheNodeLeaveNoKeyUnknown(t *testing.T) {
+	var hasLostBegin, hasLostResult atomic.Bool
+	lossy := roundTripper(func(request *http.Request) (*http.Response, error) {
+		// Only the request that stores a response is so long.
+		isResult := strings.HasSuffix(request.URL.Path, ":complete") && request.ContentLength > 500
+		if isResult && !hasLostResult.Swap(true) {
+			return busyForLong(), nil
+		}
+		response, err := http.DefaultTransport.RoundTrip(request)
+		if err == nil && !hasLostBegin.Swap(true) {
+			return busyForLong(), response.Body.Close()
+		}
+		return response, err
+	})
+	client := must(handfast.New(handfast.Config{URL: node.URL, Transport: lossy}))
+	runs, scope := 0, rand.Text()
+	work := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		runs++
+		fmt.Fprint(w, strings.Repeat("x", 500))
+	})
+	handler := must(client.Idempotency(work, scope))
+	check(t, postKeyed(t.Context(), handler, "").Code == 503 && runs == 0)
+	done := postKeyed(t.Context(), handler, "")
+	check(t, done.Code == 200 && done.Header().Get("Idempotency-Stored") == "false", done)
+	again := postKeyed(t.Context(), must(hf.Idempotency(work, scope)), "")
+	check(t, again.Header().Get("Idempotency-Replayed") == "true" && runs == 1, again)
 }
