@@ -6,7 +6,7 @@
 //! address: see [`Call::may_have_arrived`].
 
 mod addresses;
-mod carrier;
+pub(crate) mod carrier;
 pub(crate) mod token;
 
 use std::{error::Error as _, fmt::Write as _, sync::Arc, time::Duration};
@@ -18,7 +18,7 @@ use hyper::{HeaderMap, Method, Request, Response, header};
 use self::addresses::Addresses;
 pub use self::carrier::ServiceError;
 pub(crate) use self::{
-    carrier::{Body, Carrier, Pool},
+    carrier::{Body, Carrier, Connector},
     token::Token,
 };
 use crate::{backoff::Backoff, session::lease::Leases, wire::Problem};
@@ -42,7 +42,7 @@ pub(crate) const ATTEMPT_LEAST: Duration = Duration::from_secs(1);
 pub(crate) struct Transport {
     pub carrier: Carrier,
     pub addresses: Addresses,
-    token: Option<Token>,
+    token: Option<Arc<Token>>,
     /// How the token's gids must begin; empty until the node has refused one.
     pub gid_prefix: parking_lot::Mutex<String>,
     pub leases: Leases,
@@ -127,6 +127,22 @@ enum Next {
 impl Transport {
     pub fn new(carrier: Carrier, bases: Vec<String>, token: Option<Token>) -> Arc<Self> {
         let (addresses, gid_prefix) = (Addresses::new(bases), parking_lot::Mutex::default());
+        let token = token.map(Arc::new);
+        Arc::new(Self { carrier, addresses, token, gid_prefix, leases: Leases::default() })
+    }
+
+    /// The way to the same node for another runtime. A connection is a task of the runtime that has
+    /// opened it, so a shared one would stand still whenever that runtime does.
+    #[cfg(feature = "worker")]
+    pub fn with_own_connections(&self) -> Arc<Self> {
+        let carrier = match &self.carrier {
+            Carrier::Network { connector, .. } => Carrier::network(connector.clone()),
+            in_process => in_process.clone(),
+        };
+        let bases = (0..self.addresses.count()).map(|at| self.addresses.base(at).into());
+        let addresses = Addresses::new(bases.collect());
+        addresses.stay(self.addresses.current());
+        let (token, gid_prefix) = (self.token.clone(), parking_lot::Mutex::default());
         Arc::new(Self { carrier, addresses, token, gid_prefix, leases: Leases::default() })
     }
 

@@ -81,6 +81,8 @@ mod transaction;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-etcd", feature = "locks-redis"))]
 mod undo;
 mod waiting;
+#[cfg(feature = "worker")]
+pub mod worker;
 
 pub use backup::Backup;
 pub use block::Ran;
@@ -99,7 +101,7 @@ pub use outcome::{Abort, Error, NoOutput, Outcome, Unknown};
 pub use params::{Value, bytes, output};
 pub use saga::Sagas;
 pub use shard::{Shard, ShardValue};
-pub use start::start_branch;
+pub use start::{start_branch, start_branch_with_labels};
 pub use strings::{path_segment, template};
 pub use transaction::Transaction;
 pub use wire::{Call, Message, MessageFormat, Retry};

@@ -7,17 +7,14 @@ use bytes::Bytes;
 use handfast_input::Limit;
 use hyper::{HeaderMap, Method, header::HeaderValue};
 use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_util::client::legacy::connect::HttpConnector;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::de::DeserializeOwned;
 
 use crate::{
     Error, Handfast, Shard,
-    http::{ATTEMPT_LEAST, Answer, Ask, Call, Carrier, Fault, Pool, Transport, UNKNOWN},
+    http::{ATTEMPT_LEAST, Answer, Ask, Call, Carrier, Connector, Fault, Transport, UNKNOWN},
     strings::{Strings, untagged},
     wire::{Extended, Labels},
 };
@@ -111,7 +108,7 @@ impl Builder {
         let token = crate::http::Token::new(self.token, self.token_file)?;
         let carrier = match self.service {
             Some(service) => service,
-            None => Carrier::Network(pool(self.ca_file)?.into()),
+            None => Carrier::network(connector(self.ca_file)?),
         };
         let transport = Transport::new(carrier, bases, token);
         let (timeout, strings) = (self.timeout, self.strings);
@@ -289,19 +286,14 @@ impl Link {
     }
 }
 
-/// Connections to any host.
-pub(crate) fn pool(ca_file: Option<PathBuf>) -> Result<Pool, Error> {
+/// Connects to any host.
+pub(crate) fn connector(ca_file: Option<PathBuf>) -> Result<Connector, Error> {
     let tls = tls(ca_file)?;
     let mut http = HttpConnector::new();
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));
     http.set_nodelay(true);
     http.enforce_http(false);
-    let connector = tls.https_or_http().enable_http1().wrap_connector(http);
-    let pool = Client::builder(TokioExecutor::new())
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(Duration::from_secs(30))
-        .build(connector);
-    Ok(pool)
+    Ok(tls.https_or_http().enable_http1().wrap_connector(http))
 }
 
 type Tls = HttpsConnectorBuilder<hyper_rustls::builderstates::WantsSchemes>;

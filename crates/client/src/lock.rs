@@ -228,7 +228,7 @@ pub(crate) fn new_owner() -> String {
 }
 
 /// The name of this machine; empty if it is not known. It is never looked up on the network.
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     #[cfg(target_vendor = "apple")]
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     #[cfg(not(target_vendor = "apple"))]

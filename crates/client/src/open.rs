@@ -18,7 +18,7 @@ use crate::{
     start,
     wire::{
         self, AbortTransaction, AckWhen, BeginTransaction, Branch, Call, CommitTransaction, KeyOp,
-        Message, RunSaga,
+        Labels, Message, RunSaga,
         join::{JoinHeader, Ticket},
     },
 };
@@ -169,7 +169,19 @@ impl Open {
     /// Starts a stored saga if and only if the transaction commits; its run appears shortly after.
     /// `run` needs a gid, and takes no `wait` or `ack`. Its plain strings are always literal.
     pub fn start_saga(&self, branch: &str, saga: &str, run: &RunSaga) -> Adding<'_> {
-        self.add(start::literal_branch(branch, saga, run))
+        self.add(start::literal_branch(branch, saga, run, &Labels::new()))
+    }
+
+    /// As [`start_saga`](Self::start_saga), with labels for the started run. Their texts are
+    /// literal, and replace the definition's labels of the same names.
+    pub fn start_saga_with_labels<N: Into<String>, T: Into<String>>(
+        &self,
+        branch: &str,
+        saga: &str,
+        run: &RunSaga,
+        labels: impl IntoIterator<Item = (N, T)>,
+    ) -> Adding<'_> {
+        self.add(start::literal_branch(branch, saga, run, &start::collect_labels(labels)))
     }
 
     /// Adds a message that is sent after the decision to commit, and repeated until it arrives.

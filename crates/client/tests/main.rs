@@ -27,3 +27,4 @@ mod strings;
 mod template;
 mod testing;
 mod waiting;
+mod worker;

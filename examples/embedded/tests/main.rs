@@ -50,3 +50,24 @@ fn the_books_are_right_after_kill_9() {
         format!("the books are right: {count} transfers, north has {north}, south has {south}");
     assert_eq!(books, right);
 }
+
+#[test]
+fn the_saga_in_one_file_runs_each_order_once_and_undoes_a_refused_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let order = |gid, amount| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_handfast-example-embedded-order"));
+        let output = command.arg(directory.path()).args([gid, amount]).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert_eq!(order("a", "30"), "reserved\ncharged\ncommitted: parcel for a\n");
+    assert_eq!(order("a", "30"), "committed: parcel for a\n");
+    let refused = order("b", "500");
+    assert!(refused.starts_with("reserved\nreleased\naborted: "), "{refused}");
+}
+
+#[test]
+fn the_manual_shows_the_saga_in_one_file() {
+    let page = include_str!("../../../docs/how-to/embed.md");
+    assert!(page.contains(include_str!("../src/bin/order.rs")));
+}

@@ -25,11 +25,13 @@ HOST = "127.0.0.1"
 CALLERS = (1, 64)
 # The longest wait for a server, and for a program beyond its seconds.
 PATIENCE_SECONDS = 180
-WORKERS = ("go", "python", "python-asyncio", "typescript", "java")
+WORKERS = ("go", "rust", "python", "python-asyncio", "typescript", "java")
 PARTS = ("yaml", *WORKERS, "temporal-python", "temporal-typescript")
 # A part, its baseline, and the floor of their ratio with the most callers.
 FLOORS = (
     ("go", "yaml", 0.4),
+    # As fast, within the noise.
+    ("rust", "go", 0.9),
     ("python", "temporal-python", 10),
     ("python-asyncio", "temporal-python", 10),
     ("typescript", "temporal-typescript", 10),
@@ -77,6 +79,7 @@ def program(part: str, installed: Path, service: str) -> Command:
     programs: dict[str, Command] = {
         "yaml": [installed / "yaml_saga", service],
         "go": [installed / "go_workers"],
+        "rust": [installed / "rust/release/handfast-bench-workers"],
         "python": python,
         "python-asyncio": [*python, "--asyncio"],
         "typescript": ["node", sdks / "typescript/scripts/bench-workers.js"],

@@ -76,6 +76,12 @@ impl Call {
         Ok(Self { gid, branch: digest, kind: CallKind::Do, attempt: 1, key, keep_ms: 0 })
     }
 
+    /// The same call, whose row is kept longer by the value of the header `Handfast-Keep-Ms`.
+    #[cfg(feature = "worker")]
+    pub(crate) fn kept_longer(self, header: Option<&str>) -> Result<Self, BadCall> {
+        Ok(Self { keep_ms: header.map_or(Ok(0), parse_keep_ms)?, ..self })
+    }
+
     /// Reads the call from the headers of a request by Handfast.
     ///
     /// # Errors
@@ -160,7 +166,11 @@ fn keep_ms(headers: &HeaderMap) -> Result<i64, BadCall> {
     if !headers.contains_key(KEEP) {
         return Ok(0);
     }
-    let ms = one(headers, KEEP)?.parse::<u64>().ok();
+    parse_keep_ms(one(headers, KEEP)?)
+}
+
+fn parse_keep_ms(header: &str) -> Result<i64, BadCall> {
+    let ms = header.parse::<u64>().ok();
     let ms = ms.and_then(|ms| ms.min(KEEP_MS_MAX).try_into().ok());
     ms.ok_or(BadCall::Invalid { name: KEEP, must: "a number of milliseconds" })
 }

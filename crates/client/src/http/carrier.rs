@@ -1,18 +1,22 @@
 //! What takes a request to a node: the network, or a function in this process.
 
-use std::error::Error as StdError;
+use std::{error::Error as StdError, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
 use hyper::{Request, Response};
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
 
 use super::{Fault, chain};
 
+pub(crate) type Connector = HttpsConnector<HttpConnector>;
 /// A pool of connections, which are reused.
-pub(crate) type Pool = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+pub(crate) type Pool = Client<Connector, Full<Bytes>>;
 /// The body of an answer, read as it arrives.
 pub(crate) type Body = UnsyncBoxBody<Bytes, BodyError>;
 
@@ -36,12 +40,28 @@ pub enum ServiceError {
     Lost(String),
 }
 
+pub(crate) fn pool(connector: Connector) -> Pool {
+    Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(Duration::from_secs(30))
+        .build(connector)
+}
+
+#[derive(Clone)]
 pub(crate) enum Carrier {
-    Network(Box<Pool>),
-    InProcess(Box<dyn Fn(Request<Bytes>) -> Responding + Send + Sync>),
+    Network {
+        pool: Box<Pool>,
+        #[cfg_attr(not(feature = "worker"), expect(dead_code))]
+        connector: Connector,
+    },
+    InProcess(Arc<dyn Fn(Request<Bytes>) -> Responding + Send + Sync>),
 }
 
 impl Carrier {
+    pub fn network(connector: Connector) -> Self {
+        Self::Network { pool: pool(connector.clone()).into(), connector }
+    }
+
     pub fn in_process<F, B>(service: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Response<B>, ServiceError>> + Send + 'static,
@@ -51,20 +71,20 @@ impl Carrier {
         let boxed = |response: Response<B>| {
             response.map(|b| b.map_err(|e| BodyError(e.into())).boxed_unsync())
         };
-        Self::InProcess(Box::new(move |request| {
+        Self::InProcess(Arc::new(move |request| {
             service(request).map(move |r| r.map(boxed)).boxed()
         }))
     }
 
     /// Whether a node that is away can come back.
     pub fn can_reconnect(&self) -> bool {
-        matches!(self, Self::Network(_))
+        matches!(self, Self::Network { .. })
     }
 
     /// Sends a request, and returns when the head of the answer is there.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, Fault> {
         match self {
-            Self::Network(pool) => match pool.request(request.map(Full::new)).await {
+            Self::Network { pool, .. } => match pool.request(request.map(Full::new)).await {
                 Ok(response) => {
                     Ok(response.map(|body| body.map_err(|e| BodyError(e.into())).boxed_unsync()))
                 }

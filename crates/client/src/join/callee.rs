@@ -13,7 +13,7 @@ use crate::{
 /// cannot commit. Each branch's name gets the name of the call in front: `call1:pay`.
 #[derive(Clone)]
 #[non_exhaustive]
-pub struct Callee(pub(super) Open);
+pub struct Callee(pub(crate) Open);
 
 impl Callee {
     /// The gid of the transaction.
@@ -64,6 +64,17 @@ impl Callee {
     /// As [`Open::start_saga`].
     pub fn start_saga(&self, branch: &str, saga: &str, run: &RunSaga) -> Adding<'_> {
         self.0.start_saga(branch, saga, run)
+    }
+
+    /// As [`Open::start_saga_with_labels`].
+    pub fn start_saga_with_labels<N: Into<String>, T: Into<String>>(
+        &self,
+        branch: &str,
+        saga: &str,
+        run: &RunSaga,
+        labels: impl IntoIterator<Item = (N, T)>,
+    ) -> Adding<'_> {
+        self.0.start_saga_with_labels(branch, saga, run, labels)
     }
 
     /// As [`Open::message`].

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     Error, http,
     http::{Ask, Carrier, Fault, Transport},
-    link::{address, escape, pool},
+    link::{address, connector, escape},
     undo::Undo,
     wire::LockMode,
 };
@@ -96,10 +96,10 @@ impl Etcd {
         members: impl IntoIterator<Item = A>,
         ca_file: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let client = pool(ca_file)?;
+        let carrier = Carrier::network(connector(ca_file)?);
         let member = |url: A| {
             let base = address(url.as_ref())?;
-            Ok(Transport::new(Carrier::Network(client.clone().into()), vec![base], None))
+            Ok(Transport::new(carrier.clone(), vec![base], None))
         };
         let members: Vec<_> = members.into_iter().map(member).collect::<Result<_, Error>>()?;
         if members.is_empty() {

@@ -14,8 +14,11 @@ use crate::{
     Error,
     barrier::{ANSWER_BYTES_MAX, CallKind},
     http::token::bearer,
-    http::{Pool, chain, seconds},
-    link::{address, pool},
+    http::{
+        carrier::{Pool, pool},
+        chain, seconds,
+    },
+    link::{address, connector},
     signature::sign,
     wire::Call,
 };
@@ -132,7 +135,7 @@ impl Services {
     /// TLS cannot be set up.
     pub fn new() -> Result<Self, Error> {
         let (bases, authorization, within) = (BTreeMap::new(), None, WITHIN);
-        Ok(Self { pool: pool(None)?, bases, authorization, secret: None, within })
+        Ok(Self { pool: pool(connector(None)?), bases, authorization, secret: None, within })
     }
 
     /// Sets the address of a resource's service, such as `http://host:port/base`.

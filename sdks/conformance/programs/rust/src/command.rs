@@ -9,7 +9,7 @@ use handfast_client::wire::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{Result, actions::Action, http};
+use crate::{Result, actions::Action, http, sagas::SagaFields};
 
 /// The fields of all commands, and of the body of `POST /joined`; each has some of them.
 #[derive(Default, Deserialize)]
@@ -58,6 +58,9 @@ pub struct Command {
     pub start: Option<GroupStart>,
     pub state: Option<FlowState>,
     pub correlationid: String,
+    pub sagas: Vec<SagaFields>,
+    pub hook: String,
+    pub concurrency: Option<usize>,
 }
 
 #[derive(Deserialize)]

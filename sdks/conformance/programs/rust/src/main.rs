@@ -9,6 +9,7 @@ mod events;
 mod flows;
 mod http;
 mod isolation;
+mod sagas;
 mod service;
 mod transactions;
 
@@ -73,6 +74,7 @@ async fn run(
         "append" => Ok(events::append(&hf, &command).await?.to_string()),
         "project" => Ok(events::project(&hf, pools, &command).await?.to_string()),
         "serve" => Ok(service::serve(hf, pools, &command).await?.to_string()),
+        op if op.starts_with("code_") => sagas::run(&hf, pools, &command).await,
         op if op.contains("flow") => Ok(flows::run(hf.flows(), &command).await?.to_string()),
         other => Err(format!("there is no command `{other}`").into()),
     }

@@ -150,7 +150,7 @@ struct Told<'o> {
     retryable: bool,
 }
 
-fn told(outcome: &Outcome) -> Result<String> {
+pub fn told(outcome: &Outcome) -> Result<String> {
     told_of_block(outcome, None, None, None)
 }
 

@@ -1,0 +1,249 @@
+//! What a function knows of its call, and how it is cancelled.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::sync::watch;
+
+use super::{Failure, Output, attempt::Attempt, protocol::WorkerCall, values};
+use crate::{Handfast, Value, wire::RawJson};
+
+/// The first argument of each function of a saga whose input is an `I`.
+pub struct Context<I> {
+    /// The input of the run.
+    pub input: I,
+    attempt: Arc<Attempt>,
+    arguments: Arguments,
+    key: String,
+}
+
+/// The body of a call.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Arguments {
+    input: RawJson,
+    outputs: BTreeMap<String, RawJson>,
+    /// The step's own output, in the undo of an external step.
+    output: RawJson,
+    item: RawJson,
+    index: Option<usize>,
+    reason: Option<AbortReason>,
+}
+
+/// Why a run has aborted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct AbortReason {
+    /// A stable code, explained in docs/errors.md.
+    pub code: String,
+    /// What happened, for people.
+    pub message: String,
+    /// The branch that caused the abort; `None` if it was not a branch.
+    pub branch: Option<String>,
+    /// The body of the refusal, if a step has refused.
+    pub body: Option<Value>,
+}
+
+/// Why a function is cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Cancellation {
+    /// The step's timeout is over.
+    #[error("the function has timed out")]
+    TimedOut,
+    /// The run has aborted.
+    #[error("the run has aborted")]
+    RunAborted,
+    /// The call's lease is lost, so another attempt or the undo may be running.
+    #[error("the call's lease is lost")]
+    LeaseLost,
+    /// The worker ends, and waits no longer.
+    #[error("the worker has stopped")]
+    WorkerStopped,
+}
+
+impl<I: DeserializeOwned> Context<I> {
+    /// Reads the call's body. Its function must be called next.
+    pub(super) fn read(attempt: &Arc<Attempt>) -> Result<Self, Failure> {
+        let arguments = Arguments::read(attempt)?;
+        let input = values::read(arguments.input.text());
+        let input = input.map_err(|why| Failure::bad_input("input", &why))?;
+        let key = format!("{}/{}", attempt.call.gid, attempt.call.branch);
+        attempt.has_begun.store(true, Relaxed);
+        Ok(Self { input, attempt: Arc::clone(attempt), arguments, key })
+    }
+}
+
+impl Arguments {
+    fn read(attempt: &Attempt) -> Result<Self, Failure> {
+        let read = values::read::<Self>(&attempt.call.body);
+        let arguments = read.map_err(|why| Failure::bad_input("the call's body", &why))?;
+        for need in &attempt.functions().needs {
+            let checked = (need.check)(arguments.output_of(need.name));
+            checked.map_err(|why| Failure::bad_input(need.name, &why))?;
+        }
+        Ok(arguments)
+    }
+
+    fn output_of(&self, branch: &str) -> &str {
+        self.outputs.get(branch).map_or("null", RawJson::text)
+    }
+}
+
+impl<I> Context<I> {
+    /// The gid of the run.
+    pub fn gid(&self) -> &str {
+        &self.call().gid
+    }
+
+    /// The idempotency key, to pass to a provider. It is the same in all attempts of a step and in
+    /// its undo, and differs for each run, step and item.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The number of this attempt since the node has started, from 1.
+    pub fn attempt(&self) -> u32 {
+        self.call().attempt
+    }
+
+    /// The output of an earlier branch, which the step [needs](super::Step::needs).
+    ///
+    /// # Errors
+    /// A refusal if the branch has no output: read [`Output::optional`] where that can happen. An
+    /// ordinary failure if the step does not need the output.
+    pub fn output<T: DeserializeOwned>(&self, output: Output<T>) -> Result<T, Failure> {
+        let json = self.needed_output(output.name)?;
+        values::read_output(json).map_err(|why| Failure::bad_input(output.name, &why))
+    }
+
+    /// The item, in a step with [`for_each`](super::Step::for_each).
+    ///
+    /// # Errors
+    /// A refusal if the item is no `T`.
+    pub fn item<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        values::read(self.arguments.item.text()).map_err(|why| Failure::bad_input("item", &why))
+    }
+
+    /// The place of the [item](Self::item) in its list, from 0; `None` in a step without a list.
+    pub fn index(&self) -> Option<usize> {
+        self.arguments.index
+    }
+
+    /// Why the run has aborted; `None` unless the function runs after an abort and its undos.
+    pub fn reason(&self) -> Option<&AbortReason> {
+        self.arguments.reason.as_ref()
+    }
+
+    /// A header that a service would get with this call: `traceparent`, and perhaps `tracestate` or
+    /// `handfast-fence`.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.call().headers.iter();
+        headers.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+    }
+
+    /// The worker's client, which continues the trace of this call.
+    pub fn handfast(&self) -> Handfast {
+        let client = &self.attempt.client;
+        self.header("traceparent").map_or_else(|| client.clone(), |it| client.with_traceparent(it))
+    }
+
+    /// Awaits `work` to its end, even if the function is cancelled meanwhile.
+    ///
+    /// A worker cancels a function by dropping its future. Use this for work that would go on
+    /// regardless, such as a task of `spawn_blocking`, so that the undo waits for it. If the
+    /// function then returns without waiting again, its result counts.
+    pub async fn uncancellable<F: Future>(&self, work: F) -> F::Output {
+        self.attempt.cancel.defer_during(work).await
+    }
+
+    /// Why the function is cancelled, if it is. Only [uncancellable](Self::uncancellable) work, and
+    /// code that does not await, can see that.
+    pub fn cancellation(&self) -> Option<Cancellation> {
+        self.attempt.cancel.reason()
+    }
+
+    /// Waits until the function is cancelled, so that [uncancellable](Self::uncancellable) work can
+    /// end in its own way.
+    pub async fn cancelled(&self) -> Cancellation {
+        self.attempt.cancel.requested().await
+    }
+
+    /// The output of an external step for its undo; `None` if no attempt has returned one.
+    pub(super) fn own_output<O: DeserializeOwned>(&self) -> Result<Option<O>, Failure> {
+        match self.arguments.output.text() {
+            json if values::is_omitted(json) => Ok(None),
+            json => read_own_output(json),
+        }
+    }
+
+    fn needed_output(&self, name: &str) -> Result<&str, Failure> {
+        if self.attempt.functions().needs.iter().any(|need| need.name == name) {
+            return Ok(self.arguments.output_of(name));
+        }
+        let step = &self.call().step;
+        let why = format!("`{step}` reads the output of `{name}`: declare that with `needs`");
+        Err(Failure::named("MissingNeed", &why))
+    }
+
+    fn call(&self) -> &WorkerCall {
+        &self.attempt.call
+    }
+}
+
+pub(super) fn read_own_output<O: DeserializeOwned>(json: &str) -> Result<O, Failure> {
+    values::read_output(json).map_err(|why| Failure::bad_input("the step's output", &why))
+}
+
+/// The request to cancel one attempt, and the work that defers it.
+#[derive(Default)]
+pub(super) struct CancelSignal(watch::Sender<CancelState>);
+
+#[derive(Clone, Copy, Default)]
+struct CancelState {
+    reason: Option<Cancellation>,
+    deferrals: usize,
+}
+
+struct Deferral<'s>(&'s CancelSignal);
+
+impl CancelSignal {
+    /// The first reason stays.
+    pub fn request(&self, reason: Cancellation) {
+        self.0.send_modify(|state| state.reason = state.reason.or(Some(reason)));
+    }
+
+    pub fn reason(&self) -> Option<Cancellation> {
+        self.0.borrow().reason
+    }
+
+    pub async fn requested(&self) -> Cancellation {
+        self.wait_for(|state| state.reason.is_some()).await
+    }
+
+    /// Waits until the function may be dropped.
+    pub async fn due(&self) -> Cancellation {
+        self.wait_for(|state| state.reason.is_some() && state.deferrals == 0).await
+    }
+
+    pub async fn defer_during<F: Future>(&self, work: F) -> F::Output {
+        self.0.send_modify(|state| state.deferrals += 1);
+        let _deferral = Deferral(self);
+        work.await
+    }
+
+    async fn wait_for(&self, is_reached: fn(&CancelState) -> bool) -> Cancellation {
+        let reason = self.0.subscribe().wait_for(is_reached).await.ok().and_then(|it| it.reason);
+        reason.expect("the sender lives, and both conditions need a reason")
+    }
+}
+
+impl Drop for Deferral<'_> {
+    fn drop(&mut self) {
+        self.0.0.send_modify(|state| state.deferrals -= 1);
+    }
+}

@@ -1,0 +1,240 @@
+//! A saga without its types, and the definition that all SDKs make of it.
+
+use std::{
+    any::type_name,
+    sync::{Arc, atomic::AtomicBool},
+};
+
+use futures_util::future::BoxFuture;
+use serde_json::json;
+
+use super::{Failure, attempt::Attempt, database::InstallBarrier, held::LEASES_MAX};
+use crate::{
+    Error, Value,
+    wire::{Branch, BranchKind, Call, Labels, OnExhausted, SagaDefinition, StepOptions},
+};
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// A running function. Its output is JSON.
+pub(super) type Running<'f> = BoxFuture<'f, Result<String, Failure>>;
+
+#[derive(Clone)]
+pub(super) struct Declaration {
+    /// The definition without its branches and labels.
+    pub settings: SagaDefinition,
+    pub labels: Labels,
+    /// The resource of its workers.
+    pub resource: String,
+    pub branches: Vec<DeclaredBranch>,
+}
+
+#[derive(Clone)]
+pub(super) struct DeclaredBranch {
+    /// With functions, it lacks its resource and its calls.
+    pub branch: Branch,
+    pub functions: Option<StepFunctions>,
+}
+
+/// The functions of a step or delivery, and the options that are no fields of a branch.
+#[derive(Clone)]
+pub(super) struct StepFunctions {
+    pub act: Function,
+    pub undo: Option<Function>,
+    pub needs: Vec<Need>,
+    /// `None` if the functions do not run behind the barrier.
+    pub install_barrier: Option<InstallBarrier>,
+    pub timeout_ms: Option<u64>,
+    pub undo_timeout_ms: Option<u64>,
+    pub concurrency: Option<usize>,
+    pub on_exhausted: Option<OnExhausted>,
+    /// Whether an output that cannot be read from its own JSON has been logged.
+    pub has_warned: Arc<AtomicBool>,
+}
+
+#[derive(Clone)]
+pub(super) struct Function {
+    pub start: Arc<dyn Fn(Arc<Attempt>) -> Running<'static> + Send + Sync>,
+    type_name: &'static str,
+}
+
+/// An output that a function takes.
+#[derive(Clone)]
+pub(super) struct Need {
+    pub name: &'static str,
+    /// Checks that the output, if there is one, has its type.
+    pub check: fn(&str) -> Result<(), String>,
+}
+
+impl Function {
+    /// `start` calls a copy of the user's function `F`.
+    pub fn new<F: Clone + Send + Sync + 'static>(
+        function: F,
+        start: impl Fn(F, Arc<Attempt>) -> Running<'static> + Send + Sync + 'static,
+    ) -> Self {
+        let start = Arc::new(move |attempt| start(function.clone(), attempt));
+        Self { start, type_name: type_name::<F>() }
+    }
+
+    /// The name for operators. A closure has none.
+    pub fn name(&self) -> Option<&'static str> {
+        let name = self.type_name.rsplit("::").next()?;
+        let is_identifier = name.chars().all(|c| c.is_alphanumeric() || c == '_');
+        (is_identifier && name != "undo").then_some(name)
+    }
+}
+
+impl Declaration {
+    /// Such as `order@1`.
+    pub fn label(&self) -> String {
+        format!("{}@{}", self.settings.name, self.settings.version)
+    }
+
+    pub fn functions(&self) -> impl Iterator<Item = (&Branch, &StepFunctions)> {
+        self.branches.iter().filter_map(|it| Some((&it.branch, it.functions.as_ref()?)))
+    }
+
+    pub fn add(&mut self, branch: Branch, act: Function, install_barrier: Option<InstallBarrier>) {
+        let functions = StepFunctions {
+            act,
+            undo: None,
+            needs: Vec::new(),
+            install_barrier,
+            timeout_ms: None,
+            undo_timeout_ms: None,
+            concurrency: None,
+            on_exhausted: None,
+            has_warned: Arc::default(),
+        };
+        self.branches.push(DeclaredBranch { branch, functions: Some(functions) });
+    }
+
+    pub fn validate(&self) -> Result<(), Error> {
+        self.check().map_err(|why| Error::Setup(format!("saga {}: {why}", self.label())))
+    }
+
+    pub fn definition(&self) -> Result<SagaDefinition, Error> {
+        self.validate()?;
+        let mut definition = self.settings.clone();
+        for DeclaredBranch { branch, functions } in &self.branches {
+            let Some(functions) = functions else {
+                definition.branches.push(branch.clone());
+                continue;
+            };
+            definition.branches.push(self.branch_with_calls(branch.clone(), functions));
+            if functions.on_exhausted.is_some() {
+                let mut options = StepOptions::default();
+                options.on_exhausted = functions.on_exhausted;
+                let defaults = definition.defaults.get_or_insert_default();
+                defaults.steps.insert(branch.name.clone(), options);
+            }
+        }
+        definition.set_labels(self.labels.clone());
+        Ok(definition)
+    }
+
+    /// Finds the mistakes that the node could not see or explain.
+    fn check(&self) -> Result<(), String> {
+        check_name(&self.settings.name)?;
+        if self.settings.version == 0 {
+            return Err("its version must be 1 or more".into());
+        }
+        for (at, DeclaredBranch { branch, functions }) in self.branches.iter().enumerate() {
+            let earlier = &self.branches[..at];
+            check_name(&branch.name)?;
+            if earlier.iter().any(|other| other.branch.name == branch.name) {
+                return Err(format!("two branches are named `{}`", branch.name));
+            }
+            if let Some(functions) = functions {
+                let checked = functions.check(branch, earlier);
+                checked.map_err(|why| format!("`{}` {why}", branch.name))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn branch_with_calls(&self, mut branch: Branch, functions: &StepFunctions) -> Branch {
+        let SagaDefinition { name, version, .. } = &self.settings;
+        let call = Call::from(format!("RUN /{name}/{version}/{}", branch.name).as_str());
+        let mut body = body_of(&branch, &functions.needs);
+        branch.resource.clone_from(&self.resource);
+        branch.act = Some(call.clone().body(body.clone()));
+        if functions.timeout_ms.is_some() {
+            branch.retry.get_or_insert_default().call_ms = functions.timeout_ms;
+        }
+        if functions.undo.is_none() {
+            return branch;
+        }
+        if functions.install_barrier.is_none() {
+            // No barrier keeps the output, so the node sends it.
+            body["output"] = output_template(&branch.name, true);
+        }
+        branch.undo = Some(call.body(body));
+        let own_ms = functions.undo_timeout_ms.or(branch.undo_retry.and_then(|it| it.call_ms));
+        if let Some(ms) = own_ms.or(functions.timeout_ms) {
+            branch.undo_retry.get_or_insert_default().call_ms = Some(ms);
+        }
+        branch
+    }
+}
+
+impl StepFunctions {
+    fn check(&self, branch: &Branch, earlier: &[DeclaredBranch]) -> Result<(), String> {
+        let has_output = |name| {
+            let mut branches = earlier.iter().map(|declared| &declared.branch);
+            branches.any(|other| other.name == name && other.kind != Some(BranchKind::Deliver))
+        };
+        if let Some(need) = self.needs.iter().find(|need| !has_output(need.name)) {
+            return Err(format!("needs the output of `{}`, which is no earlier step", need.name));
+        }
+        if self.concurrency.is_some_and(|calls| !(1..=LEASES_MAX).contains(&calls)) {
+            return Err(format!("needs a `concurrency` from 1 to {LEASES_MAX}"));
+        }
+        let timeouts = [(self.timeout_ms, branch.retry), (self.undo_timeout_ms, branch.undo_retry)];
+        if timeouts.iter().any(|(own, retry)| own.and(retry.and_then(|it| it.call_ms)).is_some()) {
+            return Err("has a timeout twice: remove `call_ms` from its retries".into());
+        }
+        if self.undo.is_some() && branch.no_return {
+            return Err("is the point of no return, so its undo would never run: remove it".into());
+        }
+        if self.undo.is_none() && self.undo_timeout_ms.is_some() {
+            return Err("has no undo: remove its `undo_timeout`".into());
+        }
+        if self.on_exhausted.is_some() && branch.kind != Some(BranchKind::Step) {
+            return Err("is no step: remove its `on_exhausted`".into());
+        }
+        Ok(())
+    }
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let fits = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
+    match fits && name != "." && name != ".." {
+        true => Ok(()),
+        false => Err(format!("the name `{name}` must be 1 to 64 letters, digits and . _ -")),
+    }
+}
+
+fn body_of(branch: &Branch, needs: &[Need]) -> Value {
+    let mut body = json!({ "input": "{{input}}" });
+    for need in needs {
+        body["outputs"][need.name] = output_template(need.name, branch.is_on_abort());
+    }
+    if branch.for_each.is_some() {
+        body["item"] = "{{item}}".into();
+        body["index"] = "{{index}}".into();
+    }
+    if branch.is_on_abort() {
+        body["reason"] = "{{reason}}".into();
+    }
+    body
+}
+
+fn output_template(branch: &str, may_be_absent: bool) -> Value {
+    let mark = if may_be_absent { "?" } else { "" };
+    match branch.contains('.') {
+        true => format!("{{{{outputs[\"{branch}\"]{mark}}}}}").into(),
+        false => format!("{{{{{branch}{mark}}}}}").into(),
+    }
+}

@@ -1,0 +1,113 @@
+//! The error of a saga's function.
+
+use std::{
+    any::{Any, type_name},
+    backtrace::{Backtrace, BacktraceStatus},
+    error::Error as StdError,
+    fmt,
+    iter::successors,
+    panic::Location,
+};
+
+use serde::Serialize;
+use serde_json::json;
+
+use super::protocol::WorkerException;
+
+const TYPE_BYTES_MAX: usize = 200;
+const MESSAGE_BYTES_MAX: usize = 1_000;
+const STACK_BYTES_MAX: usize = 1_800;
+pub(super) const EXCEPTION_BYTES_MAX: usize = TYPE_BYTES_MAX + MESSAGE_BYTES_MAX + STACK_BYTES_MAX;
+const CAUSES_MAX: usize = 32;
+
+/// Why a function has no output: it [refuses](Self::refusal), or it has failed and is retried.
+///
+/// `?` turns any error into a failure that is retried, also `anyhow::Error`, a boxed error or a
+/// string. The node shows its type, message and causes, and the place of the `?`.
+pub struct Failure(pub(super) FailureKind);
+
+pub(super) enum FailureKind {
+    /// The body, as JSON.
+    Refusal(String),
+    Error(Box<WorkerException>),
+}
+
+impl Failure {
+    /// A refusal, which is final: the step is not retried, and the run aborts unless the step has a
+    /// fallback. The caller finds `body` in [`Abort::body`](crate::Abort::body).
+    ///
+    /// An undo or a delivery that refuses is stuck, and needs an operator.
+    pub fn refusal(body: impl Serialize) -> Self {
+        let unwritable = |error| json!(format!("the refusal is no JSON: {error}")).to_string();
+        Self(FailureKind::Refusal(serde_json::to_string(&body).unwrap_or_else(unwritable)))
+    }
+
+    /// Whether it is a [refusal](Self::refusal).
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.0, FailureKind::Refusal(_))
+    }
+
+    /// A refusal, because no retry would make the value fit its type.
+    pub(super) fn bad_input(place: &str, why: &str) -> Self {
+        Self::refusal(json!({ "code": "bad_input", "detail": format!("{place}: {why}") }))
+    }
+
+    pub(super) fn named(kind: &str, message: &str) -> Self {
+        Self(FailureKind::Error(exception(kind, message, "").into()))
+    }
+
+    pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::named("panic", text.unwrap_or("its value is no text"))
+    }
+
+    fn of_error(kind: &str, error: &dyn StdError, place: &Location<'_>) -> Self {
+        let mut stack = format!("at {place}");
+        for cause in successors(error.source(), |&cause| cause.source()).take(CAUSES_MAX) {
+            stack += &format!("\ncaused by: {}", cut(&cause.to_string(), TYPE_BYTES_MAX));
+        }
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            stack += &format!("\n{backtrace}");
+        }
+        Self(FailureKind::Error(exception(kind, &error.to_string(), &stack).into()))
+    }
+}
+
+impl<E: Into<Box<dyn StdError + Send + Sync>>> From<E> for Failure {
+    #[track_caller]
+    fn from(error: E) -> Self {
+        Self::of_error(type_name::<E>(), &*error.into(), Location::caller())
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            FailureKind::Refusal(body) => write!(f, "refused: {body}"),
+            FailureKind::Error(error) => write!(f, "{}: {}", error.kind, error.message),
+        }
+    }
+}
+
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            FailureKind::Refusal(_) => write!(f, "{self}"),
+            FailureKind::Error(error) => write!(f, "{self}\n{}", error.stack),
+        }
+    }
+}
+
+pub(super) fn exception(kind: &str, message: &str, stack: &str) -> WorkerException {
+    WorkerException {
+        kind: cut(kind, TYPE_BYTES_MAX).into(),
+        message: cut(message, MESSAGE_BYTES_MAX).into(),
+        stack: cut(stack, STACK_BYTES_MAX).into(),
+    }
+}
+
+fn cut(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}

@@ -1,0 +1,315 @@
+//! Starting and stopping a worker.
+
+use std::{pin::pin, sync::Arc, thread, time::Duration};
+
+use tokio::{
+    runtime,
+    sync::oneshot,
+    time::{sleep, timeout},
+};
+
+use super::{
+    Saga,
+    declaration::Declaration,
+    held::LEASES_MAX,
+    polls::{PAUSE, Phase, Poller},
+    register::{await_decided_runs, register},
+};
+use crate::{Error, Handfast};
+
+const CONCURRENCY: usize = 64;
+/// How long [`Worker::stop`] works on the undos and deliveries of decided runs.
+const DECIDED_RUNS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Why a worker has not started, or has not ended in order.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WorkerError {
+    /// A declaration or a setting is wrong, or the node has refused the worker or is away.
+    #[error(transparent)]
+    Client(#[from] Error),
+    /// The barrier's table is missing in the database of a step, and could not be created.
+    #[error("failed to install the barrier in the database of `{step}`: {why}")]
+    #[non_exhaustive]
+    Barrier {
+        /// Such as `order@1/reserve`.
+        step: String,
+        /// The database's error.
+        why: String,
+    },
+    /// The worker has given up calls, which the node hands out again when their leases have ended.
+    #[error(
+        "the worker has stopped with {running} functions that have not returned, and {unreported} \
+         results that are not reported: the node will call them again"
+    )]
+    #[non_exhaustive]
+    Unfinished {
+        /// The number of functions that were cancelled, and did not end within 10 s.
+        running: usize,
+        /// The number of results that the node did not take.
+        unreported: usize,
+    },
+    /// The system has refused the worker's thread or its signal handlers, or that thread has
+    /// panicked.
+    #[error("failed to run the worker: {0}")]
+    System(#[from] std::io::Error),
+}
+
+/// The sagas and settings of a [`Worker`].
+#[must_use = "a worker does nothing until it is started"]
+pub struct WorkerBuilder {
+    client: Handfast,
+    sagas: Vec<Arc<Declaration>>,
+    concurrency: usize,
+    grace: Option<Duration>,
+}
+
+impl Handfast {
+    /// A worker, which runs the functions of [sagas in code](crate::worker).
+    pub fn worker(&self) -> WorkerBuilder {
+        let client = self.clone();
+        WorkerBuilder { client, sagas: Vec::new(), concurrency: CONCURRENCY, grace: None }
+    }
+}
+
+impl WorkerBuilder {
+    /// Adds one version of a saga, with the branches that it has now.
+    pub fn saga<I>(mut self, saga: &Saga<I>) -> Self {
+        self.sagas.push(Arc::clone(&saga.declaration));
+        self
+    }
+
+    /// How many functions may run at once: 64 by default, and 4,096 at most.
+    pub fn concurrency(mut self, functions: usize) -> Self {
+        self.concurrency = functions;
+        self
+    }
+
+    /// How long running functions may go on once the worker stops, before they are cancelled. By
+    /// default there is no limit but their timeouts.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = Some(grace);
+        self
+    }
+
+    /// Checks the sagas against the node, installs the barrier in their databases, and stores the
+    /// missing definitions, which needs the role `operate`. The functions then run as tasks of the
+    /// current runtime, and the worker outlives a node that is down.
+    ///
+    /// # Errors
+    /// The worker has not started.
+    pub async fn start(self) -> Result<Worker, WorkerError> {
+        let poller = self.checked()?;
+        register(&poller).await?;
+        Worker::spawn(poller)
+    }
+
+    /// As [`start`](Self::start), but waits for a node that is down, and works until `shutdown` is
+    /// ready. It then takes no more calls, and returns when its functions have ended.
+    ///
+    /// # Errors
+    /// The worker has not started, or as [`Worker::stop`].
+    pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<(), WorkerError> {
+        match self.work_until(shutdown).await? {
+            Some(worker) => worker.drain().await,
+            None => Ok(()),
+        }
+    }
+
+    /// [Runs until](Self::run_until) SIGTERM or Ctrl-C. A second signal cancels the functions.
+    /// These signals no longer end the process, so end it when this returns.
+    ///
+    /// # Errors
+    /// As [`run_until`](Self::run_until).
+    pub async fn run(self) -> Result<(), WorkerError> {
+        let mut signals = StopSignals::new()?;
+        let Some(worker) = self.work_until(signals.next()).await? else { return Ok(()) };
+        let poller = Arc::clone(&worker.poller);
+        let mut drained = pin!(worker.drain());
+        tokio::select! {
+            ended = &mut drained => return ended,
+            () = signals.next() => poller.advance(Phase::Cancelling),
+        }
+        drained.await
+    }
+
+    /// Returns at the shutdown, or when the worker has ended; `None` if it had not started by then.
+    async fn work_until(
+        self,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<Option<Worker>, WorkerError> {
+        let (poller, mut shutdown) = (self.checked()?, pin!(shutdown));
+        tokio::select! {
+            registered = register_when_reachable(&poller) => registered?,
+            () = &mut shutdown => return Ok(None),
+        }
+        let worker = Worker::spawn(poller)?;
+        tokio::select! {
+            () = worker.ended() => {}
+            () = shutdown => {}
+        }
+        Ok(Some(worker))
+    }
+
+    fn checked(mut self) -> Result<Poller, Error> {
+        self.check().map_err(Error::Setup)?;
+        // The node stores the versions of a saga in ascending order.
+        self.sagas.sort_by_key(|saga| saga.settings.version);
+        Ok(Poller::new(self.client, self.sagas, self.concurrency, self.grace))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if !(1..=LEASES_MAX).contains(&self.concurrency) {
+            return Err(format!("a worker needs a `concurrency` from 1 to {LEASES_MAX}"));
+        }
+        let first = self.sagas.first().ok_or("a worker needs at least one saga")?;
+        for (at, saga) in self.sagas.iter().enumerate() {
+            let label = saga.label();
+            if self.sagas[..at].iter().any(|earlier| earlier.label() == label) {
+                return Err(format!("saga {label} is added twice: give one another version"));
+            }
+            if saga.resource != first.resource {
+                return Err(format!(
+                    "the sagas {} and {label} have different `workers`: start a worker for each",
+                    first.label()
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn register_when_reachable(poller: &Poller) -> Result<(), WorkerError> {
+    loop {
+        match register(poller).await {
+            Err(WorkerError::Client(error)) if is_node_away(&poller.client, &error) => {
+                poller.note_away(&error);
+            }
+            registered => return registered,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn is_node_away(client: &Handfast, error: &Error) -> bool {
+    let is_silent = matches!(error, Error::Unreachable { .. } | Error::NoAnswer { .. });
+    let is_failing = matches!(error, Error::Busy(_) | Error::Broken(_) | Error::NotHandfast { .. });
+    (is_silent || is_failing) && !client.link.is_closed(error)
+}
+
+/// A running worker. If it is dropped, it takes no more calls, and ends in the background.
+#[must_use = "a worker stops when it is dropped"]
+pub struct Worker {
+    poller: Arc<Poller>,
+    result: oneshot::Receiver<Result<(), WorkerError>>,
+}
+
+/// Marks the worker as ended, also after a panic of its thread.
+struct EndOnDrop(Arc<Poller>);
+
+impl Worker {
+    fn spawn(poller: Poller) -> Result<Self, WorkerError> {
+        let (poller, (sender, result)) = (Arc::new(poller), oneshot::channel());
+        let own = EndOnDrop(Arc::clone(&poller));
+        thread::Builder::new().name("handfast-worker".into()).spawn(move || {
+            let _ = sender.send(own.work());
+        })?;
+        tracing::info!(worker = poller.name, "the worker has started");
+        Ok(Self { poller, result })
+    }
+
+    /// Works for up to 10 s on the undos and deliveries of runs that are decided. Then it takes no
+    /// more calls, and returns when the running functions have ended and their results are
+    /// reported. It cancels them after the [grace](WorkerBuilder::grace).
+    ///
+    /// # Errors
+    /// The refusal that has ended the worker before, or [`WorkerError::Unfinished`].
+    pub async fn stop(self) -> Result<(), WorkerError> {
+        let within = self.poller.grace.unwrap_or(Duration::MAX).min(DECIDED_RUNS_WITHIN);
+        let is_taking = self.poller.phase() == Phase::Taking;
+        if is_taking && timeout(within, await_decided_runs(&self.poller)).await.is_err() {
+            tracing::warn!("the worker stops, and may leave undos or deliveries to another");
+        }
+        self.drain().await
+    }
+
+    /// Waits until the worker has ended by itself: after a refusal that cannot pass, such as that
+    /// of its token's rights, or because its embedded node is closed. [`stop`](Self::stop) then
+    /// returns the error.
+    pub async fn ended(&self) {
+        self.poller.reached(Phase::Ended).await;
+    }
+
+    /// For a liveness probe: whether the worker has not ended, and has a place that no function
+    /// holds beyond its timeout. It does not depend on the node.
+    pub fn is_healthy(&self) -> bool {
+        let calls = &self.poller.calls;
+        self.poller.phase() < Phase::Ended && calls.overdue() < calls.capacity
+    }
+
+    /// For a readiness probe: whether it is healthy, and the node has responded within one lease.
+    pub fn is_ready(&self) -> bool {
+        self.is_healthy() && !self.poller.calls.is_silent()
+    }
+
+    async fn drain(mut self) -> Result<(), WorkerError> {
+        self.poller.advance(Phase::Draining);
+        let panicked = |_| std::io::Error::other("its thread has panicked");
+        (&mut self.result).await.map_err(panicked)?
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.poller.advance(Phase::Draining);
+    }
+}
+
+impl EndOnDrop {
+    fn work(self) -> Result<(), WorkerError> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        let ended = runtime.block_on(self.0.work());
+        // A lookup of the node's name may still run.
+        runtime.shutdown_background();
+        ended.inspect_err(|error| tracing::error!(%error, "the worker has ended"))
+    }
+}
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.advance(Phase::Ended);
+    }
+}
+
+#[cfg(unix)]
+struct StopSignals([tokio::signal::unix::Signal; 2]);
+
+#[cfg(unix)]
+impl StopSignals {
+    fn new() -> std::io::Result<Self> {
+        use tokio::signal::unix::{SignalKind, signal};
+        Ok(Self([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?]))
+    }
+
+    async fn next(&mut self) {
+        let [terminate, interrupt] = &mut self.0;
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    }
+}
+
+#[cfg(windows)]
+struct StopSignals(tokio::signal::windows::CtrlC);
+
+#[cfg(windows)]
+impl StopSignals {
+    fn new() -> std::io::Result<Self> {
+        tokio::signal::windows::ctrl_c().map(Self)
+    }
+
+    async fn next(&mut self) {
+        self.0.recv().await;
+    }
+}

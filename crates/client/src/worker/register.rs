@@ -1,0 +1,135 @@
+//! What a worker checks and stores before it takes calls, and what it finishes before it stops.
+
+use std::time::{Duration, Instant};
+
+use hyper::Method;
+use serde::Deserialize;
+
+use super::{WorkerError, declaration::Declaration, polls::Poller, protocol::WorkerOrders};
+use crate::{
+    Error, Handfast,
+    backoff::Backoff,
+    link::{escape, json},
+    wire::{ListFilter, SagaDefinition, SagaLine, TransactionPage},
+};
+
+/// Checks the sagas against the node, installs the barrier, and stores the missing definitions. It
+/// stores nothing unless all checks pass.
+pub(super) async fn register(worker: &Poller) -> Result<(), WorkerError> {
+    let hf = &worker.client;
+    let definitions: Result<Vec<_>, _> = worker.sagas.iter().map(|it| it.definition()).collect();
+    let definitions = definitions?;
+
+    // It takes nothing, and shows whether this token may work at this resource.
+    let mut poll = worker.calls.next_poll();
+    poll.take = 0;
+    let sent_at = Instant::now();
+    let call = worker.send(&hf.link, &mut poll, hf.link.timeout).await;
+    let orders: WorkerOrders = hf.link.parsed(call)?;
+
+    let stored = hf.sagas().list().await?;
+    let mut missing = Vec::new();
+    for definition in &definitions {
+        if !is_stored(hf, &stored, definition).await? {
+            missing.push(definition);
+        }
+    }
+    warn_of_other_versions(hf, &stored, &definitions).await;
+    for saga in &worker.sagas {
+        install_barriers(saga).await?;
+    }
+    for definition in missing {
+        for finding in hf.sagas().apply(definition).await?.findings {
+            let (saga, branch, code) = (&definition.name, finding.branch, finding.code);
+            tracing::warn!(saga, branch, code, better = finding.better, "{}", finding.message);
+        }
+    }
+    // The worker is ready now, though its next request may wait for seconds.
+    worker.calls.note_renewal(sent_at, &orders);
+    Ok(())
+}
+
+/// Fails if the version is stored with other content, unless the node would replace it.
+async fn is_stored(
+    hf: &Handfast,
+    stored: &[SagaLine],
+    own: &SagaDefinition,
+) -> Result<bool, Error> {
+    if !stored.iter().any(|line| line.name == own.name && line.versions.contains(&own.version)) {
+        return Ok(false);
+    }
+    // Only the node knows which spellings mean the same.
+    let (link, path) = (&hf.link, format!("/v1/sagas/{}:compare", escape(&own.name)));
+    let compared = link.done(link.call(Method::POST, path, Some(json(own)), link.timeout).await);
+    let Err(error) = compared else { return Ok(true) };
+    let is_taken = error.problem().is_some_and(|problem| problem.code == "saga_version_taken");
+    if is_taken && is_for_development(hf).await { Ok(false) } else { Err(error) }
+}
+
+async fn is_for_development(hf: &Handfast) -> bool {
+    #[derive(Deserialize)]
+    struct Login {
+        dev: bool,
+    }
+    hf.link.read::<Login>("/v1/login".into()).await.is_ok_and(|login| login.dev)
+}
+
+/// It only warns, because other workers may have those versions.
+async fn warn_of_other_versions(hf: &Handfast, stored: &[SagaLine], own: &[SagaDefinition]) {
+    for line in stored.iter().filter(|line| own.iter().any(|saga| saga.name == line.name)) {
+        for version in &line.versions {
+            if own.iter().any(|saga| saga.name == line.name && saga.version == *version) {
+                continue;
+            }
+            let saga = format!("{}@{version}", line.name);
+            let page = runs_of(hf, saga.clone(), "open", 1).await.ok();
+            if let Some(run) = page.as_ref().and_then(|page| page.transactions.first()) {
+                tracing::warn!(saga, gid = run.gid, "open runs need a worker of another version");
+            }
+        }
+    }
+}
+
+async fn install_barriers(saga: &Declaration) -> Result<(), WorkerError> {
+    for declared in &saga.branches {
+        let functions = declared.functions.as_ref();
+        let Some(install) = functions.and_then(|it| it.install_barrier.as_ref()) else { continue };
+        install().await.map_err(|failure| WorkerError::Barrier {
+            step: format!("{}/{}", saga.label(), declared.branch.name),
+            why: failure.to_string(),
+        })?;
+    }
+    Ok(())
+}
+
+/// Waits for the undos and deliveries of the runs that are decided now, because a caller learns the
+/// outcome before them. Without the node it returns at once, since no call would come either.
+pub(super) async fn await_decided_runs(worker: &Poller) {
+    let hf = worker.client.with_timeout(Duration::ZERO);
+    let Ok(mut left) = unfinished_runs(&hf, worker).await else { return };
+    let mut backoff = Backoff::polling();
+    while !left.is_empty() && backoff.wait().await {
+        let Ok(now) = unfinished_runs(&hf, worker).await else { return };
+        left.retain(|gid| now.contains(gid));
+    }
+}
+
+/// The decided runs that are neither stuck nor wait for a time.
+async fn unfinished_runs(hf: &Handfast, worker: &Poller) -> Result<Vec<String>, Error> {
+    let mut gids = Vec::new();
+    for saga in &worker.sagas {
+        let runs = runs_of(hf, saga.label(), "in-doubt", 500).await?.transactions;
+        gids.extend(runs.into_iter().filter(|run| !run.stuck).map(|run| run.gid));
+    }
+    Ok(gids)
+}
+
+async fn runs_of(
+    hf: &Handfast,
+    saga: String,
+    state: &str,
+    limit: u32,
+) -> Result<TransactionPage, Error> {
+    let (saga, state, limit) = (Some(saga), Some(state.into()), Some(limit));
+    hf.list(&ListFilter { saga, state, limit, ..ListFilter::default() }).await
+}

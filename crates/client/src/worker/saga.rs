@@ -1,0 +1,319 @@
+//! The declaration of a saga whose steps are functions.
+
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+
+use super::{
+    Connection, Context, Data, Database, Failure, Output, SendFunction, Step,
+    database::{self, InstallBarrier},
+    declaration::{Declaration, DeclaredBranch, Function},
+    kind,
+};
+use crate::{
+    Error, Value, start,
+    wire::{
+        Branch, BranchKind, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
+        TransactionIsolation, When, whole_ms,
+    },
+};
+
+/// The resource of workers that every node has.
+const WORKERS: &str = "workers";
+
+/// One version of a saga whose input is an `I`, which must be an object in JSON, such as a struct.
+/// It is cheap to clone.
+///
+/// Its branches run in the order in which they are added. A function is an `async fn`, or an
+/// `async move` closure that is cloned for each call. A mistake in the declaration is reported when
+/// a worker or a run starts.
+pub struct Saga<I> {
+    pub(super) declaration: Arc<Declaration>,
+    pub(super) start_labels: Labels,
+    input: PhantomData<fn(I) -> I>,
+}
+
+impl<I> Saga<I> {
+    /// A saga without branches. Versions count from 1; raise the version when you change the
+    /// branches, their options or their types.
+    pub fn new(name: &str, version: u32) -> Self {
+        let declaration = Declaration {
+            settings: SagaDefinition { name: name.into(), version, ..SagaDefinition::default() },
+            labels: Labels::new(),
+            resource: WORKERS.into(),
+            branches: Vec::new(),
+        };
+        Self { declaration: declaration.into(), start_labels: Labels::new(), input: PhantomData }
+    }
+
+    /// What the saga does, for people.
+    #[must_use]
+    pub fn description(mut self, text: &str) -> Self {
+        self.settings().description = text.into();
+        self
+    }
+
+    /// A JSON Schema, by which the node rejects a bad input at the start of a run. Without one, an
+    /// input that is no `I` is refused by the first function.
+    #[must_use]
+    pub fn input_schema(mut self, schema: impl Into<Value>) -> Self {
+        self.settings().input = Some(schema.into());
+        self
+    }
+
+    /// The time in which a run must be decided; otherwise it aborts.
+    #[must_use]
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.settings().deadline_ms = Some(whole_ms(deadline));
+        self
+    }
+
+    /// The time in which all branches that prepare must vote.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings().timeout_ms = Some(whole_ms(timeout));
+        self
+    }
+
+    /// The isolation of the branches that prepare.
+    #[must_use]
+    pub fn isolation(mut self, isolation: TransactionIsolation) -> Self {
+        self.settings().isolation = Some(isolation);
+        self
+    }
+
+    /// Adds a lock that each run holds until it has ended, such as `seat/{{input.seat}}`.
+    #[must_use]
+    pub fn lock(mut self, template: &str) -> Self {
+        self.settings().locks.push(template.into());
+        self
+    }
+
+    /// How long a run waits for its locks before it is refused. Default 5 s.
+    #[must_use]
+    pub fn lock_wait(mut self, wait: Duration) -> Self {
+        self.settings().lock_wait_ms = Some(whole_ms(wait));
+        self
+    }
+
+    /// When a committed run releases its locks.
+    #[must_use]
+    pub fn release_locks(mut self, when: ReleaseLocks) -> Self {
+        self.settings().defaults.get_or_insert_default().release_locks = Some(when);
+        self
+    }
+
+    /// What happens when a step has used up its retries. By default the run aborts.
+    #[must_use]
+    pub fn on_exhausted(mut self, what: OnExhausted) -> Self {
+        self.settings().defaults.get_or_insert_default().on_exhausted = Some(what);
+        self
+    }
+
+    /// Gives each run a label, from a template over `input` and `gid`.
+    #[must_use]
+    pub fn label(mut self, name: &str, template: &str) -> Self {
+        self.declared().labels.insert(name.into(), template.into());
+        self
+    }
+
+    /// The resource from which its workers take their calls. Default `workers`.
+    #[must_use]
+    pub fn workers(mut self, resource: &str) -> Self {
+        self.declared().resource = resource.into();
+        self
+    }
+
+    /// The same saga, whose starts send these labels. Their texts are literal, and replace the
+    /// definition's labels of the same names.
+    #[must_use]
+    pub fn with_labels<N: Into<String>, T: Into<String>>(
+        &self,
+        labels: impl IntoIterator<Item = (N, T)>,
+    ) -> Self {
+        let mut saga = self.clone();
+        saga.start_labels.extend(start::collect_labels(labels));
+        saga
+    }
+
+    /// The definition that the node stores, and that `handfast saga test` reads as JSON.
+    ///
+    /// # Errors
+    /// [`Error::Setup`]: the declaration has a mistake.
+    pub fn definition(&self) -> Result<SagaDefinition, Error> {
+        self.declaration.definition()
+    }
+
+    /// Adds a branch that is no function, such as a wait, an event or a call of a service. Its
+    /// strings are templates. Name its output with [`Output::named`].
+    pub fn branch(&mut self, branch: Branch) {
+        self.declared().branches.push(DeclaredBranch { branch, functions: None });
+    }
+
+    /// Adds a wait for the signal `signal`, whose data is a `T`. The run aborts if the signal does
+    /// not come in time. For other waits, give [`Branch::wait`] to [`branch`](Self::branch).
+    pub fn wait<T>(&mut self, name: &'static str, signal: &str, within: Duration) -> Output<T> {
+        self.branch(Branch::wait(name).signal(signal).within(within));
+        Output::named(name)
+    }
+
+    pub(super) fn add<O, K>(
+        &mut self,
+        (name, role): (&'static str, Role),
+        act: Function,
+        install_barrier: Option<InstallBarrier>,
+        kind: K,
+    ) -> Step<'_, I, O, K> {
+        let declaration = self.declared();
+        declaration.add(role.branch(name), act, install_barrier);
+        Step::last_of(declaration, name, kind)
+    }
+
+    fn declared(&mut self) -> &mut Declaration {
+        Arc::make_mut(&mut self.declaration)
+    }
+
+    fn settings(&mut self) -> &mut SagaDefinition {
+        &mut self.declared().settings
+    }
+}
+
+impl<I: Data> Saga<I> {
+    /// Adds a step with an effect outside your database, such as a charge. It runs at least once,
+    /// always with the same [key](Context::key).
+    pub fn external<O, F, R>(
+        &mut self,
+        name: &'static str,
+        function: F,
+    ) -> Step<'_, I, O, kind::External>
+    where
+        O: Data,
+        F: FnOnce(Context<I>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<O, Failure>> + Send + 'static,
+    {
+        self.add((name, Role::Step), without_barrier(function), None, kind::External)
+    }
+
+    /// Adds a step that changes your database and nothing else. The function gets the connection of
+    /// a transaction that it must not end, and which commits together with the
+    /// [barrier](crate::barrier). So it takes effect exactly once.
+    pub fn transaction<O, D, F>(
+        &mut self,
+        name: &'static str,
+        database: &D,
+        function: F,
+    ) -> Step<'_, I, O, kind::Transaction<D>>
+    where
+        O: Data,
+        D: Database,
+        F: for<'t> AsyncFnOnce(Context<I>, Connection<'t, D>) -> Result<O, Failure>,
+        F: for<'t> SendFunction<(Context<I>, Connection<'t, D>), O> + Clone + Send + Sync + 'static,
+    {
+        let act = database::act(database, function);
+        let kind = kind::Transaction(database.clone());
+        self.add((name, Role::Step), act, Some(database::installer(database)), kind)
+    }
+
+    /// Adds a function that runs after the run has committed, at least once.
+    pub fn after_commit<F, R>(
+        &mut self,
+        name: &'static str,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        F: FnOnce(Context<I>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.add((name, Role::AfterCommit), without_barrier(function), None, kind::Delivery)
+    }
+
+    /// Adds a function that runs after an abort and its undos, at least once. It gets the
+    /// [reason](Context::reason).
+    pub fn after_abort<F, R>(
+        &mut self,
+        name: &'static str,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        F: FnOnce(Context<I>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.add((name, Role::AfterAbort), without_barrier(function), None, kind::Delivery)
+    }
+
+    /// As [`after_commit`](Self::after_commit), in a [transaction](Self::transaction): the function
+    /// takes effect exactly once in the database.
+    pub fn after_commit_in<D, F>(
+        &mut self,
+        name: &'static str,
+        database: &D,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        D: Database,
+        F: for<'t> AsyncFnOnce(Context<I>, Connection<'t, D>) -> Result<(), Failure>,
+        F: for<'t> SendFunction<(Context<I>, Connection<'t, D>), ()>,
+        F: Clone + Send + Sync + 'static,
+    {
+        let (act, install) = (database::act(database, function), database::installer(database));
+        self.add((name, Role::AfterCommit), act, Some(install), kind::Delivery)
+    }
+
+    /// As [`after_abort`](Self::after_abort), in a [transaction](Self::transaction): the function
+    /// takes effect exactly once in the database.
+    pub fn after_abort_in<D, F>(
+        &mut self,
+        name: &'static str,
+        database: &D,
+        function: F,
+    ) -> Step<'_, I, (), kind::Delivery>
+    where
+        D: Database,
+        F: for<'t> AsyncFnOnce(Context<I>, Connection<'t, D>) -> Result<(), Failure>,
+        F: for<'t> SendFunction<(Context<I>, Connection<'t, D>), ()>,
+        F: Clone + Send + Sync + 'static,
+    {
+        let (act, install) = (database::act(database, function), database::installer(database));
+        self.add((name, Role::AfterAbort), act, Some(install), kind::Delivery)
+    }
+}
+
+/// When a function runs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Role {
+    Step,
+    AfterCommit,
+    AfterAbort,
+}
+
+impl Role {
+    fn branch(self, name: &str) -> Branch {
+        let kind = if self == Self::Step { BranchKind::Step } else { BranchKind::Deliver };
+        let when = (self == Self::AfterAbort).then_some(When::Aborted);
+        Branch { name: name.into(), kind: Some(kind), when, ..Branch::default() }
+    }
+}
+
+fn without_barrier<I: Data, O: Data, F, R>(function: F) -> Function
+where
+    F: FnOnce(Context<I>) -> R + Clone + Send + Sync + 'static,
+    R: Future<Output = Result<O, Failure>> + Send + 'static,
+{
+    Function::new(function, |function, attempt| {
+        Box::pin(async move {
+            let output = function(Context::read(&attempt)?).await?;
+            Ok(attempt.write_output(&output).unwrap_or_else(|why| attempt.omit_output(&why)))
+        })
+    })
+}
+
+impl<I> Clone for Saga<I> {
+    fn clone(&self) -> Self {
+        let (declaration, start_labels) = (self.declaration.clone(), self.start_labels.clone());
+        Self { declaration, start_labels, input: PhantomData }
+    }
+}
+
+impl<I> fmt::Debug for Saga<I> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Saga").field(&self.declaration.label()).finish()
+    }
+}

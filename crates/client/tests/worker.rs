@@ -1,0 +1,4 @@
+//! Sagas in workers. The conformance suite has the faults; here are Rust's types and drivers.
+
+mod declarations;
+mod runs;

@@ -1,0 +1,206 @@
+//! Typed values, failures and the drivers of transaction steps, at a real node.
+
+use std::{
+    future::pending,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use handfast_client::{
+    Error, Handfast, Outcome, Retry,
+    wire::Branch,
+    worker::{Context, Failure, Output, PostgresPool, Saga},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::sqlite::SqlitePoolOptions;
+use tokio::sync::mpsc::unbounded_channel;
+
+use crate::{
+    barrier::beds::server,
+    decider::{name, node},
+};
+
+const ONCE: Retry =
+    Retry { attempts: Some(1), within_ms: None, first_ms: None, cap_ms: None, call_ms: None };
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    note: String,
+    lines: Vec<u64>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Receipt {
+    cents: u128,
+    note: String,
+}
+
+fn order() -> Order {
+    Order { note: "{{gid}}".into(), lines: vec![2, 3] }
+}
+
+/// Runs the saga once, and returns when its undos and deliveries have run too.
+async fn play(hf: &Handfast, saga: &Saga<Order>) -> Outcome {
+    let worker = hf.worker().saga(saga).start().await.unwrap();
+    let outcome = saga.run(hf, None, &order()).await.unwrap();
+    let gid = &outcome.transaction().unwrap().gid;
+    while !["committed", "aborted"].map(|it| json!(it)).contains(&state_of(hf, gid).await) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    worker.stop().await.unwrap();
+    outcome
+}
+
+async fn state_of(hf: &Handfast, gid: &str) -> serde_json::Value {
+    let run = hf.get(gid).await.unwrap();
+    assert!(!run.stuck, "{run:?}");
+    json!(run.state)
+}
+
+fn abort_at_the_end(saga: &mut Saga<Order>) {
+    saga.branch(Branch::wait("never").require("size(input.lines) == 0"));
+}
+
+#[tokio::test]
+async fn outputs_keep_their_types_in_lists_later_steps_and_the_outcome() {
+    let Some(hf) = node() else { return };
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    let double = async |cx: Context<Order>| Ok(2 * cx.item::<u64>()?);
+    let prices = saga.external("price", double).for_each("input.lines").output();
+    let gift = saga.external("gift", async |_| Ok(1_u8)).only_if("size(input.lines) > 5").output();
+    let receipt = saga.external("charge", async move |cx| {
+        assert_eq!(cx.output(gift.optional())?, None);
+        assert!(cx.output(gift).unwrap_err().is_refusal());
+        assert!(!cx.output(Output::<u8>::named("other")).unwrap_err().is_refusal());
+        let cents = u128::from(cx.output(prices)?.iter().sum::<u64>()) + (1 << 80);
+        Ok(Receipt { cents, note: cx.input.note })
+    });
+    let receipt = receipt.needs(prices).needs(gift).retry(ONCE).output();
+    let outcome = play(&hf, &saga).await;
+    assert_eq!(prices.of(&outcome).unwrap(), [4, 6]);
+    assert_eq!(
+        receipt.of(&outcome).unwrap(),
+        Receipt { cents: 10 + (1 << 80), note: "{{gid}}".into() }
+    );
+}
+
+#[tokio::test]
+async fn a_refusal_reaches_the_caller_and_the_function_after_the_abort() {
+    let Some(hf) = node() else { return };
+    let (mut saga, (reasons, mut seen)) = (Saga::<Order>::new(&name(), 1), unbounded_channel());
+    saga.external("charge", async |_| Err::<(), _>(Failure::refusal("declined")));
+    saga.after_abort("tell", async move |cx| Ok(reasons.send(cx.reason().cloned())?));
+    let Outcome::Aborted(abort) = play(&hf, &saga).await else { panic!("it has not aborted") };
+    let reason = seen.try_recv().unwrap().unwrap();
+    assert_eq!((abort.body, reason.body), (Some(json!("declined")), Some(json!("declined"))));
+}
+
+#[tokio::test]
+async fn a_panic_is_a_failure_with_the_name_of_its_function() {
+    async fn print_label(_: Context<Order>) -> Result<(), Failure> {
+        panic!("out of paper")
+    }
+    let Some(hf) = node() else { return };
+    let mut saga = Saga::new(&name(), 1);
+    saga.external("ship", print_label).retry(ONCE);
+    let Outcome::Aborted(abort) = play(&hf, &saga).await else { panic!("it has not aborted") };
+    let failures = hf.get_detailed(&abort.transaction.gid).await.unwrap().extra.step_failures;
+    let shown = json!(failures).to_string();
+    assert!(shown.contains("out of paper") && shown.contains("print_label"), "{shown}");
+}
+
+#[tokio::test]
+async fn a_function_is_dropped_at_its_timeout_and_before_its_undo() {
+    let Some(hf) = node() else { return };
+    let (mut saga, (undos, mut seen)) = (Saga::<Order>::new(&name(), 1), unbounded_channel());
+    let in_use = Arc::new(tokio::sync::Mutex::new(()));
+    let own = Arc::clone(&in_use);
+    saga.external("hang", async move |_| {
+        let _guard = own.lock().await;
+        pending::<Result<u8, Failure>>().await
+    })
+    .undo(async move |_, output| Ok(undos.send((output, in_use.try_lock().is_ok()))?))
+    .timeout(Duration::from_millis(100))
+    .retry(ONCE);
+    assert!(play(&hf, &saga).await.is_aborted());
+    assert_eq!(seen.try_recv(), Ok((None, true)));
+}
+
+#[tokio::test]
+async fn a_start_with_a_commit_keeps_its_text_and_its_labels() {
+    let Some(hf) = node() else { return };
+    let (mut saga, gid) = (Saga::<Order>::new(&name(), 1), name());
+    let note = saga.external("echo", async |cx| Ok(cx.input.note)).output();
+    let worker = hf.worker().saga(&saga).start().await.unwrap();
+    let labelled = saga.with_labels([("customer", "{{ann}}")]);
+    let starter = labelled.start_with(hf.new_transaction(), &gid, &order()).unwrap();
+    assert!(starter.run().await.unwrap().is_committed());
+    let outcome = loop {
+        match hf.wait(&gid, Duration::from_secs(60)).await {
+            Err(Error::NotFound(_)) => tokio::time::sleep(Duration::from_millis(20)).await,
+            outcome => break outcome.unwrap(),
+        }
+    };
+    assert_eq!(note.of(&outcome).unwrap(), "{{gid}}");
+    assert_eq!(hf.get_detailed(&gid).await.unwrap().extra.labels["customer"], "{{ann}}");
+    worker.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn steps_in_sqlite_are_undone_with_their_outputs_by_both_drivers() {
+    const TABLE: &str = "CREATE TABLE entry (amount INTEGER)";
+    const ADD: &str = "INSERT INTO entry VALUES (?1)";
+    const LIST: &str = "SELECT group_concat(amount) FROM entry";
+    let Some(hf) = node() else { return };
+    let pool = SqlitePoolOptions::new().max_connections(1).connect(":memory:").await.unwrap();
+    sqlx::query(TABLE).execute(&pool).await.unwrap();
+    let shared = Arc::new(Mutex::new(rusqlite::Connection::open_in_memory().unwrap()));
+    shared.lock().unwrap().execute_batch(TABLE).unwrap();
+
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    saga.transaction("a", &pool, async |_, db| {
+        sqlx::query(ADD).bind(5).execute(db).await?;
+        Ok(5)
+    })
+    .undo(async |_, db, amount: i64| {
+        Ok(sqlx::query(ADD).bind(-amount).execute(db).await.map(drop)?)
+    });
+    saga.blocking_transaction("b", &shared, |_, db| Ok(db.execute(ADD, [7]).map(|_| 7)?))
+        .undo(|_, db, amount: i64| Ok(db.execute(ADD, [-amount]).map(drop)?));
+    saga.blocking_transaction("c", &shared, |_, db| {
+        db.execute(ADD, [9])?;
+        Err::<(), _>(Failure::refusal("sold out"))
+    });
+    assert!(play(&hf, &saga).await.is_aborted());
+
+    let by_sqlx: String = sqlx::query_scalar(LIST).fetch_one(&pool).await.unwrap();
+    let by_rusqlite: String = shared.lock().unwrap().query_row(LIST, [], |row| row.get(0)).unwrap();
+    assert_eq!((by_sqlx.as_str(), by_rusqlite.as_str()), ("5,-5", "7,-7"));
+}
+
+#[tokio::test]
+async fn a_step_over_tokio_postgres_is_undone_with_its_output() {
+    let url = server("HANDFAST_TEST_POSTGRES", "workers", "tokio-postgres");
+    let (Some(hf), Some(url)) = (node(), url) else { return };
+    let schema = format!("worker_{}", name().replace('-', "_"));
+    let enter = format!("CREATE SCHEMA IF NOT EXISTS {schema}; SET search_path = {schema}");
+    let connect = async move || {
+        let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+        tokio::spawn(connection);
+        client.batch_execute(&enter).await.map(|()| client)
+    };
+    let (own, pool) = (connect().await.unwrap(), PostgresPool::new(connect, |client| client));
+    own.batch_execute("CREATE TABLE entry (amount integer)").await.unwrap();
+
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    let add = "INSERT INTO entry VALUES ($1)";
+    saga.transaction("a", &pool, async move |_, db| Ok(db.execute(add, &[&5]).await.map(|_| 5)?))
+        .undo(async move |_, db, amount: i32| Ok(db.execute(add, &[&-amount]).await.map(drop)?));
+    abort_at_the_end(&mut saga);
+    assert!(play(&hf, &saga).await.is_aborted());
+
+    let rows = own.query("SELECT amount FROM entry ORDER BY 1", &[]).await.unwrap();
+    assert_eq!(rows.iter().map(|row| row.get(0)).collect::<Vec<i32>>(), [-5, 5]);
+    own.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
+}

@@ -1,0 +1,146 @@
+//! The routes for customers.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use axum::{
+    Json, Router,
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode},
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use handfast_client::{
+    Handfast, Open,
+    idempotency::{Idempotency, Node, Rule},
+    wire::IfUnknown,
+    worker::Saga,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use sqlx::{PgPool, query, query_as};
+use uuid::Uuid;
+
+use crate::{Error, saga::Booking};
+
+#[derive(Clone)]
+struct Office {
+    hf: Handfast,
+    pool: PgPool,
+    saga: Saga<Booking>,
+}
+
+#[derive(Deserialize)]
+struct BookingRequest {
+    customer: String,
+    seat: String,
+    card: String,
+}
+
+pub fn routes(hf: Handfast, pool: PgPool, saga: Saga<Booking>) -> Result<Router, Error> {
+    // `book` is safe to run again, so a request that has failed or was cut off may be repeated.
+    let idempotency = Idempotency::new(Node::new(hf.clone(), "booking")).rule(Rule {
+        route: "POST /bookings".into(),
+        key_required: true,
+        if_unknown: IfUnknown::Run,
+        retry: vec![500, 503],
+        lease_ms: Some(5_000),
+        ..Rule::default()
+    })?;
+    Ok(Router::new()
+        .route("/bookings", post(book).layer(idempotency))
+        .route("/bookings/{id}", get(show_booking))
+        .route("/free-seats", get(show_free_seats))
+        .with_state(Office { hf, pool, saga }))
+}
+
+async fn book(
+    State(Office { hf, pool, saga }): State<Office>,
+    headers: HeaderMap,
+    Json(BookingRequest { customer, seat, card }): Json<BookingRequest>,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok());
+    let id = key.and_then(|key| Uuid::parse_str(key.trim_matches('"')).ok());
+    let id = id.ok_or(Problem::Invalid("`Idempotency-Key` must be a UUID"))?.to_string();
+    let fits =
+        |text: &&String| (1..=64).contains(&text.chars().count()) && text.chars().all(|c| c >= ' ');
+    if ![&customer, &seat, &card].iter().all(fits) {
+        return Err(Problem::Invalid("each field must be 1 to 64 characters, without controls"));
+    }
+    let known_seat = query("SELECT FROM seats WHERE id = $1").bind(&seat);
+    known_seat.fetch_optional(&pool).await?.ok_or(Problem::Invalid("there is no such seat"))?;
+
+    let booking = Booking { id, customer, seat, card };
+    let transaction = hf.new_transaction().deadline(Duration::from_secs(5));
+    let ran =
+        transaction.run_with(async |tx: &Open| save(tx, &pool, &saga, &booking).await).await?;
+    match ran.returned {
+        _ if ran.outcome.is_committed() => {
+            Ok((StatusCode::ACCEPTED, Json(json!({ "id": booking.id }))))
+        }
+        Some(Err(error)) => Err(Problem::Failed(error)),
+        _ => Err(format!("the booking is not known to be saved: {:?}", ran.outcome).into()),
+    }
+}
+
+/// Inserts the booking and starts its saga, which commit together.
+async fn save(
+    tx: &Open,
+    pool: &PgPool,
+    saga: &Saga<Booking>,
+    booking: &Booking,
+) -> Result<(), Error> {
+    let mut db = tx.join("db", "db", pool).await?;
+    let insert = "INSERT INTO bookings (id, customer, seat) VALUES ($1::uuid, $2, $3) \
+                  ON CONFLICT (id) DO NOTHING";
+    let insert = query(insert).bind(&booking.id).bind(&booking.customer).bind(&booking.seat);
+    if insert.execute(&mut *db).await?.rows_affected() == 1 {
+        saga.start_in(tx, &format!("booking-{}", booking.id), booking).await?;
+    }
+    Ok(db.prepare().await?)
+}
+
+async fn show_booking(
+    State(office): State<Office>,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, Problem> {
+    let id = Uuid::parse_str(&id).map_err(|_| Problem::NoBooking)?.to_string();
+    let read = query_as("SELECT customer, seat, status, reason FROM bookings WHERE id = $1::uuid");
+    let (customer, seat, status, reason): (String, String, String, Option<String>) =
+        read.bind(&id).fetch_optional(&office.pool).await?.ok_or(Problem::NoBooking)?;
+    Ok(Json(json!({
+        "id": id, "customer": customer, "seat": seat, "status": status, "reason": reason,
+    })))
+}
+
+async fn show_free_seats(
+    State(office): State<Office>,
+) -> Result<Json<BTreeMap<String, i32>>, Problem> {
+    let sections = query_as("SELECT section, free FROM free_seats").fetch_all(&office.pool).await?;
+    Ok(Json(sections.into_iter().collect()))
+}
+
+enum Problem {
+    Invalid(&'static str),
+    NoBooking,
+    Failed(Error),
+}
+
+impl<E: Into<Error>> From<E> for Problem {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (status, detail) = match self {
+            Self::Invalid(why) => (StatusCode::UNPROCESSABLE_ENTITY, why),
+            Self::NoBooking => (StatusCode::NOT_FOUND, "there is no such booking"),
+            Self::Failed(error) => {
+                tracing::error!(%error, "a request has failed");
+                (StatusCode::SERVICE_UNAVAILABLE, "send the same request again")
+            }
+        };
+        (status, Json(json!({ "detail": detail }))).into_response()
+    }
+}

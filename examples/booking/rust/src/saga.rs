@@ -1,0 +1,90 @@
+//! The saga. The application starts its runs, and the worker runs its functions.
+
+use std::time::Duration;
+
+use handfast_client::{
+    Message, Retry,
+    wire::{Branch, OnExhausted},
+    worker::{Context, Failure, Saga},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool, query, query_as};
+
+use crate::provider::CardProvider;
+
+#[derive(Serialize, Deserialize)]
+pub struct Booking {
+    pub id: String,
+    pub customer: String,
+    pub seat: String,
+    pub card: String,
+}
+
+pub fn declare(pool: &PgPool, provider: CardProvider) -> Saga<Booking> {
+    let mut saga = Saga::<Booking>::new("booking", 1)
+        // One run at a time has the seat, so nobody pays for a seat that another customer gets.
+        .lock("seat/{{input.seat}}")
+        .label("customer", "{{input.customer}}")
+        .deadline(Duration::from_hours(24))
+        .on_exhausted(OnExhausted::Pause);
+
+    let price = saga.transaction("quote", pool, quote).output();
+
+    let refunds = provider.clone();
+    let charge = saga
+        .external("charge", async move |cx| {
+            let charge = provider.charge(cx.key(), &cx.input.card, cx.output(price)?).await?;
+            charge.ok_or_else(|| Failure::refusal("card declined"))
+        })
+        // By the key, because the charge's id is unknown if the provider's response was lost.
+        .undo(async move |cx, _id| Ok(refunds.refund(cx.key()).await?))
+        .needs(price)
+        .output();
+
+    saga.transaction("issue", pool, async move |cx, db| {
+        let insert = query("INSERT INTO tickets (booking, seat, charge) VALUES ($1::uuid, $2, $3)");
+        insert.bind(&cx.input.id).bind(&cx.input.seat).bind(cx.output(charge)?).execute(db).await?;
+        Ok(())
+    })
+    .undo(revoke)
+    .needs(charge)
+    .retry(Retry { attempts: Some(3), ..Retry::default() });
+
+    let ticket = json!({
+        "booking": "{{input.id}}", "seat": "{{input.seat}}", "customer": "{{input.customer}}",
+    });
+    let issued = Message::new("TicketIssued", ticket).to("booking-{{input.id}}");
+    saga.branch(Branch::message("record", "events", issued));
+
+    saga.after_commit_in("confirm", pool, confirm);
+    saga.after_abort_in("reject", pool, reject);
+    saga
+}
+
+async fn quote(cx: Context<Booking>, db: &mut PgConnection) -> Result<i32, Failure> {
+    let read = "SELECT price, EXISTS (SELECT FROM tickets WHERE seat = seats.id) \
+                FROM seats WHERE id = $1";
+    let (price, is_taken) = query_as(read).bind(&cx.input.seat).fetch_one(db).await?;
+    if is_taken { Err(Failure::refusal("seat taken")) } else { Ok(price) }
+}
+
+async fn revoke(cx: Context<Booking>, db: &mut PgConnection, (): ()) -> Result<(), Failure> {
+    query("DELETE FROM tickets WHERE booking = $1::uuid").bind(&cx.input.id).execute(db).await?;
+    Ok(())
+}
+
+async fn confirm(cx: Context<Booking>, db: &mut PgConnection) -> Result<(), Failure> {
+    let update = query("UPDATE bookings SET status = 'confirmed' WHERE id = $1::uuid");
+    update.bind(&cx.input.id).execute(db).await?;
+    Ok(())
+}
+
+async fn reject(cx: Context<Booking>, db: &mut PgConnection) -> Result<(), Failure> {
+    let abort = cx.reason().ok_or("the run has not aborted")?;
+    // Only a refusal has a body.
+    let reason = abort.body.as_ref().and_then(|body| body.as_str()).unwrap_or(&abort.code);
+    let update = query("UPDATE bookings SET status = 'rejected', reason = $2 WHERE id = $1::uuid");
+    update.bind(&cx.input.id).bind(reason).execute(db).await?;
+    Ok(())
+}

@@ -1,0 +1,273 @@
+//! Sagas in workers, whose functions ask the scenario what to do.
+
+use std::time::Duration;
+
+use axum::http::{HeaderMap, Method};
+use handfast_client::{
+    Handfast, Outcome, Retry,
+    wire::{Branch, OnExhausted, duration_ms},
+    worker::{Context, Failure, Output, Saga, Step, Worker},
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use sqlx::{AssertSqlSafe, Executor, raw_sql};
+
+use crate::{
+    Result,
+    command::Command,
+    database::{Pools, either},
+    http,
+    transactions::told,
+};
+
+static WORKER: Mutex<Option<Worker>> = Mutex::new(None);
+
+#[derive(Deserialize)]
+pub struct SagaFields {
+    name: String,
+    version: u32,
+    deadline_ms: u64,
+    input: Value,
+    on_exhausted: Option<OnExhausted>,
+    branches: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FunctionFields {
+    name: String,
+    function: String,
+    #[serde(default)]
+    undo: bool,
+    #[serde(default)]
+    needs: Vec<String>,
+    retry: Option<Retry>,
+    undo_retry: Option<Retry>,
+    timeout: Option<String>,
+    concurrency: Option<usize>,
+    on_exhausted: Option<OnExhausted>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    note: String,
+    count: i64,
+    price: String,
+    lines: Vec<String>,
+}
+
+/// What a function needs to ask the scenario.
+#[derive(Clone)]
+struct Hook {
+    url: String,
+    version: u32,
+    step: &'static str,
+    needs: Vec<&'static str>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HookResponse {
+    sql: Vec<String>,
+    block_ms: u64,
+    hang: Option<String>,
+    exit: bool,
+    await_run: Option<String>,
+    pause: Option<String>,
+    refuse: Option<Value>,
+    fail: bool,
+    output: Value,
+}
+
+pub async fn run(hf: &Handfast, pools: &Pools, command: &Command) -> Result<String> {
+    let sagas = command.sagas.iter().map(|fields| declare(fields, pools, command));
+    let sagas = sagas.collect::<Result<Vec<_>>>()?;
+    let (gid, input) = (command.gid.as_deref(), command.input.clone().unwrap_or_default());
+    let result = match command.op.as_str() {
+        "code_definition" => json!({ "definition": sagas[0].definition()? }),
+        "code_start" => match sagas[0].start(hf, gid, &Order::deserialize(input)?).await? {
+            Outcome::Unknown(run) if run.is_running() => json!({ "started": run.gid }),
+            other => return told(&other),
+        },
+        "code_run" => match sagas[0].run(hf, gid, &Order::deserialize(input)?).await? {
+            Outcome::Unknown(ref run) if let Some(step) = run.paused_step() => {
+                json!({ "outcome": "paused", "gid": run.gid, "step": step.name })
+            }
+            other => return told(&other),
+        },
+        "code_work" => {
+            let worker = sagas.iter().fold(hf.worker(), |worker, saga| worker.saga(saga));
+            let worker = worker.concurrency(command.concurrency.unwrap_or(64)).start().await?;
+            *WORKER.lock() = Some(worker);
+            json!({ "working": true })
+        }
+        "code_stop" => {
+            let worker = WORKER.lock().take();
+            worker.ok_or("no worker runs")?.stop().await?;
+            json!({ "working": false })
+        }
+        other => return Err(format!("there is no command `{other}`").into()),
+    };
+    Ok(result.to_string())
+}
+
+fn declare(fields: &SagaFields, pools: &Pools, command: &Command) -> Result<Saga<Order>> {
+    let mut saga = Saga::new(&fields.name, fields.version)
+        .deadline(Duration::from_millis(fields.deadline_ms))
+        .input_schema(fields.input.clone());
+    if let Some(what) = fields.on_exhausted {
+        saga = saga.on_exhausted(what);
+    }
+    for branch in &fields.branches {
+        if branch.get("function").is_none() {
+            saga.branch(Branch::deserialize(branch)?);
+            continue;
+        }
+        let function = FunctionFields::deserialize(branch)?;
+        let hook = Hook {
+            url: command.hook.clone(),
+            version: fields.version,
+            step: function.name.clone().leak(),
+            needs: function.needs.iter().map(|name| &*name.clone().leak()).collect(),
+        };
+        match function.function.as_str() {
+            "external" => add_external(&mut saga, &function, hook)?,
+            _ => add_transaction(&mut saga, &function, hook, pools, &command.database)?,
+        }
+    }
+    Ok(saga)
+}
+
+fn add_external(saga: &mut Saga<Order>, fields: &FunctionFields, hook: Hook) -> Result<()> {
+    let own = hook.clone();
+    let step = saga.external(hook.step, async move |cx| own.ask(&cx, None).await?.obey(&cx).await);
+    let step = with_options(step, fields, &hook)?;
+    if fields.undo {
+        step.undo(async move |cx, output| {
+            hook.ask(&cx, Some(output.unwrap_or_default())).await?.obey(&cx).await.map(drop)
+        });
+    }
+    Ok(())
+}
+
+/// Asks the hook, runs its statements on a connection, and obeys it.
+macro_rules! in_transaction {
+    ($hook:expr, $cx:expr, $db:expr, $output:expr) => {{
+        let response = $hook.ask(&$cx, $output).await?;
+        for statement in response.sql.clone() {
+            Executor::execute(&mut *$db, raw_sql(AssertSqlSafe(statement))).await?;
+        }
+        response.obey(&$cx).await
+    }};
+}
+
+fn add_transaction(
+    saga: &mut Saga<Order>,
+    fields: &FunctionFields,
+    hook: Hook,
+    pools: &Pools,
+    database: &str,
+) -> Result<()> {
+    // A definition needs no database, and a pool connects only when it is used.
+    let pool = pools.of(if database.is_empty() { "postgres://127.0.0.1:1" } else { database })?;
+    let (name, own) = (hook.step, hook.clone());
+    either!(pool, pool => match fields.function.as_str() {
+        "transaction" => {
+            let step =
+                saga.transaction(name, &pool, async move |cx, db| in_transaction!(own, cx, db, None));
+            let step = with_options(step, fields, &hook)?;
+            if fields.undo {
+                step.undo(async move |cx, db, output| {
+                    in_transaction!(hook, cx, db, Some(output)).map(drop)
+                });
+            }
+        }
+        "after_commit" => {
+            let step = saga.after_commit_in(name, &pool, async move |cx, db| {
+                in_transaction!(own, cx, db, None).map(drop)
+            });
+            with_options(step, fields, &hook)?;
+        }
+        other => return Err(format!("no scenario of workers has the function `{other}`").into()),
+    });
+    Ok(())
+}
+
+fn with_options<'s, O, K>(
+    mut step: Step<'s, Order, O, K>,
+    fields: &FunctionFields,
+    hook: &Hook,
+) -> Result<Step<'s, Order, O, K>> {
+    for name in &hook.needs {
+        step = step.needs(Output::<Value>::named(name));
+    }
+    if let Some(retry) = fields.retry {
+        step = step.retry(retry);
+    }
+    if let Some(retry) = fields.undo_retry {
+        step = step.undo_retry(retry);
+    }
+    if let Some(timeout) = &fields.timeout {
+        step = step.timeout(Duration::from_millis(duration_ms(timeout)?));
+    }
+    if let Some(calls) = fields.concurrency {
+        step = step.concurrency(calls);
+    }
+    if let Some(what) = fields.on_exhausted {
+        step = step.on_exhausted(what);
+    }
+    Ok(step)
+}
+
+impl Hook {
+    /// Only an undo has `output`.
+    async fn ask(
+        &self,
+        cx: &Context<Order>,
+        output: Option<Value>,
+    ) -> Result<HookResponse, Failure> {
+        let mut given = json!({
+            "version": self.version, "step": self.step, "call": "do",
+            "gid": cx.gid(), "key": cx.key(), "input": cx.input, "outputs": {},
+        });
+        for name in &self.needs {
+            given["outputs"][name] = cx.output(Output::named(name))?;
+        }
+        if let Some(output) = output {
+            given["call"] = "undo".into();
+            given["output"] = output;
+        }
+        // The provider acts on this request even if it is dropped, so the undo must wait for it.
+        let response = cx.uncancellable(send(Method::POST, &self.url, given.to_string())).await?;
+        Ok(HookResponse::deserialize(response)?)
+    }
+}
+
+impl HookResponse {
+    async fn obey(self, cx: &Context<Order>) -> Result<Value, Failure> {
+        // It blocks the only thread of the program's runtime.
+        std::thread::sleep(Duration::from_millis(self.block_ms));
+        if let Some(url) = &self.hang {
+            cx.uncancellable(send(Method::GET, url, String::new())).await?;
+        }
+        if self.exit {
+            std::process::exit(1);
+        }
+        if let Some(gid) = &self.await_run {
+            let _ = cx.handfast().wait(gid, Duration::MAX).await?;
+        }
+        if let Some(url) = &self.pause {
+            send(Method::GET, url, String::new()).await?;
+        }
+        match (self.refuse, self.fail) {
+            (Some(body), _) => Err(Failure::refusal(body)),
+            (None, true) => Err("the scenario has asked for a failure".into()),
+            (None, false) => Ok(self.output),
+        }
+    }
+}
+
+async fn send(method: Method, url: &str, body: String) -> Result<Value> {
+    Ok(http::send(method, url, &HeaderMap::new(), body).await?.into_body())
+}
