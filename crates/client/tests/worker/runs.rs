@@ -13,7 +13,7 @@ use handfast_client::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sqlx::sqlite::SqlitePoolOptions;
+use sqlx::{AssertSqlSafe, MySqlPool, sqlite::SqlitePoolOptions};
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::{
@@ -203,4 +203,27 @@ async fn a_step_over_tokio_postgres_is_undone_with_its_output() {
     let rows = own.query("SELECT amount FROM entry ORDER BY 1", &[]).await.unwrap();
     assert_eq!(rows.iter().map(|row| row.get(0)).collect::<Vec<i32>>(), [-5, 5]);
     own.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_step_in_mysql_is_undone_with_its_output() {
+    let url = server("HANDFAST_TEST_MYSQL", "workers", "sqlx-mysql");
+    let (Some(hf), Some(url)) = (node(), url) else { return };
+    let (server, database) = (MySqlPool::connect(&url).await.unwrap(), name().replace('-', "_"));
+    let create = format!("CREATE DATABASE w{database}; CREATE TABLE w{database}.entry (v integer)");
+    sqlx::raw_sql(AssertSqlSafe(create)).execute(&server).await.unwrap();
+    let options = server.connect_options().as_ref().clone().database(&format!("w{database}"));
+    let pool = MySqlPool::connect_lazy_with(options);
+
+    let mut saga = Saga::<Order>::new(&name(), 1);
+    let add = |amount: i32| sqlx::query("INSERT INTO entry VALUES (?)").bind(amount);
+    saga.transaction("a", &pool, async move |_, db| Ok(add(5).execute(db).await.map(|_| 5)?))
+        .undo(async move |_, db, amount: i32| Ok(add(-amount).execute(db).await.map(drop)?));
+    abort_at_the_end(&mut saga);
+    assert!(play(&hf, &saga).await.is_aborted());
+
+    let entries = sqlx::query_scalar::<_, i32>("SELECT v FROM entry ORDER BY v").fetch_all(&pool);
+    assert_eq!(entries.await.unwrap(), [-5, 5]);
+    let remove = AssertSqlSafe(format!("DROP DATABASE w{database}"));
+    sqlx::raw_sql(remove).execute(&server).await.unwrap();
 }
