@@ -174,8 +174,9 @@ fn add_transaction(
     let (name, own) = (hook.step, hook.clone());
     either!(pool, pool => match fields.function.as_str() {
         "transaction" => {
-            let step =
-                saga.transaction(name, &pool, async move |cx, db| in_transaction!(own, cx, db, None));
+            let step = saga.transaction(name, &pool, async move |cx, db| {
+                in_transaction!(own, cx, db, None)
+            });
             let step = with_options(step, fields, &hook)?;
             if fields.undo {
                 step.undo(async move |cx, db, output| {

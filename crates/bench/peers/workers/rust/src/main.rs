@@ -1,6 +1,6 @@
 //! Measures sagas of two empty functions, with the callers and the worker in one process.
 //!
-//! It prints one line of JSON: the sagas that have committed, the seconds, and the functions' calls.
+//! It prints one line of JSON: the sagas that have committed, the seconds, and the calls.
 
 use std::{
     env,
