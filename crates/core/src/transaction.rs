@@ -59,75 +59,46 @@
 //!   before `PreCommitted`. Paxos commit with F = 0 is two-phase commit: no other process can
 //!   decide, and none of this applies.
 
-use alloc::{format, string::String, vec::Vec};
-
-mod again;
-mod backlog;
-mod before_commit;
-mod branch;
-mod command;
-mod course;
-mod deadline;
+mod begin;
+mod commands;
 mod decide;
 mod effects;
-mod evicted;
-mod failures;
-mod fit;
-mod inquiry;
-mod item_calls;
-mod items;
-mod joins;
-mod late;
-mod leased;
-mod live;
-mod lost;
-mod lost_commit;
-mod messages;
-mod no_return;
-mod operate;
-mod pause;
-mod paxos;
-mod peers;
-mod queued;
-mod records;
-mod refusals;
-mod repair;
-mod replies;
-mod reschedule;
-mod responses;
-mod restart;
-mod session;
-mod signals;
+mod finish;
+mod inputs;
+mod recover;
 mod state;
 mod steps;
-mod summary;
-mod tell;
-mod three_phase;
-mod trace;
-mod turns;
+mod views;
 
-pub use again::Again;
-pub use backlog::QueuedFor;
-pub use branch::{BranchState, NotDone};
-pub use command::Command;
-pub use course::{Course, Skip, Wait, WaitsFor};
+pub use begin::{joins::CommitRequest, leased::LeasedDecision};
+pub use commands::{
+    Command,
+    restart_saga::{NextTry, RestartRefusal},
+};
+pub use decide::conflict_retry::Again;
 pub use effects::{Answer, Effect};
-pub use evicted::Evicted;
-pub use failures::Failure;
-pub use item_calls::{Item, ItemCalls};
-pub use items::{ItemEnd, ItemIndex, ItemState, Items};
-pub use joins::CommitRequest;
-pub use leased::LeasedDecision;
-pub use live::{Activity, Lead, Live, Progress, Voter, Voting};
-pub use messages::{
+pub use inputs::{
     AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
 };
-pub use records::Record;
-pub use responses::Response;
-pub use restart::{NextTry, RestartRefusal};
-pub use signals::{Late, Receipt};
-pub use state::{Fate, Known, KnownBranch, Saved};
-pub use turns::WAITS_BRIEFLY_MS;
+pub use state::{
+    evicted::Evicted,
+    failures::Failure,
+    history::{Course, Skip, Wait, WaitsFor},
+    items::{ItemEnd, ItemIndex, ItemState, Items},
+    live::{Activity, Lead, Live, Progress, Voter, Voting},
+    records::Record,
+    saved::{Fate, Known, KnownBranch, Saved},
+};
+pub use steps::{
+    backlog::QueuedFor,
+    branch_rules::WAITS_BRIEFLY_MS,
+    item_calls::{Item, ItemCalls},
+    responses::Response,
+    signals::{Late, Receipt},
+};
+pub use views::branch_state::{BranchState, NotDone};
+
+use alloc::{format, string::String, vec::Vec};
 
 use crate::{
     id::{RequestId, RunId},

@@ -1,17 +1,24 @@
 //! Takes the decision: records it, answers the callers, and sends it to the branches.
 
-use super::{Decision, Known, Record, Saved, Step, indices};
+pub(super) mod commit_checks;
+pub(super) mod conflict_retry;
+pub(super) mod deadline;
+pub(super) mod paxos;
+pub(super) mod peers;
+pub(super) mod three_phase;
+
+use crate::transaction::{Decision, Known, Record, Saved, Step, indices};
 
 impl Step<'_> {
     /// Records the decision of a run that waits for votes or has begun, answers its callers, and
     /// sends it to the branches.
-    pub(super) fn decide(&mut self, decision: Decision) {
+    pub(crate) fn decide(&mut self, decision: Decision) {
         let record = self.decided(decision);
         self.out.force(record.clone());
         self.announce_record(&record);
     }
 
-    pub(super) fn decided(&mut self, decision: Decision) -> Record {
+    pub(crate) fn decided(&mut self, decision: Decision) -> Record {
         self.live.lead = None;
         if let Some(known) = self.ruled() {
             indices(known).for_each(|branch| self.stop_awaiting(known, branch));
@@ -21,7 +28,7 @@ impl Step<'_> {
         Record::Decided { decision, case }
     }
 
-    pub(super) fn announce_record(&mut self, record: &Record) {
+    pub(crate) fn announce_record(&mut self, record: &Record) {
         let mut after = Saved { known: self.known.cloned() };
         after.apply(record);
         let mut decided = after.known.expect("only a run that is voted on or begun is decided");
@@ -32,7 +39,7 @@ impl Step<'_> {
 
     /// Delegates the decision to the only branch. This is recorded first, so that after a crash the
     /// branch is asked for its outcome, and not run again.
-    pub(super) fn delegate(&mut self) {
+    pub(crate) fn delegate(&mut self) {
         let voting = self.live.voting.take().expect("only a run that is voted on is delegated");
         let case = voting.case_to_commit(&self.live.progress);
         self.out.force(Record::Delegated(case.clone()));
@@ -42,7 +49,7 @@ impl Step<'_> {
 
     /// Answers the callers that waited for the decision, sends it to the branches, and finishes at
     /// once if no branch needs it. `decided` is the state after the decision is applied.
-    pub(super) fn announce(&mut self, decided: &Known) {
+    pub(crate) fn announce(&mut self, decided: &Known) {
         let waiters = core::mem::take(&mut self.live.waiters);
         let mut after = Step { known: Some(decided), live: self.live, out: self.out };
         for (request, ack) in waiters {

@@ -2,11 +2,11 @@
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
-use super::{Index, Item, Late, Reason, Receipt, Timer};
 use crate::{
     id::{RequestId, RunId},
     plan::{CallContext, Verb},
     protocol::{Message, Peer, Protocol},
+    transaction::{Index, Item, Late, Reason, Receipt, Timer},
     vote::Proof,
     work::{Sql, Work},
 };
@@ -51,7 +51,7 @@ pub enum Effect {
         one_phase: bool,
     },
     /// Roll back a branch, after stopping its work if that is still running. A
-    /// [session](super::Known::is_session) must also be barred from preparing later.
+    /// [session](crate::transaction::Known::is_session) must also be barred from preparing later.
     Abort {
         /// The run.
         run: RunId,
@@ -251,7 +251,7 @@ pub enum Answer {
     /// To a participant: not decided, ask again.
     InquiryPending,
     /// Nothing is decided, and the run waits for nothing but signals, and times that are longer
-    /// than [`WAITS_BRIEFLY_MS`](super::WAITS_BRIEFLY_MS).
+    /// than [`WAITS_BRIEFLY_MS`](crate::transaction::WAITS_BRIEFLY_MS).
     Waiting,
     /// A signal, a reply or a cancel is durable.
     Receipt {

@@ -20,22 +20,32 @@
 //!   restarted node does not know which calls had left, so it accepts this answer only for steps
 //!   that are known to be done.
 
+pub(super) mod backlog;
+pub(super) mod branch_rules;
+pub(super) mod fallbacks;
+pub(super) mod item_calls;
+pub(super) mod later_replies;
+pub(super) mod no_return;
+pub(super) mod pause;
+pub(super) mod responses;
+pub(super) mod signals;
+
 use alloc::{format, string::String, sync::Arc, vec::Vec};
 
-use super::{
-    AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Progress, Reason, Record,
-    Saved, Step, Timer, Transaction, Tried, Voted, Voting,
-    tell::{Failed, How},
-};
 use crate::{
     id::{RequestId, RunId},
     machine::Machine,
     plan::{CallContext, Kind, Patience, Plan, Verb},
+    transaction::{
+        AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Progress, Reason, Record,
+        Saved, Step, Timer, Transaction, Tried, Voted, Voting,
+        finish::{Failed, How},
+    },
     vote::{Cause, Proof, Refusal, Reply, Vote},
 };
 
 impl Step<'_> {
-    pub(super) fn begin_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
+    pub(crate) fn begin_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
         let case = voting.case(&[]);
         let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };
         self.live.waiters.push((request, ack));
@@ -47,7 +57,7 @@ impl Step<'_> {
     }
 
     /// After a restart: continues a run that is not decided, or aborts it.
-    pub(super) fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         let Some(known) = self.known.filter(|known| !known.finished) else { return };
         let Some(plan) = &known.plan else { return };
         self.live.progress.resize(known.branches.len(), Progress::default());
@@ -82,7 +92,7 @@ impl Step<'_> {
         self.go_on();
     }
 
-    pub(super) fn arm_deadline(&mut self) {
+    pub(crate) fn arm_deadline(&mut self) {
         let Some((run, plan)) = self.plan() else { return };
         if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
             self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
@@ -106,7 +116,7 @@ impl Step<'_> {
     }
 
     /// Starts every branch whose turn has come.
-    pub(super) fn take_turns(&mut self) {
+    pub(crate) fn take_turns(&mut self) {
         let Some((run, plan)) = self.plan() else { return self.prepare_next() };
         self.live.progress.resize(plan.branches.len(), Progress::default());
         for (branch, planned) in (0..).zip(&plan.branches) {
@@ -188,7 +198,7 @@ impl Step<'_> {
     }
 
     /// A branch answered the prepare.
-    pub(super) fn prepared(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
+    pub(crate) fn prepared(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
         let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
         let is_first = voting.is_some_and(|voting| voting.vote(branch).is_none());
         let progress = self.live.progress.get_mut(usize::from(branch));
@@ -200,7 +210,7 @@ impl Step<'_> {
 
     /// Records the output of a branch that prepares. It is forced, because a step may use it, and
     /// then that step's undo after a crash.
-    pub(super) fn returned(&mut self, run: RunId, branch: Index, output: Proof) {
+    pub(crate) fn returned(&mut self, run: RunId, branch: Index, output: Proof) {
         let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
         let is_asked = |voting: &Voting| voting.late(&self.live.progress).any(|at| at == branch);
         let known = self.known.filter(|known| known.plan.is_some() && !known.is_called(branch));
@@ -210,7 +220,7 @@ impl Step<'_> {
     }
 
     /// A service answered the do of a step, or the try of a reservation.
-    pub(super) fn answered(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
+    pub(crate) fn answered(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
         let Some(progress) = self.live.progress.get_mut(usize::from(branch)) else { return };
         if progress.activity != Activity::Doing {
             return;
@@ -277,7 +287,7 @@ impl Step<'_> {
 
     /// The service refused this call. But an earlier call without an answer may have succeeded: a
     /// service that refuses a known key may have done what first came with it.
-    pub(super) fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
+    pub(crate) fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
         match self.live.progress[usize::from(branch)].may_be_done {
             true => self.voted(run, branch, Vote::Lost(refusal)),
             false => self.voted(run, branch, Vote::No(refusal)),
@@ -285,7 +295,7 @@ impl Step<'_> {
     }
 
     /// The step is done. This is recorded before any effect that depends on it leaves.
-    pub(super) fn done(
+    pub(crate) fn done(
         &mut self,
         run: RunId,
         branch: Index,
@@ -308,7 +318,7 @@ impl Step<'_> {
     }
 
     /// Answers the callers that added a step.
-    pub(super) fn answer_adders(&mut self, branch: Index, output: &Proof) {
+    pub(crate) fn answer_adders(&mut self, branch: Index, output: &Proof) {
         let adders = core::mem::take(&mut self.live.adders);
         let (mine, others): (Vec<_>, Vec<_>) =
             adders.into_iter().partition(|(_, added)| *added == branch);
@@ -348,7 +358,7 @@ impl Step<'_> {
     }
 
     /// Answers the waiting callers: it is not known how long an operator takes.
-    pub(super) fn tell_stuck(&mut self) {
+    pub(crate) fn tell_stuck(&mut self) {
         let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
         let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
         for request in waiters.chain(adders) {
@@ -416,7 +426,7 @@ impl Step<'_> {
 
     /// The run is decided: tries are counted from the beginning, and callers that added a step are
     /// answered.
-    pub(super) fn end_steps(&mut self, decided: &Known) {
+    pub(crate) fn end_steps(&mut self, decided: &Known) {
         if decided.plan.is_none() {
             return;
         }
@@ -437,7 +447,7 @@ impl Step<'_> {
     }
 
     /// Retries a step after its wait, unless it is paused; false if it is not waiting.
-    pub(super) fn do_now(&mut self, run: RunId, branch: Index) -> bool {
+    pub(crate) fn do_now(&mut self, run: RunId, branch: Index) -> bool {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return false;
         };
@@ -453,7 +463,7 @@ impl Step<'_> {
     }
 
     /// No branch can be added any more, so branches that prepare can start.
-    pub(super) fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         let Some(voting) = &mut self.live.voting else { return };
         let prepares =
             |plan: &Arc<Plan>| plan.branches.iter().any(|planned| planned.kind == Kind::Prepare);
@@ -472,7 +482,7 @@ impl Step<'_> {
     }
 
     /// Forces a record, and continues with the state after it.
-    pub(super) fn promise(&mut self, record: Record, then: impl FnOnce(&mut Step<'_>)) {
+    pub(crate) fn promise(&mut self, record: Record, then: impl FnOnce(&mut Step<'_>)) {
         self.out.force(record.clone());
         let mut after = Saved { known: self.known.cloned() };
         Transaction::apply(&mut after, &record);

@@ -1,0 +1,53 @@
+//! Runs under [leased names](crate::lease), of which the node hears only when their work is done.
+//!
+//! * Nothing is recorded before the decision, so one record holds the run and the decision.
+//! * The driver brings the decision: the application's word that all sessions are prepared, the
+//!   mark of a database that has decided, or an abort. It brings an abort only when no database can
+//!   decide any more. The first decision that arrives holds.
+//! * An application that needs more than sessions opens the run under its leased id. From then on
+//!   it is like any other, and an abort that is brought counts as its deadline would.
+
+use crate::{
+    id::RequestId,
+    transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, Step},
+};
+
+/// The end of a run that may have no record yet.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LeasedDecision {
+    /// The request to answer, at the decision.
+    pub request: RequestId,
+    /// The run and its sessions.
+    pub case: Case,
+    /// The decision.
+    pub decision: Decision,
+    /// Whether marks prove that every branch has committed.
+    pub is_applied: bool,
+}
+
+impl Step<'_> {
+    pub(crate) fn leased_decision(&mut self, brought: LeasedDecision) {
+        let LeasedDecision { request, case, decision, is_applied } = brought;
+        match (&self.live.voting, decision) {
+            (Some(_), Decision::Commit) => self.reply(request, Answer::WrongState("it is open")),
+            (Some(_), Decision::Abort(reason)) => {
+                self.attend(request, AckWhen::Decided);
+                self.give_up(reason);
+            }
+            (None, _) if self.known.is_some() => self.attend(request, AckWhen::Decided),
+            (None, Decision::Commit) if is_applied => {
+                let run = case.run;
+                self.out.force(Record::Decided { decision: Decision::Commit, case: Some(case) });
+                self.out.note(Record::Finished);
+                self.out.effect(Effect::Close { run });
+                self.reply(request, Answer::Committed);
+            }
+            (None, decision) => {
+                let decided = Known::new(&case, Some(decision.clone()));
+                self.out.force(Record::Decided { decision, case: Some(case) });
+                self.live.waiters.push((request, AckWhen::Decided));
+                self.announce(&decided);
+            }
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Commands of callers and operators to a transaction that has begun.
+
+pub(super) mod edit_rules;
+pub(super) mod reschedule;
+pub(super) mod resolve_items;
+pub(super) mod restart_saga;
+pub(super) mod retry_and_edit;
+
+use alloc::{boxed::Box, string::String, vec::Vec};
+
+use crate::{
+    id::RequestId,
+    transaction::{
+        AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, Step, WAITERS_MAX,
+        commands::retry_and_edit::Declared, index, steps::no_return::PAST,
+    },
+    vote::{Cause, Proof},
+    work::Work,
+};
+
+/// A command to a transaction. It names the branch, so that one visit to the machine is enough.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Command {
+    /// Commit a transaction that is held or open.
+    Commit,
+    /// The same, with the owner, its reports, or a later answer.
+    CommitWith(Box<CommitRequest>),
+    /// Abort a transaction that is not decided.
+    Abort,
+    /// The same, for a reason that may be gone in another try.
+    AbortRetryable,
+    /// Retry waiting branches now.
+    Retry {
+        /// The branch; all branches if absent.
+        branch: Option<String>,
+        /// Whether its service gets the call with a new idempotency key.
+        fresh_key: bool,
+    },
+    /// Replace the calls of a branch, and retry it.
+    Edit {
+        /// The branch.
+        branch: String,
+        /// Its new calls.
+        work: Work,
+        /// They use the outputs of these branches, in ascending order.
+        uses: Vec<Index>,
+    },
+    /// Declare a branch finished.
+    Resolve {
+        /// The branch.
+        branch: String,
+        /// Whether the branch was seen committed at the participant.
+        committed: bool,
+        /// Resolve the branch even if it can still end by itself.
+        anyway: bool,
+    },
+    /// Run branches again that were lost by their databases.
+    Rerun {
+        /// The branch; all lost branches if absent.
+        branch: Option<String>,
+    },
+    /// End the wait for a signal, now or when its turn comes.
+    Signal {
+        /// The signal's name.
+        name: String,
+        /// Its data as JSON, which become the wait's output; empty for none.
+        data: Proof,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
+    /// Tell the result of a step whose service may reply later.
+    Reply {
+        /// The step.
+        branch: String,
+        /// Whether it is the result of the undo.
+        undo: bool,
+        /// The output as JSON, or the reason of a refusal.
+        result: Result<Proof, String>,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
+    /// Cancel a delayed delivery of which no call has arrived.
+    Cancel {
+        /// The delivery.
+        branch: String,
+    },
+    /// Move the time at which a wait ends or times out, or at which a delivery is due.
+    Reschedule {
+        /// The branch that waits.
+        branch: String,
+        /// The new time, in ms since 1970.
+        until_ms: u64,
+        /// The time now, in ms since 1970. A timeout that is over by then comes first.
+        now_ms: u64,
+    },
+    /// Record that this try follows an aborted run of a saga, unless one is recorded already.
+    Restart(Box<NextTry>),
+}
+
+impl Command {
+    /// Its name, as in the API.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Commit | Self::CommitWith(_) => "commit",
+            Self::Abort | Self::AbortRetryable => "abort",
+            Self::Retry { .. } => "retry",
+            Self::Edit { .. } => "edit",
+            Self::Resolve { .. } => "resolve",
+            Self::Rerun { .. } => "rerun",
+            Self::Signal { .. } => "signal",
+            Self::Reply { .. } => "reply",
+            Self::Cancel { .. } => "cancel",
+            Self::Reschedule { .. } => "reschedule",
+            Self::Restart(_) => "restart",
+        }
+    }
+
+    /// Whether it asks to commit.
+    pub fn is_commit(&self) -> bool {
+        matches!(self, Self::Commit | Self::CommitWith(_))
+    }
+
+    /// Whether it asks to abort.
+    pub fn is_abort(&self) -> bool {
+        matches!(self, Self::Abort | Self::AbortRetryable)
+    }
+
+    /// The branch that it names, if any.
+    pub fn branch(&self) -> Option<&str> {
+        match self {
+            Self::Commit | Self::CommitWith(_) | Self::Abort | Self::AbortRetryable => None,
+            Self::Signal { .. } | Self::Restart(_) => None,
+            Self::Retry { branch, .. } | Self::Rerun { branch } => branch.as_deref(),
+            Self::Edit { branch, .. }
+            | Self::Resolve { branch, .. }
+            | Self::Reply { branch, .. }
+            | Self::Reschedule { branch, .. }
+            | Self::Cancel { branch } => Some(branch),
+        }
+    }
+}
+
+impl Step<'_> {
+    /// Carries out a command. `reason` says why it was given, and by whom.
+    pub(crate) fn command(&mut self, request: RequestId, command: Command, reason: String) {
+        let branch = match command.branch().map(|name| self.branch_named(name)).transpose() {
+            Ok(branch) => branch,
+            Err(refusal) => return self.reply(request, refusal),
+        };
+        // Commands that need a branch always have one.
+        let named = branch.unwrap_or_default();
+        match command {
+            Command::Commit => self.commit_asked(request, &CommitRequest::default()),
+            Command::CommitWith(commit) => self.commit_asked(request, &commit),
+            Command::Abort => self.abort_asked(request, reason, Cause::Business),
+            Command::AbortRetryable => self.abort_asked(request, reason, Cause::Passing),
+            Command::Retry { fresh_key, .. } => {
+                self.retry_asked(request, branch, fresh_key.then_some(reason));
+            }
+            Command::Edit { work, uses, .. } => self.edit(request, named, (work, uses), reason),
+            Command::Resolve { committed, anyway, .. } => {
+                self.resolved(request, named, Declared { committed, anyway, reason });
+            }
+            Command::Rerun { .. } => self.rerun(request, branch, reason),
+            Command::Signal { name, data, now_ms } => self.signal(request, &name, data, now_ms),
+            Command::Reply { undo, result, now_ms, .. } => {
+                self.replied(request, (named, undo), result, now_ms);
+            }
+            Command::Cancel { .. } => self.cancel(request, named, reason),
+            Command::Reschedule { until_ms, now_ms, .. } => {
+                self.reschedule(request, named, (until_ms, now_ms), reason);
+            }
+            Command::Restart(next) => self.restart_asked(request, next, reason),
+        }
+    }
+
+    fn branch_named(&self, name: &str) -> Result<Index, Answer> {
+        let Some(known) = self.known else {
+            return Err(match &self.live.voting {
+                None => Answer::NoSuchTransaction,
+                Some(voting) if voting.is_held() => {
+                    Answer::WrongState("it is held, and waits for `:commit` or `:abort`")
+                }
+                Some(_) => Answer::WrongState("it is preparing, and nothing is decided yet"),
+            });
+        };
+        let at = known.branches.iter().position(|branch| branch.name == name);
+        at.map(index).ok_or(Answer::NoSuchBranch)
+    }
+
+    fn commit_asked(&mut self, request: RequestId, commit: &CommitRequest) {
+        match &mut self.live.voting {
+            Some(voting) if !voting.may_be_committed_by(commit) => {
+                self.reply(request, Answer::NotOwner);
+            }
+            Some(voting) if !voting.hold && !voting.open && !voting.was_open() => {
+                self.reply(request, Answer::WrongState("it prepares, and is not held"));
+            }
+            Some(_) if self.live.waiters.len() >= WAITERS_MAX => {
+                self.reply(request, Answer::Busy);
+            }
+            Some(voting) => {
+                // The caller's `:commit` may come before the last vote. Then the transaction is no
+                // longer held.
+                voting.hold = false;
+                let wrong_report = voting.wrong_report(&commit.joined).filter(|_| voting.open);
+                self.attend(request, commit.ack);
+                match wrong_report {
+                    Some(reason) => self.give_up(reason),
+                    None => self.seal(),
+                }
+            }
+            None if self.known.is_some() => self.attend(request, commit.ack),
+            None => self.reply(request, Answer::NoSuchTransaction),
+        }
+    }
+
+    fn abort_asked(&mut self, request: RequestId, reason: String, cause: Cause) {
+        if self.past_no_return().is_some() {
+            return self.reply(request, Answer::WrongState(PAST));
+        }
+        if self.live.voting.is_some() {
+            let reason = Reason::own(None, "caller_abort", reason, cause);
+            self.give_up(reason.clone());
+            return match self.live.voting {
+                Some(_) => self.attend(request, AckWhen::Decided),
+                None => self.reply(request, Answer::Aborted(reason)),
+            };
+        }
+        match self.known {
+            None => self.reply(request, Answer::NoSuchTransaction),
+            Some(Known { decision: None, .. }) => {
+                self.reply(request, Answer::WrongState("deciding"));
+            }
+            Some(_) => self.attend(request, AckWhen::Decided),
+        }
+    }
+}

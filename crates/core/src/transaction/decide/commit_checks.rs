@@ -1,0 +1,99 @@
+//! The last check before a commit: deliveries that have a list, or use an output that is null or
+//! partial, and confirms that use the partial output of their try.
+//!
+//! After the commit, a call that needs a field of a skipped branch, or one that was too long to be
+//! kept, could only be stuck. So the driver checks these calls first, one after the other, and a
+//! refusal aborts the run. Nothing is recorded: after a restart, the checks begin again.
+
+use crate::{
+    plan::Kind,
+    rules::Verdict,
+    transaction::{Decision, Index, Known, Reason, Step, Voted, indices, state::history::null},
+    vote::{Proof, Vote},
+};
+
+impl Known {
+    /// Whether a branch was skipped, or is a wait that ended without a signal.
+    pub fn has_null_output(&self, branch: Index) -> bool {
+        self.skipped(branch).is_some()
+            || self.is_wait(branch) && self.output(branch) == Some(&null())
+    }
+
+    /// Whether a part of a branch's recorded output or response was too long to be kept.
+    pub fn has_partial_output(&self, branch: Index) -> bool {
+        let output = self.output(branch);
+        let lacks_list = output.is_none()
+            && self.branches[usize::from(branch)].vote == Voted::Yes
+            && self.items(branch).is_some_and(|items| items.outputs().is_some());
+        lacks_list || output.into_iter().chain(self.response(branch)).any(Proof::is_partial)
+    }
+}
+
+impl Step<'_> {
+    /// All have voted yes. Commits, as soon as the calls after the commit are checked.
+    pub(crate) fn commit_after_checks(&mut self) {
+        let Some(known) = self.known.filter(|known| known.plan.is_some()) else {
+            return self.decide(Decision::Commit);
+        };
+        if !indices(known).any(|at| self.is_checked_before_commit(at)) {
+            self.check_next_branch(known, 0);
+        }
+    }
+
+    /// Whether the commit waits for the verdict on a branch. Any other check before the decision
+    /// comes before the branch's vote.
+    pub(crate) fn is_checked_before_commit(&self, branch: Index) -> bool {
+        self.live.progress.get(usize::from(branch)).is_some_and(|it| it.is_checked)
+            && self.vote_of(branch).is_some()
+    }
+
+    fn vote_of(&self, branch: Index) -> Option<&Vote> {
+        self.live.voting.as_ref()?.vote(branch)
+    }
+
+    fn needs_check_before_commit(&self, known: &Known, branch: Index) -> bool {
+        // With `ask`, the caller has committed its own transaction, so this one must commit too.
+        let Some(plan) = known.plan.as_ref().filter(|plan| plan.terms.ask.is_none()) else {
+            return false;
+        };
+        // The output of a reservation is in its vote until the decision.
+        let is_partial = |at: Index| {
+            known.has_partial_output(at)
+                || matches!(self.vote_of(at), Some(Vote::Yes(output)) if output.is_partial())
+        };
+        let uses = &plan.branches[usize::from(branch)].uses;
+        let may_fail = match plan.kind(branch) {
+            Kind::Deliver => {
+                plan.rules(branch).is_some_and(|rules| rules.for_each.is_some())
+                    || uses.iter().any(|at| known.has_null_output(*at) || is_partial(*at))
+            }
+            // What it uses of other branches was checked before its try.
+            Kind::Prepare => plan.reserves(branch) && uses.contains(&branch) && is_partial(branch),
+            Kind::Step => false,
+        };
+        may_fail
+            && !known.is_on_abort(branch)
+            && known.skipped(branch).is_none()
+            && !known.is_past_no_return()
+    }
+
+    /// The driver has checked a branch before the decision.
+    pub(crate) fn checked_before_commit(&mut self, known: &Known, branch: Index, verdict: Verdict) {
+        match verdict {
+            Verdict::Go { .. } | Verdict::GoWithItems { .. } | Verdict::Skip => {
+                self.check_next_branch(known, branch + 1)
+            }
+            Verdict::Refuse(refusal) => {
+                let branch = Some(known.branches[usize::from(branch)].name.clone());
+                self.decide(Decision::Abort(Reason { branch, refusal }));
+            }
+        }
+    }
+
+    fn check_next_branch(&mut self, known: &Known, first: Index) {
+        match indices(known).find(|at| *at >= first && self.needs_check_before_commit(known, *at)) {
+            Some(branch) => self.check(known, branch),
+            None => self.decide(Decision::Commit),
+        }
+    }
+}

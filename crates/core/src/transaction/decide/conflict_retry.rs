@@ -1,0 +1,212 @@
+//! Runs a transaction again after a collision with others.
+//!
+//! A deadlock, a lock that was not free in time and a serialization failure say nothing about the
+//! transaction itself: in another run it may commit. While nothing is recorded, and only branches
+//! that prepare were called, the failed run need not be known to anyone.
+//!
+//! * The failed run is taken back: each branch that may be prepared is rolled back. The next run
+//!   begins when all branches have proved that. If a branch cannot prove it, the transaction is
+//!   aborted.
+//! * The next run has an id of its own, since no branch does its work twice under one name. A late
+//!   message about a run that was taken back gets the presumed answer: aborted.
+//! * Its branches prepare one after the other, in the order of their resources' names. Transactions
+//!   that do so do not wait for each other in a circle (Havender 1968). The runtime may order the
+//!   first run in the same way, at resources with recent collisions.
+//! * Callers are answered once, when a run is decided. The time limit of the first run covers all
+//!   of them.
+//!
+//! Some runs are never repeated: those with a plan, since steps may be done; those with a commit
+//! protocol, since members may decide them; and those with a delegated decision. All of these are
+//! recorded.
+
+use alloc::{format, string::String, sync::Arc, vec, vec::Vec};
+
+use crate::{
+    id::RunId,
+    protocol::Protocol,
+    retry,
+    transaction::{Activity, Begin, Decision, Effect, Index, Live, Progress, Reason, Step, Voting},
+    vote::Ack,
+    work::Work,
+};
+
+/// The codes of refusals after which a transaction runs again.
+const COLLISIONS: [&str; 3] = ["deadlock", "lock_timeout", "serialization"];
+
+/// The state that is needed to run a transaction again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Again {
+    /// The first run. The timer `Votes` refers to it.
+    pub first: RunId,
+    /// The work of each branch.
+    works: Arc<Vec<Work>>,
+    /// The time limit of all runs together, in ms.
+    timeout_ms: u64,
+    /// Whether its branches prepare one after the other.
+    in_order: bool,
+    /// Why the last run was taken back.
+    refused: Option<Reason>,
+    /// Whether the run is being taken back.
+    is_taken_back: bool,
+}
+
+impl Again {
+    /// `None` if the transaction must not run again.
+    pub(crate) fn new(begin: &Begin, protocol: Option<&Protocol>) -> Option<Self> {
+        let works = begin.branches.iter().map(|branch| branch.planned.work.clone());
+        (protocol.is_none() && begin.terms.is_none()).then(|| Self {
+            first: begin.run,
+            works: Arc::new(works.collect()),
+            timeout_ms: begin.timeout_ms,
+            in_order: begin.in_order,
+            refused: None,
+            is_taken_back: false,
+        })
+    }
+
+    pub(crate) fn into_works(self) -> Vec<Work> {
+        Arc::unwrap_or_clone(self.works)
+    }
+}
+
+impl Voting {
+    /// The run that the timer `Votes` was armed for.
+    pub fn first_run(&self) -> RunId {
+        self.again.as_ref().map_or(self.run, |again| again.first)
+    }
+
+    /// The resource and the work of each branch; nothing if it has a commit protocol.
+    pub fn works(&self) -> impl Iterator<Item = (&str, &Work)> + Clone {
+        let planned = self.plan.iter().flat_map(|plan| &plan.branches).map(|one| &one.work);
+        let plain = self.again.iter().flat_map(|again| again.works.iter());
+        self.branches.iter().map(|voter| &*voter.resource).zip(planned.chain(plain))
+    }
+
+    /// Whether the run is being rolled back, to run again. Its votes no longer count.
+    pub fn is_taken_back(&self) -> bool {
+        self.again.as_ref().is_some_and(|again| again.is_taken_back)
+    }
+
+    /// Whether all branches were asked at once.
+    pub fn is_at_once(&self) -> bool {
+        self.plan.is_none() && self.again.as_ref().is_none_or(|again| !again.in_order)
+    }
+
+    /// Why the last run was taken back, if no branch is preparing at this moment.
+    pub(crate) fn refused_before(&self, progress: &[Progress]) -> Option<&Reason> {
+        let again = self.again.as_ref()?;
+        let waits = progress.iter().any(|one| one.activity == Activity::Waiting);
+        again.refused.as_ref().filter(|_| again.is_taken_back || waits)
+    }
+
+    /// The part of a timeout's message about the earlier runs.
+    pub(crate) fn runs_before(&self) -> String {
+        let refused = self.again.as_ref().and_then(|again| again.refused.as_ref());
+        refused.map_or_else(String::new, |reason| {
+            let runs = self.run.number - self.first_run().number + 1;
+            format!(" in {runs} runs, after `{}`", reason.refusal.code)
+        })
+    }
+
+    /// The branches in the order of their resources' names, which is the same for all transactions.
+    fn in_order(&self) -> Vec<Index> {
+        let mut order: Vec<_> = (0..).take(self.branches.len()).collect();
+        order.sort_by_key(|at| &self.branches[usize::from(*at)].resource);
+        order
+    }
+}
+
+impl Step<'_> {
+    /// Starts the first run of a transaction whose branches prepare one after the other.
+    pub(crate) fn start_in_order(&mut self, voting: Voting) {
+        self.live.progress = vec![Progress::default(); voting.branches.len()];
+        self.live.voting = Some(voting);
+        self.prepare_next();
+    }
+
+    /// Takes the run back, if it was refused because of a collision and can run again.
+    pub(crate) fn take_back(&mut self, reason: &Reason) -> bool {
+        let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return false };
+        let run = voting.run;
+        let collided = COLLISIONS.contains(&reason.refusal.code.as_str());
+        let again = voting.again.as_mut().filter(|_| collided && run.again().is_some());
+        let Some(again) = again else { return false };
+        (again.refused, again.is_taken_back) = (Some(reason.clone()), true);
+        let case = voting.case(progress);
+        *progress = vec![Progress::default(); case.branches.len()];
+        for (branch, told) in (0..).zip(case.branches) {
+            if told.vote.is_in_doubt() {
+                progress[usize::from(branch)].activity = Activity::Applying;
+                let (resource, proof) = (told.resource, told.proof);
+                self.out.effect(Effect::Abort { run, branch, resource, proof });
+            }
+        }
+        self.run_again_once_gone();
+        true
+    }
+
+    /// Handles the answer of a branch in a run that is being taken back; false if this run is not.
+    pub(crate) fn took_back(&mut self, run: RunId, branch: Index, ack: &Ack) -> bool {
+        let Live { voting, progress, .. } = &mut *self.live;
+        let voting = voting.as_ref().filter(|voting| voting.run == run && voting.is_taken_back());
+        let Some(again) = voting.and_then(|voting| voting.again.as_ref()) else { return false };
+        let one = progress.get_mut(usize::from(branch));
+        let Some(one) = one.filter(|one| one.activity == Activity::Applying) else { return true };
+        let is_gone = *ack == Ack::Finished;
+        one.activity = if is_gone { Activity::Finished } else { Activity::Idle };
+        match again.refused.clone().filter(|_| !is_gone) {
+            Some(reason) => self.decide(Decision::Abort(reason)),
+            None => self.run_again_once_gone(),
+        }
+        true
+    }
+
+    /// Begins the next run when all branches of the last one are rolled back: the first time at
+    /// once, then after growing waits.
+    fn run_again_once_gone(&mut self) {
+        let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return };
+        if progress.iter().any(|one| one.activity.is_called()) {
+            return;
+        }
+        let (run, Some(next)) = (voting.run, voting.run.again()) else { return };
+        voting.run = next;
+        voting.branches.iter_mut().for_each(|voter| voter.vote = None);
+        progress.fill(Progress::default());
+        let first = voting.in_order()[0];
+        let Some(again) = &mut voting.again else { return };
+        (again.in_order, again.is_taken_back) = (true, false);
+        let before = u32::try_from(run.number - again.first.number).unwrap_or(u32::MAX);
+        self.out.effect(Effect::Again { run, next });
+        match before {
+            0 => self.prepare_next(),
+            _ => self.wait(next, first, retry::backoff_ms(before)),
+        }
+    }
+
+    /// Starts the next branch of a run whose branches prepare one after the other.
+    pub(crate) fn prepare_next(&mut self) {
+        let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return };
+        let Some(again) = &voting.again else { return };
+        if voting.is_at_once() || again.is_taken_back {
+            return;
+        }
+        let next = voting.in_order().into_iter().find(|at| voting.vote(*at).is_none());
+        let Some(branch) = next else { return };
+        let one = &mut progress[usize::from(branch)];
+        if one.is_begun {
+            return;
+        }
+        (one.is_begun, one.may_be_done) = (true, true);
+        one.end_wait();
+        self.out.effect(Effect::Prepare {
+            run: voting.run,
+            branch,
+            resource: voting.branches[usize::from(branch)].resource.clone(),
+            work: again.works[usize::from(branch)].clone(),
+            one_phase: voting.one_phase,
+            within_ms: again.timeout_ms,
+            protocol: None,
+            context: None,
+        });
+    }
+}

@@ -1,0 +1,108 @@
+//! The deadline of a plan: it aborts the run, or asks whether the caller has committed.
+
+use alloc::{format, vec::Vec};
+
+use crate::{
+    id::RunId,
+    plan::{CallContext, Patience},
+    transaction::{
+        Effect, Known, Reason, Record, Step, Timer, Voting, steps::branch_rules::waited_for,
+    },
+    vote::{Cause, Reply, RetryAfter},
+};
+
+impl Known {
+    /// The time at which the run aborts, if it still can.
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        let terms = &self.plan.as_ref()?.terms;
+        let can_abort = self.decision.is_none() && terms.ask.is_none() && !self.is_past_no_return();
+        terms.deadline_ms.filter(|_| can_abort)
+    }
+
+    /// Whether that time has come.
+    pub(crate) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.deadline_ms().is_some_and(|at_ms| at_ms <= now_ms)
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn deadline_over(&mut self, run: RunId) {
+        let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
+            return;
+        };
+        let Some(plan) = voting.plan.clone() else { return };
+        if plan.terms.ask.is_some() && !voting.open {
+            // Its caller has committed, so the rest is retried until it succeeds.
+            return;
+        }
+        let Some(ask) = &plan.terms.ask else {
+            let late: Vec<_> = voting.late(&self.live.progress).collect();
+            let waited = match late.is_empty() {
+                true => self
+                    .known
+                    .and_then(waited_for)
+                    .unwrap_or_else(|| "it waited for its caller's word".into()),
+                false => voting.waited_for(&late, &self.live.progress),
+            };
+            let message = format!("it was not decided in time; {waited}");
+            // The same request would meet the same problem, until an operator has resolved it.
+            let cause = match self.known.is_some_and(Known::has_stuck_branch) {
+                true => Cause::Request,
+                false => Cause::Passing,
+            };
+            let reason = Reason::own(None, "deadline", message, cause);
+            return self.give_up(reason);
+        };
+        self.live.asks = self.live.asks.saturating_add(1);
+        let (resource, attempt) = (ask.resource.clone(), self.live.asks);
+        let within_ms = Patience::UNTIL_DONE.call_ms;
+        let (outputs, is_repeated) = (Vec::new(), attempt > 1);
+        let context = CallContext { plan, outputs, attempt, is_early: false, is_repeated };
+        self.out.effect(Effect::Ask { run, resource, within_ms, context });
+    }
+
+    /// An operator wants the question to be asked now.
+    pub(crate) fn ask_now(&mut self, run: RunId) {
+        if self.live.asks > 0 {
+            self.live.asks = 0;
+            self.deadline_over(run);
+        }
+    }
+
+    /// Handles the answer to the question whether the caller's local transaction committed.
+    pub(crate) fn asked_back(&mut self, run: RunId, reply: Reply) {
+        let is_open = |voting: &&Voting| voting.run == run && voting.open;
+        if self.live.voting.as_ref().filter(is_open).is_none() {
+            return;
+        }
+        if let Reply::Broken(detail) = &reply
+            && self.known.is_some_and(|known| known.ask_stuck.is_none())
+        {
+            self.out.note(Record::AskStuck { detail: detail.clone() });
+        }
+        let wait_ms = match reply {
+            Reply::Done(_) => {
+                if let Some(voting) = &mut self.live.voting {
+                    voting.hold = false;
+                }
+                self.out.note(Record::AskedBack);
+                return self.seal();
+            }
+            Reply::Refused(refusal) => {
+                let message = refusal.message;
+                let reason = Reason::own(None, "not_submitted", message, Cause::Business);
+                return self.give_up(reason);
+            }
+            Reply::InProgress(after_ms) => after_ms,
+            Reply::RetryAfter(RetryAfter { detail, after_ms, .. }) => {
+                self.live.ask_answer = Some(detail);
+                Patience::UNTIL_DONE.wait_ms(self.live.asks).max(after_ms)
+            }
+            Reply::Unsent(detail) | Reply::Unknown(detail) | Reply::Broken(detail) => {
+                self.live.ask_answer = Some(detail);
+                Patience::UNTIL_DONE.wait_ms(self.live.asks)
+            }
+        };
+        self.arm(Timer::Deadline(run), wait_ms);
+    }
+}

@@ -1,0 +1,423 @@
+//! After the decision: sends it to the branches until each is proved finished.
+
+pub(super) mod inquiry;
+pub(super) mod late_results;
+pub(super) mod ordered_queues;
+
+use alloc::{string::String, sync::Arc, vec::Vec};
+
+use crate::{
+    id::RunId,
+    plan::{CallContext, Kind, Plan, Verb},
+    retry,
+    transaction::{
+        AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Reason,
+        Record, Step, Timer, Tried, Voted, indices,
+    },
+    vote::{Ack, Cause, Reply, RetryAfter},
+};
+
+impl Known {
+    /// The branches at databases, shards and the event store whose commits a delivery still waits
+    /// for, because its receiver may read their work. A branch that was lost or rolled back counts
+    /// until an operator has run it again or resolved it.
+    pub fn awaited_commits(&self, live: &Live, delivery: Index) -> impl Iterator<Item = Index> {
+        let planned = self.plan.as_ref().and_then(|plan| plan.branches.get(usize::from(delivery)));
+        let waits = planned.is_some_and(|it| it.kind == Kind::Deliver && !it.overtakes_commits)
+            && self.decision == Some(Decision::Commit)
+            && self.is_pending(delivery);
+        indices(self).take_while(move |_| waits).filter(move |at| {
+            self.kind(*at) == Kind::Prepare && !self.is_called(*at) && !self.is_told(live, *at)
+        })
+    }
+
+    pub(crate) fn is_told(&self, live: &Live, branch: Index) -> bool {
+        let fate = &self.branches[usize::from(branch)].fate;
+        live.activity(branch) == Activity::Finished
+            || !self.concerns(branch)
+            || matches!(fate, Fate::Applied | Fate::Resolved { open: false, .. })
+    }
+}
+
+impl<'a> Step<'a> {
+    /// Sends the decision to every pending branch whose turn it is, except those with a call under
+    /// way and those that wait for a retry.
+    pub(crate) fn tell_all(&mut self) {
+        let open = |known: &&Known| !known.finished && !known.is_undecided();
+        if let Some(known) = self.known.filter(open) {
+            self.tell_all_of(known);
+        }
+    }
+
+    fn tell_all_of(&mut self, known: &Known) {
+        for branch in indices(known) {
+            self.tell(known, branch);
+        }
+    }
+
+    fn tell(&mut self, known: &Known, branch: Index) {
+        let is_turn = known.is_pending(branch) && self.is_turn_to_tell(known, branch);
+        let progress = self.progress(known, branch);
+        if !is_turn || progress.activity != Activity::Idle {
+            return;
+        }
+        if known.has_rules() && self.holds_back(known, branch) {
+            return;
+        }
+        // This comes after the rules, so that a slow database does not lengthen a delay.
+        if known.awaited_commits(self.live, branch).next().is_some() {
+            return self.keep_place(known, branch);
+        }
+        let progress = self.progress(known, branch);
+        progress.activity = Activity::Applying;
+        if known.items(branch).is_some() {
+            return self.begin_round(known, branch);
+        }
+        let attempt = progress.calls().saturating_add(1);
+        let told = &known.branches[usize::from(branch)];
+        let (run, resource, proof) = (known.run, told.resource.clone(), told.proof.clone());
+        if let Fate::Rerun(_) = told.fate {
+            return self.run_again(known, branch, attempt);
+        }
+        let may_run = progress.is_worked_on || known.polling(branch).is_some();
+        let may_come = told.vote != Voted::Yes && (progress.may_be_late || may_run);
+        let called = known.plan.as_ref().zip(verb(known, branch));
+        self.out.effect(match (called, known.commits(branch)) {
+            (Some((plan, verb)), _) => {
+                let within_ms = plan.branches[usize::from(branch)].persistence.call_ms;
+                let is_early = may_come && matches!(verb, Verb::Undo | Verb::Cancel);
+                let is_repeated = attempt > 1;
+                let context = context(known, plan, branch, attempt);
+                let context = CallContext { is_early, is_repeated, ..context };
+                Effect::Call { run, branch, resource, verb, within_ms, context }
+            }
+            (None, false) => Effect::Abort { run, branch, resource, proof },
+            (None, true) => {
+                let one_phase = known.decision.is_none();
+                Effect::Commit { run, branch, resource, proof, one_phase }
+            }
+        });
+    }
+
+    /// Keeps deliveries of later decisions from overtaking one that waits for its databases.
+    fn keep_place(&mut self, known: &Known, branch: Index) {
+        if let Some(key) = known.calls(branch).and_then(|calls| calls.order_key.clone()) {
+            let resource = known.branches[usize::from(branch)].resource.clone();
+            self.out.effect(Effect::KeepPlace { run: known.run, branch, resource, key });
+        }
+    }
+
+    /// A step is undone after all steps that came after it, and not before their dos have been
+    /// answered. A delivery leaves after the deliveries before it, and after an abort after all
+    /// undos.
+    pub(crate) fn is_turn_to_tell(&self, known: &Known, branch: Index) -> bool {
+        let Some(plan) = &known.plan else { return true };
+        let activity = |other| self.live.activity(other);
+        let is_over = |other| activity(other) == Activity::Finished || !known.is_pending(other);
+        match plan.kind(branch) {
+            Kind::Prepare => true,
+            Kind::Step => plan.followers(branch).all(|other| {
+                let is_over = is_over(other) || known.is_passed_over(other);
+                let is_undone = is_over && activity(other) != Activity::Doing;
+                plan.kind(other) != Kind::Step || is_undone
+            }),
+            Kind::Deliver => {
+                let is_undone = |other| {
+                    plan.kind(other) == Kind::Deliver
+                        || (is_over(other) || known.is_passed_over(other))
+                            && activity(other) != Activity::Doing
+                };
+                plan.branches[usize::from(branch)].after.iter().all(|other| is_over(*other))
+                    && (!known.is_aborted() || indices(known).all(is_undone))
+            }
+        }
+    }
+
+    pub(crate) fn acked(&mut self, run: RunId, branch: Index, ack: Ack, took_ms: u64) {
+        let Some(known) = self.told(run) else { return };
+        let Some(told) = known.branches.get(usize::from(branch)) else { return };
+        let progress = self.progress(known, branch);
+        let is_over = matches!(progress.activity, Activity::Doing | Activity::Finished);
+        if !known.is_pending(branch) || is_over {
+            return;
+        }
+        progress.activity = Activity::Idle;
+        progress.queued = None;
+        // After a failure the undo is called again anyway.
+        progress.repeats_undo &= matches!(ack, Ack::Finished | Ack::InProgress(_));
+        if progress.is_begun && known.kind(branch) == Kind::Deliver {
+            progress.may_be_done |= !matches!(ack, Ack::Unsent(_));
+        }
+        if !matches!(ack, Ack::InProgress(_)) {
+            progress.tried = Some(Tried::again(progress.tried, took_ms));
+        }
+        let tried = progress.tried;
+        let Some(ack) = self.acked_later(known, branch, ack) else { return };
+        let progress = self.progress(known, branch);
+        match ack {
+            Ack::Finished if known.decision.is_none() => {
+                progress.activity = Activity::Finished;
+                self.delegate_answered(known, Decision::Commit);
+            }
+            Ack::Finished => self.applied(known, branch, tried),
+            Ack::Heuristic(detail) if known.decision.is_none() => {
+                progress.activity = Activity::Finished;
+                let name = Some(told.name.clone());
+                let reason = Reason::own(name, "participant_lost", detail, Cause::Passing);
+                self.delegate_answered(known, Decision::Abort(reason));
+            }
+            Ack::Heuristic(detail) => self.heuristic(known, branch, detail),
+            Ack::Unknown(detail) => self.try_later(known, branch, Failed::unknown(detail)),
+            Ack::Unsent(detail) => self.try_later(known, branch, Failed::unsent(detail)),
+            Ack::Broken(detail) => self.try_later(known, branch, Failed::broken(detail)),
+            // This counts as a try, whether the service took the call or not: if it always answers
+            // this, an operator is needed.
+            Ack::RetryAfter(later) => {
+                let failed = Failed { how: How::Unknown, ..later.into() };
+                self.try_later(known, branch, failed);
+            }
+            Ack::InProgress(after_ms) => self.ask_again(known, branch, after_ms),
+        }
+    }
+
+    /// The branch has applied the decision. Without a plan this is not recorded, unless the branch
+    /// was run again, because sending the decision once more costs little. With a plan the record
+    /// spares services a repeated call, keeps the order of the undos, and completes the timeline.
+    pub(crate) fn applied(&mut self, known: &Known, branch: Index, tried: Option<Tried>) {
+        let progress = self.progress(known, branch);
+        progress.queued = None;
+        if core::mem::take(&mut progress.repeats_undo) {
+            progress.activity = Activity::Idle;
+            return self.tell(known, branch);
+        }
+        progress.activity = Activity::Finished;
+        let is_rerun = matches!(known.branches[usize::from(branch)].fate, Fate::Rerun(_));
+        if known.is_aborted() && known.has_rules() {
+            // The next undo may be answered by a reply, which counts only in its turn.
+            self.out.force(Record::Applied { branch, tried });
+        } else if known.plan.is_some() || is_rerun {
+            self.out.note(Record::Applied { branch, tried });
+        }
+        if self.is_all_told(known) {
+            return self.finish_if_all_told(known);
+        }
+        self.tell_all_of(known);
+        if self.are_prepared_told(known) {
+            let is_due = |(_, ack): &mut (_, AckWhen)| *ack == AckWhen::PreparedApplied;
+            for (request, ack) in self.live.waiters.extract_if(.., is_due).collect::<Vec<_>>() {
+                Step { known: Some(known), live: self.live, out: self.out }.attend(request, ack);
+            }
+        }
+    }
+
+    /// The only branch has answered how it ended: that is the decision.
+    pub(crate) fn delegate_answered(&mut self, known: &Known, decision: Decision) {
+        self.out.force(Record::Decided { decision: decision.clone(), case: None });
+        let decided = Known { decision: Some(decision), ..known.clone() };
+        self.announce(&decided);
+    }
+
+    /// The branch was finished against the decision by someone else. Only a person can correct
+    /// that. The transaction is kept, and shown as mixed, until an operator acknowledges it.
+    fn heuristic(&mut self, known: &Known, branch: Index, detail: String) {
+        let record = Record::Heuristic { branch, detail: detail.clone() };
+        self.out.force(record.clone());
+        self.out.effect(Effect::Alarm { run: known.run, branch, detail });
+        self.announce_after(known, &record);
+    }
+
+    /// Announces the state after `record`, which is about to be applied.
+    pub(crate) fn announce_after(&mut self, known: &Known, record: &Record) {
+        let mut after = known.clone();
+        after.apply(record);
+        self.announce(&after);
+    }
+
+    /// Retries a call that must succeed. When its tries are used up, the branch is stuck.
+    pub(crate) fn try_later(&mut self, known: &Known, branch: Index, failed: Failed) {
+        let persistence = known.plan.as_ref().and_then(|plan| {
+            plan.branches.get(usize::from(branch)).map(|planned| &planned.persistence)
+        });
+        let progress = self.progress(known, branch);
+        let Failed { detail, how, after_ms } = failed;
+        progress.count(how);
+        progress.last_answer = Some(detail.as_str().into());
+        let calls = progress.calls();
+        let (wait_ms, is_over) = match persistence {
+            _ if how == How::Broken => {
+                (persistence.map_or(retry::CAP_MS, |persistence| persistence.cap_ms), true)
+            }
+            Some(persistence) => {
+                let wait_ms = persistence.wait_ms(calls).max(after_ms);
+                progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
+                (wait_ms, persistence.is_over(progress.tries, progress.spent_ms))
+            }
+            None => (retry::backoff_ms(calls).max(after_ms), false),
+        };
+        self.wait(known.run, branch, wait_ms);
+        let is_new =
+            matches!(known.branches[usize::from(branch)].fate, Fate::Open | Fate::Rerun(_));
+        if is_over && is_new {
+            let stuck = Record::Stuck { branch, detail };
+            self.out.note(stuck.clone());
+            self.tell_stuck();
+            if known.may_be_passed_over(branch) {
+                self.announce_after(known, &stuck);
+            }
+        }
+    }
+
+    /// Makes a branch wait before its next call. It must have an entry in `progress`.
+    pub(crate) fn wait(&mut self, run: RunId, branch: Index, wait_ms: u64) {
+        let progress = &mut self.live.progress[usize::from(branch)];
+        progress.activity = Activity::Waiting;
+        progress.queued = None;
+        self.arm(Timer::Retry(run, branch), wait_ms);
+    }
+
+    /// The wait of a branch is over, or an operator ends it.
+    pub(crate) fn retry(&mut self, run: RunId, branch: Index) {
+        if self.do_now(run, branch) {
+            return;
+        }
+        let known = self.told(run).filter(|known| usize::from(branch) < known.branches.len());
+        if let Some(known) = known {
+            self.progress(known, branch).end_wait();
+            self.tell(known, branch);
+        }
+    }
+
+    /// The run, if the decision is being sent to its branches.
+    fn told(&self, run: RunId) -> Option<&'a Known> {
+        let known = self.known.filter(|known| known.run == run && !known.finished);
+        known.filter(|known| !known.is_undecided())
+    }
+
+    /// Records the end once every branch is proved or declared finished. The record is lazy: if a
+    /// crash loses it, the decision is only sent once more.
+    pub(crate) fn finish_if_all_told(&mut self, known: &Known) {
+        if known.finished || !self.is_all_told(known) {
+            return;
+        }
+        if let Some(branch) = known.unreported_late_result() {
+            return self.report_late_result(known, branch);
+        }
+        self.out.note(Record::Finished);
+        self.out.effect(Effect::Close { run: known.run });
+        let mixed = known.is_mixed();
+        for (request, _) in core::mem::take(&mut self.live.waiters) {
+            self.reply(request, if mixed { Answer::Mixed } else { Answer::Committed });
+        }
+        self.live.progress.clear();
+    }
+
+    fn is_all_told(&self, known: &Known) -> bool {
+        indices(known).all(|branch| known.is_told(self.live, branch))
+    }
+
+    pub(crate) fn are_prepared_told(&self, known: &Known) -> bool {
+        indices(known).all(|at| known.kind(at) != Kind::Prepare || known.is_told(self.live, at))
+    }
+
+    /// The progress of `branch`, which must be one of `known`'s.
+    pub(crate) fn progress(&mut self, known: &Known, branch: Index) -> &mut Progress {
+        self.live.progress.resize(known.branches.len(), Progress::default());
+        &mut self.live.progress[usize::from(branch)]
+    }
+}
+
+/// A call that failed, and must be repeated.
+pub(crate) struct Failed {
+    /// The answer.
+    pub(crate) detail: String,
+    pub(crate) how: How,
+    /// Least wait before the next call, in ms.
+    pub(crate) after_ms: u64,
+}
+
+/// How a call failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum How {
+    /// It is not known whether it succeeded.
+    Unknown,
+    /// It does not count as a try: the call did not arrive, the service did not take it, or the
+    /// service still works on an earlier one.
+    Unsent,
+    /// The answer makes no sense.
+    Broken,
+}
+
+impl Failed {
+    pub(crate) fn unknown(detail: String) -> Self {
+        Self { detail, how: How::Unknown, after_ms: 0 }
+    }
+
+    pub(crate) fn unsent(detail: String) -> Self {
+        Self { detail, how: How::Unsent, after_ms: 0 }
+    }
+
+    pub(crate) fn broken(detail: String) -> Self {
+        Self { detail, how: How::Broken, after_ms: 0 }
+    }
+}
+
+impl From<RetryAfter> for Failed {
+    fn from(later: RetryAfter) -> Self {
+        let is_failed = later.may_be_done && !later.is_worked_on;
+        let how = if is_failed { How::Unknown } else { How::Unsent };
+        Self { detail: later.detail, how, after_ms: later.after_ms }
+    }
+}
+
+impl Progress {
+    /// Notes what follows from the answer to a do or try: whether it may have taken effect, and
+    /// whether it may still do so later. A final answer covers everything that the service was
+    /// working on.
+    pub(crate) fn heard(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Done(_) | Reply::Refused(_) => self.is_worked_on = false,
+            Reply::Broken(_) => (self.may_be_done, self.is_worked_on) = (true, false),
+            Reply::InProgress(_)
+            | Reply::RetryAfter(RetryAfter { may_be_done: false, is_worked_on: true, .. }) => {
+                (self.may_be_done, self.is_worked_on) = (true, true);
+            }
+            Reply::RetryAfter(RetryAfter { may_be_done: true, .. }) | Reply::Unknown(_) => {
+                self.may_arrive()
+            }
+            Reply::RetryAfter(_) | Reply::Unsent(_) => {}
+        }
+    }
+
+    /// A do or try may have been sent, and its result is not known.
+    pub(crate) fn may_arrive(&mut self) {
+        (self.may_be_done, self.may_be_late) = (true, true);
+    }
+
+    /// Counts a failed call.
+    pub(crate) fn count(&mut self, how: How) {
+        let tries = match how {
+            How::Unsent => &mut self.unsent,
+            How::Unknown | How::Broken => &mut self.tries,
+        };
+        *tries = tries.saturating_add(1);
+    }
+}
+
+/// The purpose of a call after the decision; `None` if the branch does not belong to a service.
+pub(crate) fn verb(known: &Known, branch: Index) -> Option<Verb> {
+    let reserves = known.plan.as_ref().is_some_and(|plan| plan.reserves(branch));
+    match (known.kind(branch), &known.decision) {
+        (Kind::Prepare, _) if !reserves => None,
+        (Kind::Prepare, Some(Decision::Abort(_))) => Some(Verb::Cancel),
+        (Kind::Prepare, _) => Some(Verb::Confirm),
+        (Kind::Step, _) => Some(Verb::Undo),
+        (Kind::Deliver, _) => Some(Verb::Deliver),
+    }
+}
+
+/// The data that a branch's call may use after the decision.
+pub(crate) fn context(known: &Known, plan: &Arc<Plan>, branch: Index, attempt: u32) -> CallContext {
+    let output = |used: &Index| Some((*used, known.output(*used)?.clone()));
+    let outputs = plan.branches[usize::from(branch)].uses.iter().filter_map(output).collect();
+    CallContext { plan: Arc::clone(plan), outputs, attempt, is_early: false, is_repeated: false }
+}

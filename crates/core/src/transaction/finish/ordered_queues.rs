@@ -1,0 +1,41 @@
+//! The places of a transaction's deliveries in ordered queues, as they follow from its records.
+
+use alloc::{format, string::String, vec::Vec};
+
+use crate::{
+    machine::Queued,
+    plan::Kind,
+    transaction::{Index, Known, indices},
+    work::Work,
+};
+
+impl Known {
+    /// The name of the queue for an order key at a resource. No resource's name has a space.
+    pub fn lane(resource: &str, key: &str) -> String {
+        format!("{resource} {key}")
+    }
+
+    /// The ordered deliveries that have entered their queues and are not finished. `None` if the
+    /// run never had one.
+    pub fn queued(&self) -> Option<Vec<Queued>> {
+        let plan = self.plan.as_ref().filter(|_| self.decision.is_some())?;
+        // Not only those with a key: an operator may have replaced the work that had one.
+        plan.branches.iter().find(|planned| planned.kind == Kind::Deliver)?;
+        Some(indices(self).filter_map(|branch| self.place_of(branch)).collect())
+    }
+
+    /// A delivery enters when those before it are finished and, if it is delayed, when it is due.
+    /// It keeps its place while its conditions are checked, and while its databases commit.
+    fn place_of(&self, branch: Index) -> Option<Queued> {
+        let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
+        let Work::Calls(calls) = &planned.work else { return None };
+        let key = calls.order_key.as_deref().filter(|_| planned.kind == Kind::Deliver)?;
+        let is_delayed = self.rules(branch).is_some_and(|rules| rules.time.is_some());
+        let is_early = is_delayed && self.is_held_back(branch)
+            || self.is_aborted() && self.has_pending_undo()
+            || planned.after.iter().any(|other| self.is_pending(*other));
+        let resource = &self.branches[usize::from(branch)].resource;
+        (!self.finished && self.is_pending(branch) && !is_early)
+            .then(|| Queued { branch, key: Self::lane(resource, key) })
+    }
+}

@@ -1,0 +1,389 @@
+//! Inputs of the transaction machine, and the parts of its records.
+
+use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    id::{RequestId, RunId},
+    plan::{Planned, Terms},
+    protocol::{Message, Protocol},
+    rules::{Rules, Verdict},
+    transaction::{Command, Failure, ItemIndex, LeasedDecision, QueuedFor, Response},
+    vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
+    work::Sql,
+};
+
+/// A branch's place in its transaction, from 0.
+pub type Index = u8;
+
+/// An input of a transaction.
+///
+/// Every answer and timer names its run. If that is not the current run, the input is late and
+/// changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[allow(clippy::large_enum_variant, reason = "a boxed `Begin` costs every run an allocation")]
+pub enum Input {
+    /// A caller asks to run the transaction, or repeats the request.
+    Begin(Begin),
+    /// A branch answered the prepare.
+    Voted {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Its vote.
+        vote: Vote,
+        /// Tries and time of the prepare; absent if no record needs them.
+        tried: Option<Tried>,
+    },
+    /// A branch answered the decision.
+    Acked {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Its answer.
+        ack: Ack,
+        /// How long the call took, in ms.
+        took_ms: u64,
+    },
+    /// A service answered the do of a step, or the try of a reservation.
+    Answered {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Its answer.
+        reply: Reply,
+        /// How long the call took, in ms.
+        took_ms: u64,
+    },
+    /// A timer fired.
+    Fired(Timer),
+    /// A participant asks what was decided for a run.
+    Inquired {
+        /// The request to answer.
+        request: RequestId,
+        /// The run.
+        run: RunId,
+    },
+    /// A command of a caller or an operator.
+    Command {
+        /// The request to answer.
+        request: RequestId,
+        /// The command.
+        command: Command,
+        /// The reason, and who gave the command.
+        reason: String,
+    },
+    /// The caller of an open transaction adds a branch, or repeats that request.
+    Add {
+        /// The request to answer.
+        request: RequestId,
+        /// The branch.
+        branch: Branch,
+    },
+    /// What a participant's data show of a branch that was finished.
+    Seen {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Whether its effect is there.
+        committed: bool,
+        /// How this was found.
+        detail: String,
+    },
+    /// A service was asked whether the caller's local transaction committed.
+    AskedBack {
+        /// The run.
+        run: RunId,
+        /// `Done`: it has committed. `Refused`: it never will.
+        reply: Reply,
+    },
+    /// A message of a peer about a run with a commit protocol.
+    Received {
+        /// The message.
+        message: Message,
+    },
+    /// As `Add`, for a branch with rules.
+    AddWith {
+        /// The request to answer.
+        request: RequestId,
+        /// The branch.
+        branch: Branch,
+        /// Its rules.
+        rules: Box<Rules>,
+    },
+    /// The driver has checked the rules of a branch.
+    Checked {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// What it found.
+        verdict: Verdict,
+    },
+    /// A service accepted the do or undo of a step that may reply later. This is the call's
+    /// answer, instead of `Answered` or `Acked`.
+    Accepted {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Whether the call was the undo.
+        undo: bool,
+        /// The time now, in ms since 1970.
+        now_ms: u64,
+    },
+    /// The output of a database's branch that prepares. It must come before the branch's vote.
+    Returned {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The output.
+        output: Proof,
+    },
+    /// A service's response is to be recorded. It must come before the call's answer.
+    Responded {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The response.
+        response: Box<Response>,
+    },
+    /// A service answered the call for one item, whatever its verb.
+    ItemAnswered {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// The item.
+        item: ItemIndex,
+        /// The answer.
+        reply: Reply,
+        /// How long the call took, in ms.
+        took_ms: u64,
+    },
+    /// The decision about a run under a leased name.
+    Leased(Box<LeasedDecision>),
+    /// The answer to a `Call` that was not made. The driver fires `Timer::Retry` when it can be.
+    Queued {
+        /// The run.
+        run: RunId,
+        /// The branch.
+        branch: Index,
+        /// Why the call must wait.
+        reason: QueuedFor,
+    },
+    /// A worker's attempt of a do has ended after its lease, and may have taken effect.
+    LateResult {
+        /// The run.
+        run: RunId,
+        /// The step.
+        branch: Index,
+        /// The item, if the step has items.
+        item: Option<ItemIndex>,
+        /// The attempt's lease, by which a repeated report is recognised.
+        attempt: String,
+    },
+    /// An attempt of a call has failed. It must come before the call's answer.
+    Failed {
+        /// The run.
+        run: RunId,
+        /// The failure. The machine sets its count.
+        failure: Box<Failure>,
+    },
+    /// The live state is about to be dropped, so its failures are to be recorded.
+    SaveFailures,
+}
+
+/// A transaction to run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Begin {
+    /// The request to answer.
+    pub request: RequestId,
+    /// The id of the run, if this request starts one. It must never have been used before.
+    pub run: RunId,
+    /// Identifies the content: two requests with one gid are the same if their fingerprints are.
+    pub fingerprint: String,
+    /// Its branches: 1 to 64, with different names. The caller of the machine must have checked
+    /// this.
+    pub branches: Vec<Branch>,
+    /// Whether the resource of its only branch can commit in one phase, with proof.
+    pub one_phase: bool,
+    /// All must vote within this time, in ms.
+    pub timeout_ms: u64,
+    /// When this caller is answered.
+    pub ack: AckWhen,
+    /// Whether to wait for [`Command::Commit`] after the votes, still within `timeout_ms`.
+    pub hold: bool,
+    /// Whether its branches prepare one after the other, in the order of their resources' names,
+    /// because others compete for the same rows. Ignored with a commit protocol or a plan.
+    pub in_order: bool,
+    /// The commit protocol, if the transaction can be decided without the coordinator; `None` if
+    /// only the coordinator's log decides. Its run must be `run`, its members the branches'
+    /// resources, and `hold` false.
+    pub protocol: Option<Protocol>,
+    /// The settings of its plan; `None` if all branches are plain ones that prepare. They must have
+    /// the same `timeout_ms` and `hold` as the run, and `protocol` must be absent.
+    pub terms: Option<Terms>,
+}
+
+/// A branch as requested.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Branch {
+    /// Its name within the transaction.
+    pub name: String,
+    /// Its resource.
+    pub resource: String,
+    /// What it does, and when. Without `terms` it is a plain branch that prepares.
+    pub planned: Planned,
+}
+
+/// When a caller is answered "committed". "Aborted" is always answered at the decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AckWhen {
+    /// When the decision is durable.
+    Decided,
+    /// When every branch has applied it.
+    Applied,
+    /// When every branch that prepares has applied it. Deliveries may follow.
+    PreparedApplied,
+}
+
+/// A timer of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Timer {
+    /// Waits for the votes, or for the caller's `:commit` or `:abort` of a held transaction.
+    Votes(RunId),
+    /// Waits before a branch is called again.
+    Retry(RunId, Index),
+    /// Waits for the peers that decide a run with a commit protocol.
+    Lead(RunId),
+    /// The deadline of the decision.
+    Deadline(RunId),
+    /// The recorded time until which a branch waits, with the number of that wait at this branch.
+    /// It must never fire early.
+    Due(RunId, Index, u32),
+}
+
+impl From<Timer> for Input {
+    fn from(timer: Timer) -> Self {
+        Self::Fired(timer)
+    }
+}
+
+/// A run and its branches, as a decision needs them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Case {
+    /// The run.
+    pub run: RunId,
+    /// The fingerprint of the request.
+    pub fingerprint: String,
+    /// All branches, in the caller's order.
+    pub branches: Vec<CaseBranch>,
+}
+
+/// A branch in a record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct CaseBranch {
+    /// Its name.
+    pub name: String,
+    /// Its resource.
+    pub resource: String,
+    /// Its vote, which shows whether it needs the decision.
+    pub vote: Voted,
+    /// The participant's proof, which is sent back to it with the decision.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub proof: Proof,
+    /// For a database's branch that is to commit: its statements, to run them again if the database
+    /// loses the branch. Absent with a plan, which contains them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sql: Option<Arc<Sql>>,
+    /// With a plan: tries and time of its prepare or step, unless an earlier record contains them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tried: Option<Tried>,
+}
+
+/// Tries and time of a call. Only shown in timelines; no state machine reads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Tried {
+    /// How often it was tried, since the node started.
+    #[serde(default = "once", skip_serializing_if = "is_once")]
+    pub times: u32,
+    /// How long the last try took, in ms.
+    pub last_ms: u32,
+}
+
+impl Tried {
+    /// Adds one try.
+    pub(crate) fn again(before: Option<Self>, took_ms: u64) -> Self {
+        let times = before.map_or(0, |tried| tried.times).saturating_add(1);
+        Self { times, last_ms: u32::try_from(took_ms).unwrap_or(u32::MAX) }
+    }
+}
+
+fn once() -> u32 {
+    1
+}
+
+fn is_once(times: &u32) -> bool {
+    *times == 1
+}
+
+pub(crate) fn is_empty(proof: &Proof) -> bool {
+    proof.0.is_empty()
+}
+
+/// How a branch voted, as recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Voted {
+    /// Prepared.
+    Yes,
+    /// Wrote nothing.
+    ReadOnly,
+    /// It holds nothing.
+    No,
+    /// Not known: it may be prepared.
+    Unknown,
+}
+
+impl Voted {
+    /// Whether the branch needs the decision.
+    pub fn is_in_doubt(self) -> bool {
+        matches!(self, Self::Yes | Self::Unknown)
+    }
+}
+
+/// Commit or abort.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Decision {
+    /// The transaction commits.
+    Commit,
+    /// The transaction aborts, for this reason.
+    Abort(Reason),
+}
+
+/// Why a transaction was aborted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Reason {
+    /// The branch's name, if a branch was the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch: Option<String>,
+    /// The refusal.
+    #[serde(flatten)]
+    pub refusal: Refusal,
+}
+
+impl Reason {
+    /// A reason given by the coordinator itself.
+    pub(crate) fn own(branch: Option<String>, code: &str, message: String, cause: Cause) -> Self {
+        Self { branch, refusal: Refusal { code: code.into(), message, cause } }
+    }
+}

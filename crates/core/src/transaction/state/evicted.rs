@@ -1,0 +1,147 @@
+//! The state of an evicted transaction. A hundred thousand transactions may wait for their
+//! services, each of them for minutes between two calls, and a million for a signal, for a time
+//! or in a backlog.
+
+use alloc::{boxed::Box, string::String, vec::Vec};
+
+use crate::{
+    id::RequestId,
+    transaction::{
+        AckWhen, Activity, Failure, Index, Known, Live, Progress, QueuedFor, Saved, Voting,
+    },
+};
+
+/// The part of the live state that the records do not restore. It is as small as possible.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Evicted {
+    /// Absent after the decision.
+    said: Option<Said>,
+    /// The number of branches, with those that [`Busy::progress`] omits.
+    branches: Index,
+    /// Takes the place of [`Busy::progress`], if that loses nothing.
+    inline: Option<InlineProgress>,
+    /// Absent if the records say everything.
+    busy: Option<Box<Busy>>,
+}
+
+/// The progress of a run in which only one branch has any, and no call of it has failed. Most runs
+/// of a backlog are such, and need no allocation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct InlineProgress {
+    branch: Index,
+    queued: Option<QueuedFor>,
+    is_begun: bool,
+    may_be_done: bool,
+    may_be_late: bool,
+}
+
+impl InlineProgress {
+    /// `progress` has no trailing defaults.
+    fn of(progress: &[Progress]) -> Option<Self> {
+        let (last, others) = progress.split_last()?;
+        let Progress { queued, is_begun, may_be_done, may_be_late, .. } = *last;
+        let branch = others.len().try_into().ok()?;
+        let inline = Self { branch, queued, is_begun, may_be_done, may_be_late };
+        let is_alone = others.iter().all(|other| *other == Progress::default());
+        (is_alone && inline.restore() == *last).then_some(inline)
+    }
+
+    fn restore(self) -> Progress {
+        let Self { queued, is_begun, may_be_done, may_be_late, .. } = self;
+        let activity = Activity::Waiting;
+        Progress { activity, queued, is_begun, may_be_done, may_be_late, ..Progress::default() }
+    }
+}
+
+/// Tries and callers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Busy {
+    /// Trailing defaults are omitted.
+    progress: Box<[Progress]>,
+    waiters: Box<[(RequestId, AckWhen)]>,
+    rare: Option<Box<Rare>>,
+}
+
+/// What the caller of an undecided run has requested so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Said {
+    hold: bool,
+    open: bool,
+}
+
+/// Data that few transactions have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Rare {
+    adders: Box<[(RequestId, Index)]>,
+    asks: u32,
+    ask_answer: Option<String>,
+    unwritten_failures: Box<[Failure]>,
+}
+
+impl Evicted {
+    /// `None` if the transaction must stay in memory: because it has no records, because it has
+    /// votes or ballots that are not recorded, because a branch is about to answer, or because it
+    /// is held and its caller is about to decide.
+    pub(crate) fn of(saved: &Saved, live: &Live) -> Option<Self> {
+        let Live { voting, lead, waiters, adders, progress, asks, ask_answer, unwritten_failures } =
+            live;
+        let known = saved.known.as_ref().filter(|_| lead.is_none())?;
+        if progress.iter().any(|branch| branch.activity.is_called() || branch.is_checked) {
+            return None;
+        }
+        let begun = progress.iter().rposition(|branch| *branch != Progress::default());
+        let begun = begun.map_or(0, |last| last + 1);
+        let said = match voting {
+            None => None,
+            Some(voting) if voting.is_held() => return None,
+            Some(voting) => {
+                let said = Said { hold: voting.hold, open: voting.open };
+                let is_recorded = said.voting(known).as_ref() == Some(voting);
+                is_recorded.then_some(Some(said))?
+            }
+        };
+        let rare = Rare {
+            adders: adders.as_slice().into(),
+            asks: *asks,
+            ask_answer: ask_answer.clone(),
+            unwritten_failures: unwritten_failures.as_slice().into(),
+        };
+        let inline = InlineProgress::of(&progress[..begun]);
+        let busy = Busy {
+            progress: if inline.is_some() { Box::default() } else { progress[..begun].into() },
+            waiters: waiters.as_slice().into(),
+            rare: (rare != Rare::default()).then(|| Box::new(rare)),
+        };
+        let busy = (busy != Busy::default()).then(|| Box::new(busy));
+        Some(Self { said, branches: progress.len().try_into().ok()?, inline, busy })
+    }
+
+    pub(crate) fn restore(self, saved: &Saved) -> Live {
+        let known = saved.known.as_ref();
+        let busy = self.busy.map(|busy| *busy).unwrap_or_default();
+        let rare = busy.rare.map(|rare| *rare).unwrap_or_default();
+        let mut progress = Vec::from(busy.progress);
+        progress.resize(self.branches.into(), Progress::default());
+        if let Some(inline) = self.inline {
+            progress[usize::from(inline.branch)] = inline.restore();
+        }
+        Live {
+            voting: self.said.and_then(|said| said.voting(known?)),
+            lead: None,
+            waiters: busy.waiters.into(),
+            adders: rare.adders.into(),
+            progress,
+            asks: rare.asks,
+            ask_answer: rare.ask_answer,
+            unwritten_failures: rare.unwritten_failures.into(),
+        }
+    }
+}
+
+impl Said {
+    /// The run, restored from its records.
+    fn voting(self, known: &Known) -> Option<Voting> {
+        let recorded = Voting::resumed(known, known.plan.as_ref()?);
+        Some(Voting { hold: self.hold, open: self.open, ..recorded })
+    }
+}

@@ -1,0 +1,398 @@
+//! What the log knows of a branch with [rules](crate::rules): whether its turn came, what it waits
+//! for, and what it got. Nothing of this is live state, so a run that waits needs no memory.
+
+use alloc::{boxed::Box, string::String, vec::Vec};
+
+use crate::{
+    plan::{Kind, Plan},
+    rules::Rules,
+    transaction::{Decision, Fate, Index, Items, Known, KnownBranch, Record, Voted, indices},
+    vote::Proof,
+    work::Work,
+};
+
+/// The recorded course of a branch with rules, a pause, a late result, or an output besides its
+/// proof.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Course {
+    /// Whether nothing holds it back any more, so that it may have been called.
+    pub(crate) is_reached: bool,
+    pub(crate) skipped: Option<Skip>,
+    pub(crate) period: Option<Period>,
+    /// How many periods have begun. The timer of an earlier one must not end this one.
+    pub(crate) round: u32,
+    /// How many periods have timed out, since the decision or the last edit.
+    pub(crate) timeouts: u32,
+    pub(crate) signal: Option<Proof>,
+    /// The replies to its do, and to its undo.
+    pub(crate) replies: [Replies; 2],
+    /// Its output, if that is not its proof.
+    output: Option<Proof>,
+    /// What is used of the response to its do or try.
+    pub(crate) response: Option<Proof>,
+    /// Whether its service has begun the work, so that its result is polled.
+    pub(crate) is_polled: bool,
+    /// Whether no attempt before the polled one may have taken effect.
+    pub(crate) is_only_attempt: bool,
+    pub(crate) items: Option<Items>,
+    /// The code and the message of the refusal after which the run went on.
+    pub(crate) refusal: Option<(String, String)>,
+    pub(crate) is_paused: bool,
+    /// The leases of the last attempts that have ended after its undo began.
+    pub(crate) late_attempts: Vec<String>,
+}
+
+/// The time in which a branch waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Period {
+    pub(crate) undo: bool,
+    pub(crate) since_ms: u64,
+    pub(crate) until_ms: Option<u64>,
+}
+
+/// What is recorded of the replies to one call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Replies {
+    /// The refusal that counted, unless the call was accepted again since.
+    pub(crate) refused: Option<String>,
+    /// Whether one came too late. Only the first of these is recorded.
+    pub(crate) has_late: bool,
+}
+
+/// Why a branch is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Skip {
+    /// Its condition is false.
+    If,
+    /// It is a delivery that was cancelled before any call of it arrived.
+    Cancelled,
+    /// Its service has refused it, and the run went on.
+    Refused,
+}
+
+/// What a branch waits for, and how long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wait<'a> {
+    /// What it waits for.
+    pub what: WaitsFor,
+    /// The name of the signal, if it waits for one.
+    pub signal: Option<&'a str>,
+    /// Since when, in ms since 1970.
+    pub since_ms: u64,
+    /// Until when at most, in ms since 1970; `None` for a signal without a timeout.
+    pub until_ms: Option<u64>,
+}
+
+/// What ends a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum WaitsFor {
+    /// A signal.
+    Signal,
+    /// A time.
+    Time,
+    /// The reply of a service that has accepted a do or an undo.
+    Reply,
+}
+
+impl WaitsFor {
+    /// Its name, as in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Signal => "signal",
+            Self::Time => "time",
+            Self::Reply => "reply",
+        }
+    }
+}
+
+/// The output of a branch that is skipped, and of a wait that got no signal.
+pub(crate) fn null() -> Proof {
+    Proof("null".into())
+}
+
+impl Known {
+    /// The word in the label of a run of which a branch [waits](Self::waits).
+    pub const WAITING: &str = "!waiting";
+    /// The beginning of the label's word for [`Known::asleep_until`].
+    pub const ASLEEP: &str = "!asleep@";
+
+    /// Whether any branch has rules.
+    pub fn has_rules(&self) -> bool {
+        self.plan.as_deref().is_some_and(Plan::has_rules)
+    }
+
+    /// The rules of a branch, if it has any.
+    pub fn rules(&self, branch: Index) -> Option<&Rules> {
+        self.plan.as_ref()?.rules(branch)
+    }
+
+    /// Whether a branch is a wait.
+    pub fn is_wait(&self, branch: Index) -> bool {
+        self.rules(branch).is_some_and(|rules| rules.wait)
+    }
+
+    /// Why a branch is skipped, if it is.
+    pub fn skipped(&self, branch: Index) -> Option<Skip> {
+        self.course(branch)?.skipped
+    }
+
+    /// What a branch waits for now. A branch that is stuck waits for an operator instead.
+    pub fn waits(&self, branch: Index) -> Option<Wait<'_>> {
+        let Period { since_ms, until_ms, .. } = self.period(branch)?;
+        let rules = self.rules(branch)?;
+        let signal = rules.signal.as_deref();
+        let what = match (signal, rules.reply_within_ms) {
+            (Some(_), _) => WaitsFor::Signal,
+            (None, Some(_)) if !rules.wait && self.kind(branch) == Kind::Step => WaitsFor::Reply,
+            (None, _) => WaitsFor::Time,
+        };
+        let is_stuck = matches!(self.branches[usize::from(branch)].fate, Fate::Stuck(_));
+        (!is_stuck).then_some(Wait { what, signal, since_ms, until_ms })
+    }
+
+    /// The branches that [wait](Self::waits) now.
+    pub fn waiting(&self) -> impl Iterator<Item = (Index, Wait<'_>)> {
+        let ruled = self.plan.iter().flat_map(|plan| &plan.terms.rules);
+        ruled.filter_map(|(branch, _)| Some((*branch, self.waits(*branch)?)))
+    }
+
+    /// Whether a branch waits, and nothing else happens until a wait ends: no branch is stuck,
+    /// prepared, called, or due to be called.
+    pub fn only_waits(&self) -> bool {
+        let Some(plan) = self.plan.as_deref().filter(|plan| plan.has_rules()) else { return false };
+        let rests = |branch| self.waits(branch).is_some() || self.has_nothing_to_do(plan, branch);
+        self.waiting().next().is_some() && !self.is_stuck() && indices(self).all(rests)
+    }
+
+    fn has_nothing_to_do(&self, plan: &Plan, branch: Index) -> bool {
+        let planned = &plan.branches[usize::from(branch)];
+        let waits = |other: Index| self.waits(other).is_some();
+        let is_behind = planned.after.iter().copied().any(waits);
+        match (&self.decision, planned.kind) {
+            (None, Kind::Deliver) => true,
+            // Its application may hold locks whether its turn has come or not.
+            (None, _) if planned.work.is_session() => false,
+            (None, _) => {
+                let prepares = |at: &Index| plan.kind(*at) == Kind::Prepare;
+                let needs_commit = prepares(&branch) || planned.after.iter().any(prepares);
+                let is_open = plan.terms.open && !self.sealed;
+                !self.branches[usize::from(branch)].is_to_vote()
+                    || is_behind
+                    || (is_open && needs_commit)
+            }
+            (Some(_), _) if !self.is_pending(branch) => true,
+            (Some(_), Kind::Prepare) => false,
+            (Some(_), Kind::Step) => plan.followers(branch).any(waits),
+            (Some(_), Kind::Deliver) => is_behind || self.is_aborted() && self.has_pending_undo(),
+        }
+    }
+
+    /// If a restart would record nothing and only arm timers: the time of the first of them, in ms
+    /// since 1970, or `u64::MAX` if there is none. Such a run needs no live state until then.
+    pub fn asleep_until(&self) -> Option<u64> {
+        let terms = &self.plan.as_ref().filter(|_| self.only_waits())?.terms;
+        // The questions to the caller's service are counted in the live state.
+        if self.decision.is_none() && terms.ask.is_some() && !self.sealed {
+            return None;
+        }
+        let times = self.waiting().filter_map(|(_, wait)| wait.until_ms);
+        Some(times.chain(self.deadline_ms()).min().unwrap_or(u64::MAX))
+    }
+
+    /// Whether a branch is a delivery that is made after an abort.
+    pub fn is_on_abort(&self, branch: Index) -> bool {
+        self.rules(branch).is_some_and(|rules| rules.on_abort)
+    }
+
+    /// Whether a step or a branch that prepares must still apply the decision.
+    pub(crate) fn has_pending_undo(&self) -> bool {
+        let is_pending = |at| self.is_pending(at) && !self.is_passed_over(at);
+        indices(self).any(|at| self.kind(at) != Kind::Deliver && is_pending(at))
+    }
+
+    /// Whether the point of no return may have been called, and is not certainly refused.
+    pub fn is_past_no_return(&self) -> bool {
+        let step = self.plan.as_ref().and_then(|plan| plan.no_return());
+        step.is_some_and(|step| self.is_reached(step) && self.skipped(step).is_none())
+            && !self.is_aborted()
+    }
+
+    /// The output of a branch, if it has one.
+    pub fn output(&self, branch: Index) -> Option<&Proof> {
+        let told = self.branches.get(usize::from(branch))?;
+        let proof = Some(&told.proof).filter(|proof| !proof.0.is_empty());
+        self.output_or(branch, proof)
+    }
+
+    /// As [`Known::output`], with a proof that may not be recorded yet.
+    pub(crate) fn output_or<'a>(
+        &'a self,
+        branch: Index,
+        proof: Option<&'a Proof>,
+    ) -> Option<&'a Proof> {
+        let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
+        let recorded = self.course(branch).and_then(|course| course.output.as_ref());
+        // The proof of a database says where and when the branch ran.
+        recorded.or(proof.filter(|_| !matches!(planned.work, Work::Sql(_))))
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        matches!(self.decision, Some(Decision::Abort(_)))
+    }
+
+    pub(crate) fn course(&self, branch: Index) -> Option<&Course> {
+        self.branches.get(usize::from(branch))?.course.as_deref()
+    }
+
+    pub(crate) fn period(&self, branch: Index) -> Option<Period> {
+        self.course(branch)?.period
+    }
+
+    pub(crate) fn is_reached(&self, branch: Index) -> bool {
+        self.course(branch).is_some_and(|course| course.is_reached)
+    }
+
+    /// Whether a branch cannot have been called, because `Reached` would have come before.
+    pub(crate) fn is_held_back(&self, branch: Index) -> bool {
+        let is_gated = self.rules(branch).is_some_and(|it| it.is_checked() || it.no_return);
+        is_gated && !self.is_reached(branch)
+    }
+
+    /// Applies what a record says about the course of a branch.
+    pub(crate) fn apply_to_course(&mut self, record: &Record) {
+        match record {
+            Record::Reached { branch } => self.change(*branch, |course, fate| {
+                (course.is_reached, course.period, *fate) = (true, None, Fate::Open);
+            }),
+            Record::Skipped { branch, cancelled: None } => self.skip(*branch, Skip::If),
+            Record::Skipped { branch, cancelled: Some(_) } => self.skip(*branch, Skip::Cancelled),
+            Record::Refused { branch, code, message } => {
+                self.skip(*branch, Skip::Refused);
+                self.change(*branch, |course, _| {
+                    course.refusal = Some((code.clone(), message.clone()))
+                });
+            }
+            Record::Rescheduled { branch, until_ms, .. } => {
+                self.change(*branch, |course, fate| course.reschedule(*until_ms, fate))
+            }
+            Record::Waiting { branch, undo, since_ms, until_ms } => {
+                let period = Period { undo: *undo, since_ms: *since_ms, until_ms: *until_ms };
+                self.change(*branch, |course, fate| course.begin(period, fate));
+            }
+            Record::TimedOut { branch } => {
+                // A wait that can neither abort nor continue still takes its signal.
+                let goes_on = self.is_wait(*branch);
+                self.change(*branch, |course, _| {
+                    course.timeouts = course.timeouts.saturating_add(1);
+                    course.period = course.period.filter(|_| goes_on);
+                });
+            }
+            Record::Signalled { branch, data } => {
+                self.change(*branch, |course, _| course.signal = Some(data.clone()));
+            }
+            Record::Replied { branch, undo, refused, late } => self.change(*branch, |course, _| {
+                let replies = &mut course.replies[usize::from(*undo)];
+                match late {
+                    true => replies.has_late = true,
+                    false => (replies.refused, course.period) = (refused.clone(), None),
+                }
+            }),
+            Record::Returned { branch, output } => {
+                self.change(*branch, |course, _| course.output = Some(output.clone()));
+            }
+            Record::Responded { branch, response } if !response.values.0.is_empty() => {
+                self.change(*branch, |course, fate| {
+                    course.response = Some(response.values.clone());
+                    if response.begins_polling {
+                        (course.is_polled, *fate) = (true, Fate::Open);
+                        course.is_only_attempt = response.is_only_attempt;
+                    }
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// The do of a step has changed, so it is sent again, unless only the undo is left.
+    pub(crate) fn stop_polling(&mut self, branch: Index) {
+        if self.decision.is_none() && self.polling(branch).is_some() {
+            self.change(branch, |course, _| course.is_polled = false);
+        }
+    }
+
+    /// Ends the periods that a record ends which every plan may have.
+    pub(crate) fn end_periods(&mut self, record: &Record) {
+        for (at, told) in (0..).zip(&mut self.branches) {
+            let Some(course) = &mut told.course else { continue };
+            match record {
+                Record::Decided { decision: Decision::Abort(_), .. } => {
+                    (course.period, course.timeouts) = (None, 0);
+                }
+                // A late result of the do says nothing about the undo.
+                Record::Done { branch, .. } if *branch == at => {
+                    course.period = course.period.filter(|period| period.undo);
+                }
+                Record::Applied { branch, .. } | Record::Resolved { branch, .. }
+                    if *branch == at =>
+                {
+                    course.period = None;
+                }
+                // A delivery that is not due keeps its time.
+                Record::Edited { branch, .. }
+                    if *branch == at
+                        && self.plan.as_ref().is_some_and(|plan| plan.kind(at) == Kind::Step) =>
+                {
+                    (course.period, course.timeouts) = (None, 0);
+                    course.replies.iter_mut().for_each(|replies| replies.refused = None);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn skip(&mut self, branch: Index, why: Skip) {
+        self.change(branch, |course, fate| {
+            course.skipped = Some(why);
+            (course.period, course.output, *fate) = (None, Some(null()), Fate::Open);
+        });
+        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
+            told.vote = Voted::ReadOnly;
+        }
+    }
+
+    pub(crate) fn change(&mut self, branch: Index, change: impl FnOnce(&mut Course, &mut Fate)) {
+        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
+            change(told.course.get_or_insert_with(Box::default), &mut told.fate);
+        }
+    }
+}
+
+impl KnownBranch {
+    /// Before the decision: whether it is neither done nor skipped.
+    pub(crate) fn is_to_vote(&self) -> bool {
+        matches!(self.vote, Voted::No | Voted::Unknown)
+    }
+}
+
+impl Course {
+    fn reschedule(&mut self, until_ms: u64, fate: &mut Fate) {
+        let Some(period) = &mut self.period else { return };
+        (period.until_ms, self.round) = (Some(until_ms), self.round.wrapping_add(1));
+        // A wait that was stuck after its timeout waits again.
+        if self.signal.is_none() && self.replies.iter().all(|it| it.refused.is_none()) {
+            (self.timeouts, *fate) = (0, Fate::Open);
+        }
+    }
+
+    fn begin(&mut self, period: Period, fate: &mut Fate) {
+        let refused = self.replies[usize::from(period.undo)].refused.take();
+        // A service that has accepted a call before, and then failed, stays stuck until it
+        // succeeds.
+        if refused.is_none() && self.timeouts == 0 {
+            *fate = Fate::Open;
+        }
+        // A wait begins in spite of a kept signal only if that came too late.
+        self.signal = None;
+        (self.period, self.round) = (Some(period), self.round.wrapping_add(1));
+    }
+}

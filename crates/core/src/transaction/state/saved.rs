@@ -1,0 +1,501 @@
+//! The saved state of a transaction.
+
+use alloc::{boxed::Box, format, string::String, sync::Arc, vec::Vec};
+
+use crate::{
+    id::RunId,
+    plan::{Calls, Kind, Plan},
+    protocol::{
+        Protocol,
+        paxos::{Acceptor, Ballot, Change},
+    },
+    rules::Rules,
+    transaction::{
+        Branch, Case, CaseBranch, Course, Decision, Index, Items, Record, Voted, indices,
+        state::failures::Setbacks,
+    },
+    vote::Proof,
+    work::{Sql, Work},
+};
+
+/// The saved state. `None` until something is recorded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Saved {
+    /// The state from the records.
+    pub known: Option<Known>,
+}
+
+/// The state of a transaction that has records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Known {
+    /// The run.
+    pub run: RunId,
+    /// The fingerprint of the request.
+    pub fingerprint: String,
+    /// The decision. `None` while it is delegated to the only writing branch, while the commit
+    /// protocol decides, or while the plan is carried out.
+    pub decision: Option<Decision>,
+    /// All branches, in the caller's order.
+    pub branches: Vec<KnownBranch>,
+    /// Nothing is left to do.
+    pub finished: bool,
+    /// The commit protocol that was sent to the members.
+    pub protocol: Option<Protocol>,
+    /// The plan; `None` if all branches are plain ones that prepare.
+    pub plan: Option<Arc<Plan>>,
+    /// The question whether the caller's local transaction committed waits for an operator, because
+    /// of this answer.
+    pub ask_stuck: Option<String>,
+    /// Whether branches can no longer be added. Those that prepare may have begun to do so.
+    pub sealed: bool,
+    /// Paxos: the promises of this node as acceptor 0.
+    pub acceptor: Acceptor,
+    /// Paxos: the highest ballot that this node used as leader.
+    pub claimed: Ballot,
+    /// Shared, because many steps copy the whole state.
+    pub(crate) setbacks: Option<Arc<Setbacks>>,
+}
+
+/// A branch, as known from the log.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KnownBranch {
+    /// Its name.
+    pub name: String,
+    /// Its resource.
+    pub resource: String,
+    /// Its vote. For a step: whether it is done.
+    pub vote: Voted,
+    /// The participant's proof, which is sent back to it with the decision. For a step or
+    /// reservation: its output.
+    pub proof: Proof,
+    /// Its statements at its database, if it is to commit and there is no plan.
+    pub sql: Option<Arc<Sql>>,
+    /// Whether it is proved to have ended otherwise than was decided, and has not run again since.
+    pub is_against: bool,
+    /// Whether it is not done, but a call of it was tried, which may not have arrived. Only shown
+    /// to users; no state machine reads it.
+    pub is_tried: bool,
+    /// How it ended, as far as is known.
+    pub fate: Fate,
+    /// What is recorded because of its rules, and its output if that is not its proof.
+    pub course: Option<Box<Course>>,
+}
+
+/// How a branch ended, as far as the log shows.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Fate {
+    /// Not known. Branches that prepare stay in this state when they succeed, because that is
+    /// recorded for all of them at once.
+    Open,
+    /// A step is undone, or a delivery has arrived.
+    Applied,
+    /// Only an operator can resolve what its participant answers.
+    Stuck(String),
+    /// Finished against the decision.
+    Heuristic(String),
+    /// Declared finished by an operator, who saw it committed (or rolled back).
+    Resolved {
+        /// Whether the operator saw it committed.
+        committed: bool,
+        /// Whether it could still end by itself then. If so, it is ordered to end as declared.
+        open: bool,
+        /// The reason, and who gave the command.
+        reason: String,
+    },
+    /// Its participant has lost it, and an operator runs it again. The reason, and who gave the
+    /// command.
+    Rerun(String),
+}
+
+impl KnownBranch {
+    fn new(name: String, resource: String, vote: Voted, proof: Proof) -> Self {
+        let (sql, fate, course) = (None, Fate::Open, None);
+        Self { name, resource, vote, proof, sql, is_against: false, is_tried: false, fate, course }
+    }
+}
+
+impl From<&CaseBranch> for KnownBranch {
+    fn from(branch: &CaseBranch) -> Self {
+        let (name, resource) = (branch.name.clone(), branch.resource.clone());
+        let known = Self::new(name, resource, branch.vote, branch.proof.clone());
+        Self { sql: branch.sql.clone(), ..known }
+    }
+}
+
+impl Known {
+    pub(crate) fn new(case: &Case, decision: Option<Decision>) -> Self {
+        Self {
+            run: case.run,
+            fingerprint: case.fingerprint.clone(),
+            decision,
+            branches: case.branches.iter().map(KnownBranch::from).collect(),
+            finished: false,
+            protocol: None,
+            plan: None,
+            ask_stuck: None,
+            sealed: false,
+            acceptor: Acceptor::default(),
+            claimed: Ballot::default(),
+            setbacks: None,
+        }
+    }
+
+    fn begun(case: &Case, protocol: Option<&Protocol>, plan: Option<&Arc<Plan>>) -> Self {
+        Self { protocol: protocol.cloned(), plan: plan.cloned(), ..Self::new(case, None) }
+    }
+
+    /// The first word of the label, by which a run is found; see
+    /// [`Summary::mark`](crate::machine::Summary::mark).
+    pub fn mark(run: RunId) -> String {
+        format!("!{run}")
+    }
+
+    /// Whether a commit protocol decides, and not this node alone.
+    pub fn is_left_to_protocol(&self) -> bool {
+        self.decision.is_none() && self.protocol.is_some()
+    }
+
+    /// Whether it has begun and is not decided. Its branches must not get a decision yet.
+    pub fn is_undecided(&self) -> bool {
+        self.decision.is_none() && (self.protocol.is_some() || self.plan.is_some())
+    }
+
+    /// The saga it is a run of, with its version.
+    pub fn saga(&self) -> Option<&str> {
+        self.plan.as_ref()?.terms.saga.as_deref()
+    }
+
+    /// What a branch does before and after the decision.
+    pub fn kind(&self, branch: Index) -> Kind {
+        self.plan.as_ref().map_or(Kind::Prepare, |plan| plan.kind(branch))
+    }
+
+    /// Whether a branch is calls of a service.
+    pub fn is_called(&self, branch: Index) -> bool {
+        self.calls(branch).is_some()
+    }
+
+    /// Whether a branch has to do anything after the decision. One that has ended against it must
+    /// be resolved, even if it had nothing to undo.
+    pub fn concerns(&self, branch: Index) -> bool {
+        self.is_affected(branch) && self.items(branch).is_none_or(Items::has_unfinished)
+            || self.branches.get(usize::from(branch)).is_some_and(|told| told.is_against)
+    }
+
+    /// As [`Known::concerns`], also if none of its items has anything left to do.
+    pub(crate) fn is_affected(&self, branch: Index) -> bool {
+        let aborts = matches!(self.decision, Some(Decision::Abort(_)));
+        let Some(told) = self.branches.get(usize::from(branch)) else { return false };
+        match self.kind(branch) {
+            Kind::Prepare => told.vote.is_in_doubt(),
+            Kind::Step => {
+                let has_undo = self.plan.as_ref().is_some_and(|plan| plan.has_undo(branch));
+                aborts && has_undo && told.vote.is_in_doubt()
+            }
+            Kind::Deliver => {
+                self.decision.is_some()
+                    && aborts == self.is_on_abort(branch)
+                    && self.skipped(branch).is_none()
+            }
+        }
+    }
+
+    /// Whether a branch can still be undone with these new calls, if it could be before. A step
+    /// that lost its undo would stay done for ever.
+    pub(crate) fn keeps_undo(&self, branch: Index, calls: &Calls) -> bool {
+        let Some(plan) = &self.plan else { return false };
+        calls.undo.is_some() || !plan.has_undo(branch)
+    }
+
+    /// The calls of a branch, if it belongs to a service.
+    pub(crate) fn calls(&self, branch: Index) -> Option<&Calls> {
+        match &self.plan.as_ref()?.branches.get(usize::from(branch))?.work {
+            Work::Calls(calls) => Some(calls),
+            Work::Sql(_) | Work::Keys(_) | Work::Events(_) => None,
+        }
+    }
+
+    /// A branch's calls use the outputs of these branches; `None` if there is no plan.
+    pub(crate) fn uses(&self, branch: Index) -> Option<&Vec<Index>> {
+        let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
+        Some(&planned.uses)
+    }
+
+    /// Whether a branch's calls may use the output of another branch, which must come before it.
+    /// They may also use its own output, once it is done.
+    pub(crate) fn may_use(&self, branch: Index, used: Index) -> bool {
+        let Some(plan) = &self.plan else { return false };
+        let Some(planned) = plan.branches.get(usize::from(branch)) else { return false };
+        // A delivery always comes after what is done before the decision, so `after` does not list
+        // that.
+        let is_before = match (planned.kind, plan.kind(used)) {
+            (Kind::Deliver, Kind::Prepare | Kind::Step) => true,
+            _ => planned.after.binary_search(&used).is_ok(),
+        };
+        usize::from(used) < self.branches.len() && (is_before || used == branch)
+    }
+
+    /// Whether a branch still needs the decision. It does not after it was found or declared
+    /// finished.
+    pub fn is_pending(&self, branch: Index) -> bool {
+        let fate = self.branches.get(usize::from(branch)).map(|told| &told.fate);
+        let is_told = |fate: &Fate| match fate {
+            Fate::Open | Fate::Stuck(_) | Fate::Rerun(_) => true,
+            Fate::Resolved { open, .. } => *open,
+            Fate::Applied | Fate::Heuristic(_) => false,
+        };
+        fate.is_some_and(is_told) && self.concerns(branch)
+    }
+
+    /// Whether a branch must commit, by the decision or by an operator's declaration.
+    pub(crate) fn commits(&self, branch: Index) -> bool {
+        match self.branches.get(usize::from(branch)).map(|told| &told.fate) {
+            Some(Fate::Resolved { committed, .. }) => *committed,
+            _ => !matches!(self.decision, Some(Decision::Abort(_))),
+        }
+    }
+
+    /// The statements of a branch that its database may have lost. Such a branch waits for an
+    /// operator. `None` for a session branch: only its application knew them.
+    pub fn lost_work(&self, branch: Index) -> Option<Arc<Sql>> {
+        let told = self.branches.get(usize::from(branch)).filter(|_| !self.is_session(branch))?;
+        let planned = || match &self.plan.as_ref()?.branches.get(usize::from(branch))?.work {
+            Work::Sql(sql) => Some(Arc::new(sql.clone())),
+            Work::Keys(_) | Work::Calls(_) | Work::Events(_) => None,
+        };
+        let is_lost = matches!(told.fate, Fate::Heuristic(_) | Fate::Stuck(_) | Fate::Rerun(_));
+        let commits = self.decision == Some(Decision::Commit);
+        told.sql.clone().or_else(planned).filter(|_| is_lost && commits)
+    }
+
+    /// Whether a branch is known to have ended otherwise than was decided.
+    pub fn is_mixed(&self) -> bool {
+        let commit = self.decision == Some(Decision::Commit);
+        let is_declared =
+            |fate: &Fate| matches!(fate, Fate::Resolved { committed, .. } if *committed != commit);
+        // Whether an abort was announced says nothing about what has happened.
+        let mut branches = (0..).zip(&self.branches);
+        branches.any(|(at, it)| it.is_against || is_declared(&it.fate) && !self.is_on_abort(at))
+    }
+
+    /// Whether it waits for an operator.
+    pub fn is_stuck(&self) -> bool {
+        self.stuck_at().next().is_some()
+    }
+
+    /// Whether a branch of it is stuck.
+    pub(crate) fn has_stuck_branch(&self) -> bool {
+        self.branches.iter().any(|branch| matches!(branch.fate, Fate::Stuck(_)))
+    }
+
+    /// The resources that need an operator: those of branches that are stuck or ended against the
+    /// decision, and the service that gives no usable answer to the question whether the caller
+    /// committed.
+    pub fn stuck_at(&self) -> impl Iterator<Item = &str> {
+        let needs = |fate: &Fate| matches!(fate, Fate::Stuck(_) | Fate::Heuristic(_));
+        let branches = self.branches.iter().filter(move |branch| needs(&branch.fate));
+        let plan = self.plan.as_ref().filter(|_| self.ask_stuck.is_some());
+        let asked = plan.filter(|_| self.decision.is_none()).and_then(|p| p.terms.ask.as_ref());
+        let there = branches.map(|branch| branch.resource.as_str());
+        let there = there.chain(asked.map(|ask| ask.resource.as_str()));
+        there.filter(|_| !self.finished)
+    }
+
+    /// The state's name: what it waits for, or how it ended.
+    pub fn state(&self) -> &'static str {
+        match &self.decision {
+            None if self.plan.is_some() => "running",
+            None => "deciding",
+            Some(_) if self.is_mixed() => "mixed",
+            Some(Decision::Commit) if self.finished => "committed",
+            Some(Decision::Commit) => "committing",
+            Some(Decision::Abort(_)) if self.finished => "aborted",
+            Some(Decision::Abort(_)) => "aborting",
+        }
+    }
+}
+
+impl Saved {
+    /// See [`crate::machine::Machine::apply`]. The record must have passed
+    /// [`crate::machine::Machine::check`].
+    pub fn apply(&mut self, record: &Record) {
+        match (&mut self.known, record) {
+            (known @ None, Record::Delegated(case)) => *known = Some(Known::new(case, None)),
+            (known @ None, Record::Decided { decision, case: Some(case) }) => {
+                *known = Some(Known::new(case, Some(decision.clone())));
+            }
+            (known @ None, Record::Begun { case, protocol, plan }) => {
+                *known = Some(Known::begun(case, protocol.as_ref(), plan.as_ref()));
+            }
+            (known @ None, Record::PreCommitted { case, protocol }) => {
+                *known = Some(Known::begun(case, Some(protocol), None));
+            }
+            (Some(known), record) => known.apply(record),
+            (None, _) => {}
+        }
+    }
+}
+
+impl Known {
+    /// The state after these records.
+    pub(crate) fn after(&self, records: &[Record]) -> Self {
+        let mut after = self.clone();
+        records.iter().for_each(|record| after.apply(record));
+        after
+    }
+
+    pub(crate) fn apply(&mut self, record: &Record) {
+        if self.has_rules() {
+            self.end_periods(record);
+            self.apply_to_items(record);
+        }
+        if !self.pausing_steps().is_empty() {
+            self.apply_to_pauses(record);
+        }
+        self.apply_to_run(record);
+    }
+
+    fn apply_to_run(&mut self, record: &Record) {
+        match record {
+            Record::Decided { decision, case } if self.takes_decision(decision) => {
+                self.take_decision(decision, case.as_ref());
+            }
+            Record::Added(branch) => self.add(branch, None),
+            Record::AddedWith { branch, rules } => self.add(branch, Some(rules)),
+            Record::Sealed => self.sealed = true,
+            Record::Done { branch, output, .. } => {
+                if let Some(told) = self.branches.get_mut(usize::from(*branch)) {
+                    (told.vote, told.proof, told.fate) = (Voted::Yes, output.clone(), Fate::Open);
+                }
+            }
+            Record::AskStuck { detail } => self.ask_stuck = Some(detail.clone()),
+            Record::Applied { branch, .. } => self.end(*branch, Fate::Applied, false),
+            Record::Edited { branch, work, uses, .. } => self.edit(*branch, work, uses.as_ref()),
+            Record::Heuristic { branch, detail } => {
+                self.end(*branch, Fate::Heuristic(detail.clone()), true);
+            }
+            Record::Found { branch, detail, .. } => {
+                self.open_again();
+                self.end(*branch, Fate::Heuristic(detail.clone()), true);
+            }
+            Record::Rerun { branch, reason } => {
+                self.set_fate(*branch, Fate::Rerun(reason.clone()));
+            }
+            Record::Stuck { branch, detail } => self.set_fate(*branch, Fate::Stuck(detail.clone())),
+            Record::Resolved { branch, committed, open, reason } => {
+                let (committed, open, reason) = (*committed, *open, reason.clone());
+                self.set_fate(*branch, Fate::Resolved { committed, open, reason });
+            }
+            Record::LateResult { branch, attempt } => self.apply_late_result(*branch, attempt),
+            Record::Failed { failure } => self.apply_failure(failure),
+            Record::Restarted { next, .. } => self.setbacks_mut().next_try = Some((**next).clone()),
+            Record::Finished => self.finished = true,
+            Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
+            Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
+            Record::Accepted { proposal } => self.acceptor.apply(Change::Accepted(*proposal)),
+            Record::Reached { .. }
+            | Record::Skipped { .. }
+            | Record::Waiting { .. }
+            | Record::TimedOut { .. }
+            | Record::Signalled { .. }
+            | Record::Replied { .. }
+            | Record::Returned { .. }
+            | Record::Refused { .. }
+            | Record::Rescheduled { .. }
+            | Record::Responded { .. } => self.apply_to_course(record),
+            Record::Begun { .. }
+            | Record::PreCommitted { .. }
+            | Record::Decided { .. }
+            | Record::Listed { .. }
+            | Record::ItemEnded { .. }
+            | Record::Paused { .. }
+            | Record::Resumed { .. }
+            | Record::AskedBack
+            | Record::Delegated(_) => {}
+        }
+    }
+
+    fn take_decision(&mut self, decision: &Decision, case: Option<&Case>) {
+        self.decision = Some(decision.clone());
+        self.forget_refused_job(decision);
+        // The records before the decision do not contain the votes.
+        if let Some(case) = case.filter(|case| case.run == self.run) {
+            self.take_votes(case);
+        }
+    }
+
+    /// The output of a step is recorded once, when the step is done.
+    fn take_votes(&mut self, case: &Case) {
+        if self.plan.is_none() {
+            self.branches = case.branches.iter().map(KnownBranch::from).collect();
+            return;
+        }
+        for (told, voted) in self.branches.iter_mut().zip(&case.branches) {
+            (told.vote, told.is_tried) = (voted.vote, voted.tried.is_some());
+            told.fate = Fate::Open;
+            if !voted.proof.0.is_empty() {
+                told.proof = voted.proof.clone();
+            }
+        }
+    }
+
+    fn add(&mut self, branch: &Branch, rules: Option<&Rules>) {
+        let Some(plan) = &mut self.plan else { return };
+        let Branch { name, resource, planned } = branch.clone();
+        let plan = Arc::make_mut(plan);
+        let at = Index::try_from(plan.branches.len()).ok();
+        plan.terms.rules.extend(at.zip(rules.cloned()));
+        plan.branches.push(planned);
+        self.branches.push(KnownBranch::new(name, resource, Voted::Unknown, Proof::default()));
+    }
+
+    fn edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
+        let key = self.calls(branch).map(|calls| calls.act.key);
+        if matches!(work, Work::Calls(calls) if Some(calls.act.key) != key) {
+            self.stop_polling(branch);
+        }
+        let Some(plan) = &mut self.plan else { return };
+        let Plan { branches, terms, .. } = Arc::make_mut(plan);
+        if let Some(planned) = branches.get_mut(usize::from(branch)) {
+            planned.work = work.clone();
+            if let Work::Calls(calls) = &mut planned.work
+                && let Some((_, rules)) = terms.rules.iter_mut().find(|(at, _)| *at == branch)
+                && let Some(repaired) = calls.take_rules(rules)
+            {
+                *rules = repaired;
+            }
+            if let Some(uses) = uses {
+                planned.uses = uses.clone();
+            }
+            self.set_fate(branch, Fate::Open);
+        }
+    }
+
+    /// Opens a finished transaction again. `Finished` was recorded for all branches at once, so
+    /// each branch gets its own outcome here.
+    fn open_again(&mut self) {
+        if !core::mem::take(&mut self.finished) {
+            return;
+        }
+        for branch in indices(self) {
+            let is_told = self.concerns(branch);
+            match &mut self.branches[usize::from(branch)].fate {
+                fate @ Fate::Open if is_told => *fate = Fate::Applied,
+                Fate::Resolved { open, .. } => *open = false,
+                _ => {}
+            }
+        }
+    }
+
+    fn end(&mut self, branch: Index, fate: Fate, is_against: bool) {
+        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
+            (told.fate, told.is_against) = (fate, is_against);
+        }
+    }
+
+    fn set_fate(&mut self, branch: Index, fate: Fate) {
+        if let Some(branch) = self.branches.get_mut(usize::from(branch)) {
+            branch.fate = fate;
+        }
+    }
+}

@@ -1,0 +1,394 @@
+//! The calls for the [items](crate::transaction::items) of a branch.
+//!
+//! Where another branch has one call, this one has a *round*: its items are called, `at_once` at a
+//! time, until all have succeeded or one has failed. The worst answer of the round is then the
+//! answer of the branch, with the tries of that item. So retries, time limits, aborts and
+//! operators treat it as any other branch, and the next round repeats only the failed items.
+//!
+//! An undo, cancel or confirm that needs an operator does not keep the other items from theirs.
+
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+
+use crate::{
+    id::RunId,
+    plan::{CallContext, Kind, Patience, Verb},
+    transaction::{
+        Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, Step,
+        finish::{self, Failed, How},
+        indices,
+        steps::no_return::refused,
+    },
+    vote::{Ack, Proof, Reply, Vote},
+};
+
+/// The item of a call.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct Item {
+    /// Its place in the list.
+    pub index: ItemIndex,
+    /// Its JSON.
+    pub value: Proof,
+    /// The output of its do or try, if that is known.
+    pub output: Option<Proof>,
+}
+
+/// The live state of a branch's items.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ItemCalls {
+    /// The items that were called and have no result. `Waiting` ones have failed in this round.
+    open: BTreeMap<ItemIndex, Progress>,
+    /// How many items were looked at for a first call.
+    passed: usize,
+    /// How many of the next items an earlier process may have called.
+    inherited: u16,
+    pub(crate) applies_decision: bool,
+    /// After an abort: the items of which no do or try can still arrive.
+    settled: BTreeSet<ItemIndex>,
+    worst: Option<Failure>,
+    /// The time of the branch when the last round ended, so that its wait counts for the items.
+    spent_ms: u64,
+    /// The items that were refused in the last round.
+    refused: BTreeSet<ItemIndex>,
+    /// The open items that have needed an operator.
+    pub(crate) stuck: BTreeSet<ItemIndex>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Failure {
+    /// The highest becomes the answer of the branch.
+    rank: (u8, u32),
+    /// Whether no further item is called in this round.
+    halts: bool,
+    reply: Reply,
+    /// The item's tries and unsent calls before this answer, and its time with it.
+    counts: (u32, u32, u64),
+}
+
+impl ItemCalls {
+    /// The items that were called and have no result yet.
+    pub fn open(&self) -> impl Iterator<Item = (ItemIndex, &Progress)> {
+        self.open.iter().map(|(item, progress)| (*item, progress))
+    }
+
+    pub(crate) fn with(&self, activity: Activity) -> impl Iterator<Item = ItemIndex> {
+        self.open().filter(move |(_, it)| it.activity == activity).map(|(item, _)| item)
+    }
+
+    /// The item to call now. Undos and cancels go from the last to the first.
+    fn next(&mut self, items: &Items, verb: Verb, at_once: u16) -> Option<ItemIndex> {
+        let is_halted = self.worst.as_ref().is_some_and(|failure| failure.halts);
+        if is_halted || self.with(Activity::Doing).count() >= usize::from(at_once) {
+            return None;
+        }
+        if let Some(item) = self.with(Activity::Idle).next() {
+            return Some(item);
+        }
+        let count = items.values().len();
+        while self.passed < count {
+            let is_back = matches!(verb, Verb::Undo | Verb::Cancel);
+            let item =
+                ItemIndex::try_from(if is_back { count - 1 - self.passed } else { self.passed })
+                    .ok()?;
+            self.passed += 1;
+            let state = items.state(item)?;
+            if state.end.is_none() || self.applies_decision && state.is_unfinished() {
+                let progress = self.open.entry(item).or_default();
+                if let Some(left) = self.inherited.checked_sub(1) {
+                    self.inherited = left;
+                    progress.may_arrive();
+                }
+                return Some(item);
+            }
+        }
+        None
+    }
+
+    /// Counts a failed call. `persistence` is given if the call must succeed.
+    fn fail(
+        &mut self,
+        item: ItemIndex,
+        mut reply: Reply,
+        persistence: Option<&Patience>,
+        is_delivery: bool,
+    ) {
+        let Some(progress) = self.open.get_mut(&item) else { return };
+        let counts = (progress.tries, progress.unsent, progress.spent_ms);
+        let (how, answer) = how_it_failed(&reply, persistence.is_some());
+        how.into_iter().for_each(|how| progress.count(how));
+        (progress.activity, progress.last_answer) = (Activity::Waiting, Some(answer.into()));
+        match &mut reply {
+            Reply::Broken(detail) | Reply::Unknown(detail) | Reply::Unsent(detail) => {
+                *detail += &format!(" (item {item})");
+            }
+            Reply::RetryAfter(later) => later.detail += &format!(" (item {item})"),
+            // A refusal is the service's own text, which callers read.
+            Reply::Refused(_) => _ = self.refused.insert(item),
+            Reply::Done(_) | Reply::InProgress(_) => {}
+        }
+        // The last try still halts the round, so that the branch is recorded as stuck at once.
+        let is_stuck = how == Some(How::Broken) || self.stuck.contains(&item);
+        if is_stuck || persistence.is_some_and(|it| it.is_over(progress.tries, progress.spent_ms)) {
+            self.stuck.insert(item);
+        }
+        let halts = !is_stuck || is_delivery || !self.applies_decision;
+        let level = match &reply {
+            _ if !halts => 0,
+            Reply::Refused(_) => 3,
+            Reply::Broken(_) => 2,
+            _ => 1,
+        };
+        let failure = Failure { rank: (level, progress.tries), halts, reply, counts };
+        if self.worst.as_ref().is_none_or(|worst| failure.rank > worst.rank) {
+            self.worst = Some(failure);
+        }
+    }
+
+    pub(crate) fn close(&mut self, item: ItemIndex) {
+        self.open.remove(&item);
+        self.stuck.remove(&item);
+    }
+}
+
+/// How a failed call counts, as for a branch without items, and the text of its answer.
+fn how_it_failed(reply: &Reply, must_succeed: bool) -> (Option<How>, String) {
+    let failed = match reply.clone() {
+        Reply::Done(_) | Reply::InProgress(_) => return (None, "in progress".into()),
+        Reply::Refused(refusal) => refused(&refusal.message),
+        Reply::Broken(detail) => Failed::broken(detail),
+        Reply::Unknown(detail) => Failed::unknown(detail),
+        Reply::Unsent(detail) => Failed::unsent(detail),
+        Reply::RetryAfter(later) if must_succeed => Failed::unknown(later.detail),
+        Reply::RetryAfter(later) => later.into(),
+    };
+    (Some(failed.how), failed.detail)
+}
+
+impl Known {
+    /// The retries of a branch's calls, if they must succeed now.
+    fn persistence(&self, branch: Index) -> Option<&Patience> {
+        let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
+        (self.decision.is_some() || self.is_past_no_return()).then_some(&planned.persistence)
+    }
+}
+
+impl Step<'_> {
+    pub(crate) fn item_calls(&mut self, known: &Known, branch: Index) -> &mut ItemCalls {
+        self.progress(known, branch).items.get_or_insert_default()
+    }
+
+    /// Begins a round of a branch that has an item to call.
+    pub(crate) fn begin_round(&mut self, known: &Known, branch: Index) {
+        let progress = self.progress(known, branch);
+        let (is_reset, spent_ms) =
+            (progress.calls() == 0 && progress.spent_ms == 0, progress.spent_ms);
+        let inherited = if progress.may_be_done { known.items_at_once(branch) } else { 0 };
+        let calls = progress
+            .items
+            .get_or_insert_with(|| Box::new(ItemCalls { inherited, ..ItemCalls::default() }));
+        if known.decision.is_some() && !calls.applies_decision {
+            let settled = calls.open().filter(|(_, it)| !it.may_be_late && !it.is_worked_on);
+            let settled = settled.map(|(item, _)| item).collect();
+            **calls = ItemCalls { applies_decision: true, settled, ..ItemCalls::default() };
+        }
+        let waited_ms = spent_ms.saturating_sub(calls.spent_ms);
+        for item in calls.open.values_mut() {
+            (item.activity, item.spent_ms) =
+                (Activity::Idle, item.spent_ms.saturating_add(waited_ms));
+            if is_reset {
+                item.reset_tries();
+            }
+        }
+        calls.refused.clear();
+        self.call_next_items(known, branch);
+    }
+
+    /// Fills the round up, or ends it.
+    fn call_next_items(&mut self, known: &Known, branch: Index) {
+        let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
+        let verb = match (&known.decision, self.item_calls(known, branch).applies_decision) {
+            (None, _) => Some(if plan.reserves(branch) { Verb::Try } else { Verb::Do }),
+            (Some(_), true) => finish::verb(known, branch),
+            // The run was aborted during this round.
+            (Some(_), false) => None,
+        };
+        let at_once = known.items_at_once(branch);
+        while let Some(verb) = verb
+            && let Some(item) = self.item_calls(known, branch).next(items, verb, at_once)
+        {
+            self.call_item(known, (branch, item), verb);
+        }
+        if self.item_calls(known, branch).with(Activity::Doing).next().is_none() {
+            self.end_round(known, branch, items);
+        }
+    }
+
+    fn call_item(&mut self, known: &Known, (branch, index): (Index, ItemIndex), verb: Verb) {
+        let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
+        let Some(state) = items.state(index) else { return };
+        let calls = self.item_calls(known, branch);
+        let is_undo = matches!(verb, Verb::Undo | Verb::Cancel);
+        let is_early = is_undo && state.end.is_none() && !calls.settled.contains(&index);
+        let progress = calls.open.entry(index).or_default();
+        progress.activity = Activity::Doing;
+        let attempt = progress.calls().saturating_add(1);
+        let is_repeated = match known.decision {
+            Some(_) => attempt > 1,
+            None => progress.may_be_late && !progress.is_worked_on,
+        };
+        let within_ms = match known.persistence(branch) {
+            Some(persistence) => persistence.call_ms,
+            None => plan.patience(branch).call_within_ms(progress.spent_ms),
+        };
+        let mut context = match &self.live.voting {
+            Some(voting) => voting.context(Some(known), plan, branch, attempt),
+            None => finish::context(known, plan, branch, attempt),
+        };
+        // In its own calls, the name of the branch stands for the output of the item.
+        context.outputs.retain(|(used, _)| *used != branch);
+        let output = state.output.as_deref().map(|output| Proof(output.into()));
+        self.out.effect(Effect::CallItem {
+            run: known.run,
+            branch,
+            item: Item { index, value: items.values()[usize::from(index)].clone(), output },
+            resource: known.branches[usize::from(branch)].resource.clone(),
+            verb,
+            within_ms,
+            context: CallContext { is_early, is_repeated, ..context },
+        });
+    }
+
+    /// A service answered the call for an item.
+    pub(crate) fn item_answered(
+        &mut self,
+        run: RunId,
+        (branch, item): (Index, ItemIndex),
+        reply: Reply,
+        took_ms: u64,
+    ) {
+        let Some(known) = self.known.filter(|known| known.run == run && !known.finished) else {
+            return;
+        };
+        let Some(whole) = self.live.progress.get_mut(usize::from(branch)) else { return };
+        let Some(calls) = whole.items.as_deref_mut().filter(|_| whole.activity.is_called()) else {
+            return;
+        };
+        // An operator has resolved the whole branch during this call.
+        if calls.applies_decision && !known.is_pending(branch) {
+            return;
+        }
+        let Some(progress) = calls.open.get_mut(&item).filter(|it| it.activity == Activity::Doing)
+        else {
+            return;
+        };
+        progress.heard(&reply);
+        progress.spent_ms = progress.spent_ms.saturating_add(took_ms);
+        progress.has_new_rules = whole.has_new_rules;
+        let is_refused = matches!(reply, Reply::Refused(_));
+        progress.may_be_done &= !(is_refused && known.is_refusal_certain(branch, progress));
+        let is_over = known.is_aborted() && !calls.applies_decision && !progress.may_be_done;
+        let has_arrived = !matches!(reply, Reply::Unsent(_));
+        let end = match reply {
+            Reply::Done(_) if calls.applies_decision => Some((ItemEnd::Applied, Proof::default())),
+            Reply::Done(output) => Some((ItemEnd::Done, output)),
+            _ if is_over && is_refused => Some((ItemEnd::Refused, Proof::default())),
+            _ if is_over => Some((ItemEnd::NotDone, Proof::default())),
+            failure => {
+                let is_delivery = known.kind(branch) == Kind::Deliver;
+                calls.fail(item, failure, known.persistence(branch), is_delivery);
+                None
+            }
+        };
+        whole.may_be_done |= calls.applies_decision && has_arrived;
+        let Some((end, output)) = end else { return self.after_item(known, branch) };
+        calls.close(item);
+        self.promise(Record::ItemEnded { branch, item, end, output, declared: None }, |step| {
+            step.known.into_iter().for_each(|known| step.after_item(known, branch));
+        });
+    }
+
+    fn after_item(&mut self, known: &Known, branch: Index) {
+        self.note_if_any_may_be_done(known, branch);
+        self.call_next_items(known, branch);
+    }
+
+    /// The branch must be undone if any of its items must.
+    pub(crate) fn note_if_any_may_be_done(&mut self, known: &Known, branch: Index) {
+        let calls = self.item_calls(known, branch);
+        if !calls.applies_decision {
+            let may_be_done = calls.open.values().any(|item| item.may_be_done);
+            let is_done = known.items(branch).is_some_and(|items| items.done() > 0);
+            self.progress(known, branch).may_be_done = may_be_done || is_done;
+        }
+    }
+
+    fn end_round(&mut self, known: &Known, branch: Index, items: &Items) {
+        let (run, calls) = (known.run, self.item_calls(known, branch));
+        let applies_decision = calls.applies_decision;
+        let Some(Failure { reply, counts, .. }) = calls.worst.take() else {
+            if applies_decision {
+                return self.applied(known, branch, None);
+            }
+            return match items.outputs() {
+                Some(outputs) => self.answered(run, branch, Reply::Done(outputs), 0),
+                // The run was aborted. This answer changes nothing but that the round is over.
+                None => self.answered(run, branch, Reply::Unsent(String::new()), 0),
+            };
+        };
+        calls.spent_ms = counts.2;
+        // After an abort, the tries of the undo are counted from the beginning.
+        if applies_decision || known.decision.is_none() {
+            let progress = self.progress(known, branch);
+            (progress.tries, progress.unsent, progress.spent_ms) = counts;
+        }
+        match applies_decision {
+            true => self.acked(run, branch, Ack::from(reply), 0),
+            false => self.answered(run, branch, reply, 0),
+        }
+    }
+
+    /// All items of a step or reservation are recorded as done.
+    pub(crate) fn all_items_done(&mut self, run: RunId, branch: Index, outputs: Proof) {
+        match self.known.is_some_and(|known| known.kind(branch) == Kind::Step) {
+            true => self.done(run, branch, outputs, None),
+            false => self.voted(run, branch, Vote::Yes(outputs)),
+        }
+    }
+
+    /// With an abort: records which of the items that may have begun are certainly not done.
+    pub(crate) fn end_items_not_done(&mut self, decided: &mut Known) {
+        for branch in indices(decided).filter(|_| decided.is_aborted()).collect::<Vec<_>>() {
+            let calls = self
+                .live
+                .progress
+                .get_mut(usize::from(branch))
+                .and_then(|it| it.items.as_deref_mut());
+            let Some((calls, items)) = calls.zip(decided.items(branch)) else { continue };
+            let may_be_done = |it: &Progress| it.may_be_done || it.activity == Activity::Doing;
+            let open =
+                items.states().filter(|(_, state)| state.end.is_none()).map(|(item, _)| item);
+            let not_done: Vec<_> =
+                open.filter(|item| !calls.open.get(item).is_some_and(may_be_done)).collect();
+            for item in not_done {
+                calls.close(item);
+                let end =
+                    if calls.refused.contains(&item) { ItemEnd::Refused } else { ItemEnd::NotDone };
+                let record = Record::ItemEnded {
+                    branch,
+                    item,
+                    end,
+                    output: Proof::default(),
+                    declared: None,
+                };
+                decided.apply(&record);
+                self.out.force(record);
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Past the point of no return: a step that cannot be undone may be done, so nothing aborts.
+//!
+//! `Reached` is forced before that step is called. From then on it and all later steps are retried
+//! as deliveries are, and are stuck where others would abort the run. There are two ways back: the
+//! step's service refuses it while no earlier call may have done it, or an operator declares that
+//! it is not done. After a restart an earlier call always may have.
+
+use alloc::{format, string::String};
+
+use crate::{
+    limits::REASON_BYTES_MAX,
+    transaction::{
+        Fate, Index, Known, Record, Step,
+        finish::{Failed, How},
+    },
+    vote::{Refusal, Reply, Vote},
+};
+
+/// Why a command is refused that would abort the run.
+pub(crate) const PAST: &str = "it is past its point of no return, and can only go forward";
+
+impl Known {
+    /// Whether the run aborts if a step is certainly not done.
+    pub(crate) fn can_abort_for(&self, branch: Index) -> bool {
+        let point = self.plan.as_ref().and_then(|plan| plan.no_return());
+        point == Some(branch) || !self.is_past_no_return()
+    }
+}
+
+impl<'a> Step<'a> {
+    /// The run, if it is undecided and past its point of no return.
+    pub(crate) fn past_no_return(&self) -> Option<&'a Known> {
+        self.ruled().filter(|known| known.decision.is_none() && known.is_past_no_return())
+    }
+
+    /// A service answered the do of a step past the point of no return.
+    pub(crate) fn answered_past(&mut self, known: &Known, branch: Index, reply: Reply) {
+        let progress = self.progress(known, branch);
+        let failed = match reply {
+            Reply::Done(output) => return self.done(known.run, branch, output, None),
+            Reply::Refused(refusal) if !progress.may_be_done && known.can_abort_for(branch) => {
+                return self.voted(known.run, branch, Vote::No(refusal));
+            }
+            Reply::InProgress(after_ms) => return self.ask_again(known, branch, after_ms),
+            Reply::Refused(Refusal { message, .. }) => refused(&message),
+            Reply::Unsent(detail) => Failed::unsent(detail),
+            Reply::RetryAfter(later) => Failed { how: How::Unknown, ..later.into() },
+            Reply::Unknown(detail) => Failed::unknown(detail),
+            Reply::Broken(detail) => Failed::broken(detail),
+        };
+        self.try_later(known, branch, failed);
+    }
+
+    /// A refusal that cannot end the branch. A call that is under way is still awaited.
+    pub(crate) fn refused_in_vain(&mut self, known: &Known, branch: Index, message: &str) {
+        let failed = refused(message);
+        if !self.live.activity(branch).is_called() {
+            return self.call_again(known, branch, failed);
+        }
+        self.be_stuck(known, branch, failed.detail);
+    }
+
+    pub(crate) fn be_stuck(&mut self, known: &Known, branch: Index, detail: String) {
+        if known.branches[usize::from(branch)].fate == Fate::Open {
+            self.out.note(Record::Stuck { branch, detail });
+            self.tell_stuck();
+        }
+    }
+}
+
+pub(crate) fn refused(message: &str) -> Failed {
+    // A service's refusal may be as long as an output.
+    let end = message.floor_char_boundary(REASON_BYTES_MAX);
+    Failed::broken(format!("it refused: {}", &message[..end]))
+}

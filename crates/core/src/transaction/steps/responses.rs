@@ -1,0 +1,137 @@
+//! What is recorded of the responses of services, and steps whose result is polled.
+//!
+//! * The driver sends [`Input::Responded`](crate::transaction::Input::Responded) before the call's answer, if a
+//!   rule has matched or the response is needed later.
+//! * The response that begins polling is forced. From then on the do is never repeated: each
+//!   `Effect::Call` for it is a poll, also after a restart.
+//! * A poll asks about the job that one attempt has begun. An earlier attempt with an unknown
+//!   result may have begun another job. So a job's refusal is certain only if there was no such
+//!   attempt, and that is recorded with the response.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    id::RunId,
+    plan::Poll,
+    transaction::{
+        Decision, Fate, Index, ItemEnd, Known, Progress, Record, Step, inputs::is_empty,
+    },
+    vote::Proof,
+};
+
+/// A call that must succeed is stuck after it was in progress for this long, in ms, unless its
+/// branch has another limit.
+const IN_PROGRESS_MS_MAX: u64 = 3_600_000;
+
+/// A response of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Response {
+    /// Its HTTP status.
+    pub status: u16,
+    /// The rule that has matched. Only shown in timelines; no state machine reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+    /// Of a do or try: what templates and conditions use of it, as JSON; empty for nothing.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub values: Proof,
+    /// Whether the result of the step is polled from here on.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub begins_polling: bool,
+    /// With `begins_polling`: whether no earlier attempt may have taken effect. Set by the machine.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_only_attempt: bool,
+}
+
+impl Known {
+    /// The [values](Response::values) of the response to a branch's do or try.
+    pub fn response(&self, branch: Index) -> Option<&Proof> {
+        self.course(branch)?.response.as_ref()
+    }
+
+    /// How a step is polled, if its service has begun the work.
+    pub fn polling(&self, branch: Index) -> Option<&Poll> {
+        self.course(branch).filter(|course| course.is_polled)?;
+        self.calls(branch)?.poll.as_deref()
+    }
+
+    /// Whether the steps before this one are undone without waiting for its undo, which is stuck
+    /// because it needs an output that never came.
+    pub fn is_passed_over(&self, branch: Index) -> bool {
+        self.may_be_passed_over(branch)
+            && matches!(self.branches[usize::from(branch)].fate, Fate::Stuck(_))
+    }
+
+    pub(crate) fn may_be_passed_over(&self, branch: Index) -> bool {
+        self.calls(branch).is_some_and(|calls| calls.continues_without_output)
+            && self.is_aborted()
+            && self.uses(branch).is_some_and(|uses| uses.contains(&branch))
+            && self.output(branch).is_none()
+            && self.polling(branch).is_none()
+            // The undo of an item that is done has its output, and is stuck for another reason.
+            && self.items(branch).is_none_or(|items| !items.has(ItemEnd::Done))
+    }
+
+    /// Whether a refusal of a do or try also holds for all earlier calls of it.
+    pub(crate) fn is_refusal_certain(&self, branch: Index, progress: &Progress) -> bool {
+        let has_one_key = self.calls(branch).is_some_and(|calls| calls.act.key == 0);
+        // Every earlier call was answered, and an operator has said what that answer means.
+        let is_explained = progress.has_new_rules && !progress.may_be_late;
+        has_one_key && (is_explained || self.polls_only_attempt(branch))
+    }
+
+    fn polls_only_attempt(&self, branch: Index) -> bool {
+        self.course(branch).is_some_and(|course| course.is_polled && course.is_only_attempt)
+    }
+
+    /// If a job's refusal aborts the run, the undo is for an earlier attempt, whose response never
+    /// came. With the id of the refused job it would succeed, and leave that attempt's effect.
+    pub(crate) fn forget_refused_job(&mut self, decision: &Decision) {
+        let Decision::Abort(reason) = decision else { return };
+        let named =
+            (0..).zip(&self.branches).find(|(_, it)| reason.branch.as_ref() == Some(&it.name));
+        if let Some((branch, _)) = named
+            && reason.refusal.code == "service_refused"
+            && self.polling(branch).is_some()
+            && !self.polls_only_attempt(branch)
+        {
+            self.change(branch, |course, _| (course.is_polled, course.response) = (false, None));
+        }
+    }
+}
+
+impl Step<'_> {
+    /// Records the response to the call that is under way.
+    pub(crate) fn responded(&mut self, run: RunId, branch: Index, mut response: Response) {
+        let known = self.known.filter(|known| known.run == run && !known.finished);
+        if known.is_none() || !self.live.activity(branch).is_called() {
+            return;
+        }
+        response.is_only_attempt =
+            response.begins_polling && !self.live.progress[usize::from(branch)].may_be_done;
+        match is_empty(&response.values) {
+            true => self.out.note(Record::Responded { branch, response }),
+            false => self.out.force(Record::Responded { branch, response }),
+        }
+    }
+
+    /// A call that must succeed is in progress. It is no failure, but it must not go on unnoticed.
+    pub(crate) fn ask_again(&mut self, known: &Known, branch: Index, after_ms: u64) {
+        self.progress(known, branch).last_answer = Some("in progress".into());
+        let Some(plan) = known.plan.as_ref().filter(|_| known.is_called(branch)) else {
+            return self.wait(known.run, branch, after_ms);
+        };
+        let persistence = &plan.branches[usize::from(branch)].persistence;
+        let poll = known.polling(branch).filter(|_| known.decision.is_none());
+        let within_ms = poll.map(|poll| poll.within_ms).or(persistence.within_ms);
+        let progress = self.progress(known, branch);
+        progress.spent_ms = progress.spent_ms.saturating_add(after_ms);
+        if progress.spent_ms < within_ms.unwrap_or(IN_PROGRESS_MS_MAX) {
+            return self.wait(known.run, branch, after_ms);
+        }
+        self.wait(known.run, branch, after_ms.max(persistence.cap_ms));
+        self.be_stuck(known, branch, "in progress for longer than its time limit".into());
+    }
+}
