@@ -60,56 +60,51 @@
 //!   decide, and none of this applies.
 
 mod begin;
+mod callers;
 mod commands;
 mod decide;
 mod effects;
 mod finish;
 mod inputs;
 mod recover;
+mod retries;
 mod state;
 mod steps;
+mod transition;
 mod views;
 
 pub use begin::{joins::CommitRequest, leased::LeasedDecision};
+pub use callers::{WAITERS_MAX, WAITS_BRIEFLY_MS};
 pub use commands::{
     Command,
     restart_saga::{NextTry, RestartRefusal},
 };
 pub use decide::conflict_retry::Again;
 pub use effects::{Answer, Effect};
-pub use inputs::{
-    AckWhen, Begin, Branch, Case, CaseBranch, Decision, Index, Input, Reason, Timer, Tried, Voted,
-};
+pub use inputs::{AckWhen, Begin, Branch, Index, Input, Timer};
 pub use state::{
     evicted::Evicted,
     failures::Failure,
     history::{Course, Skip, Wait, WaitsFor},
     items::{ItemEnd, ItemIndex, ItemState, Items},
-    live::{Activity, Lead, Live, Progress, Voter, Voting},
+    live::{Activity, Lead, Live, Progress},
+    record_parts::{Case, CaseBranch, Decision, Reason, Tried, Voted},
     records::Record,
     saved::{Fate, Known, KnownBranch, Saved},
+    voting::{Voter, Voting},
 };
 pub use steps::{
     backlog::QueuedFor,
-    branch_rules::WAITS_BRIEFLY_MS,
     item_calls::{Item, ItemCalls},
     responses::Response,
     signals::{Late, Receipt},
 };
 pub use views::branch_state::{BranchState, NotDone};
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::vec::Vec;
 
-use crate::{
-    id::{RequestId, RunId},
-    machine::{Machine, Misfit, Output, Summary},
-    plan::Kind,
-    protocol::Algorithm,
-    vote::{Cause, Vote},
-};
-
-/// Most callers that may wait for one transaction.
-pub const WAITERS_MAX: usize = 256;
+use self::transition::Step;
+use crate::machine::{Machine, Misfit, Output, Summary};
 
 /// The machine. One for each gid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -226,222 +221,6 @@ impl Machine for Transaction {
     /// None: a transaction's stream is short.
     fn snapshot(_: &Saved) -> Option<Record> {
         None
-    }
-}
-
-/// One step: the saved state before it, the live state, and the output.
-struct Step<'a> {
-    known: Option<&'a Known>,
-    live: &'a mut Live,
-    out: &'a mut Output<Transaction>,
-}
-
-/// Until the decision.
-impl Step<'_> {
-    fn begin(&mut self, begin: Begin) {
-        let before = self.known.map(|known| &known.fingerprint);
-        let before = before.or(self.live.voting.as_ref().map(|voting| &voting.fingerprint));
-        // The repeats of a leased run have its own id.
-        if before.is_some() && !begin.run.is_leased() {
-            self.out.effect(Effect::Close { run: begin.run });
-        }
-        match before {
-            Some(before) if *before != begin.fingerprint => {
-                self.reply(begin.request, Answer::OtherContent);
-            }
-            Some(_) if self.live.voting.as_ref().is_some_and(Voting::is_held) => {
-                self.reply(begin.request, Answer::Held);
-            }
-            Some(_) => self.attend(begin.request, begin.ack),
-            None => self.start(begin),
-        }
-    }
-
-    fn start(&mut self, begin: Begin) {
-        let voting = Voting::new(&begin);
-        if voting.plan.is_some() {
-            return self.begin_plan(voting, begin.request, begin.ack);
-        }
-        if voting.is_paxos() {
-            self.begin_ballot_0(&voting);
-        }
-        self.live.waiters.push((begin.request, begin.ack));
-        if !voting.is_at_once() {
-            self.start_in_order(voting);
-            return self.arm(Timer::Votes(begin.run), begin.timeout_ms);
-        }
-        for (branch, spec) in begin.branches.into_iter().enumerate() {
-            self.out.effect(Effect::Prepare {
-                run: begin.run,
-                branch: index(branch),
-                resource: spec.resource,
-                work: spec.planned.work,
-                one_phase: voting.one_phase,
-                within_ms: begin.timeout_ms,
-                protocol: voting.protocol.clone(),
-                context: None,
-            });
-        }
-        self.live.voting = Some(voting);
-        self.arm(Timer::Votes(begin.run), begin.timeout_ms);
-    }
-
-    /// Answers the caller if its answer is known; otherwise the caller waits.
-    fn attend(&mut self, request: RequestId, ack: AckWhen) {
-        let answer = match self.known {
-            Some(known) if known.is_mixed() => Some(Answer::Mixed),
-            Some(Known { decision: Some(Decision::Abort(reason)), .. }) => {
-                Some(Answer::Aborted(reason.clone()))
-            }
-            Some(known @ Known { decision: Some(Decision::Commit), finished, .. }) => {
-                let is_early = match ack {
-                    AckWhen::Decided => true,
-                    AckWhen::PreparedApplied => self.are_prepared_told(known),
-                    AckWhen::Applied => false,
-                };
-                (*finished || is_early).then_some(Answer::Committed)
-            }
-            Some(Known { decision: None, .. }) | None => None,
-        };
-        let is_stuck = || self.known.is_some_and(Known::has_stuck_branch);
-        match answer {
-            Some(answer) => self.reply(request, answer),
-            None if is_stuck() => self.reply(request, Answer::Stuck),
-            None if self.live.waiters.len() >= WAITERS_MAX => self.reply(request, Answer::Busy),
-            None => self.live.waiters.push((request, ack)),
-        }
-    }
-
-    fn voted(&mut self, run: RunId, branch: Index, vote: Vote) {
-        let Some(voting) = self.voting(run).filter(|voting| !voting.is_taken_back()) else {
-            return;
-        };
-        let Some(Voter { name, vote: slot @ None, .. }) =
-            voting.branches.get_mut(usize::from(branch))
-        else {
-            return;
-        };
-        *slot = Some(vote.clone());
-        match vote {
-            // A vote no is durable, so the branch never joins ballot 0: only "aborted" can be
-            // chosen.
-            Vote::No(refusal) => {
-                let reason = Reason { branch: Some(name.clone()), refusal };
-                if !self.take_back(&reason) {
-                    self.decide(Decision::Abort(reason));
-                }
-            }
-            Vote::Lost(refusal) => {
-                let reason = Reason { branch: Some(name.clone()), refusal };
-                if !self.take_back(&reason) {
-                    self.give_up(reason);
-                }
-            }
-            Vote::Yes(_) | Vote::ReadOnly => self.go_on(),
-        }
-    }
-
-    /// After a vote yes, or the caller's `:commit`: decides, waits for the caller, or starts the
-    /// next branches.
-    fn go_on(&mut self) {
-        let Some(voting) = &self.live.voting else { return };
-        if voting.is_held() {
-            let hold = voting.plan.as_ref().filter(|_| voting.hold && !voting.open);
-            let hold = hold.map(|plan| (Timer::Votes(voting.run), plan.terms.timeout_ms));
-            if let Some((timer, after_ms)) = hold {
-                self.arm(timer, after_ms);
-            }
-            for (request, _) in core::mem::take(&mut self.live.waiters) {
-                self.reply(request, Answer::Held);
-            }
-        } else if voting.is_unanimous() && !voting.open {
-            self.all_voted_yes();
-        } else {
-            self.take_turns();
-        }
-    }
-
-    fn all_voted_yes(&mut self) {
-        let protocol = self.live.voting.as_ref().and_then(|voting| voting.protocol.clone());
-        match protocol {
-            Some(protocol) if protocol.algorithm == Algorithm::Paxos => {
-                return self.accept_votes(&protocol);
-            }
-            Some(protocol) => return self.precommit(protocol),
-            None => {}
-        }
-        let delegate = self.live.voting.as_ref().is_some_and(|voting| {
-            voting.one_phase && matches!(voting.branches[0].vote, Some(Vote::Yes(_)))
-        });
-        if delegate {
-            self.delegate();
-        } else {
-            self.commit_after_checks();
-        }
-    }
-
-    fn votes_timed_out(&mut self, run: RunId) {
-        let Live { voting, progress, .. } = &*self.live;
-        let Some(voting) = voting.as_ref().filter(|voting| voting.first_run() == run) else {
-            return;
-        };
-        if let Some(reason) = voting.refused_before(progress) {
-            return self.give_up(reason.clone());
-        }
-        if voting.is_paxos() && voting.is_unanimous() {
-            // The acceptors have the votes, and the timer `Lead` is running.
-            return;
-        }
-        // Steps have a time limit of their own.
-        let prepares = |at: &Index| voting.kind(*at) == Kind::Prepare;
-        let late: Vec<_> = voting.late(progress).filter(prepares).collect();
-        let reason = match late.first() {
-            None if voting.plan.is_some() && !voting.is_held() => return,
-            Some(first) => Reason::own(
-                Some(voting.branches[usize::from(*first)].name.clone()),
-                "vote_timeout",
-                format!(
-                    "not all voted in time{}; {}",
-                    voting.runs_before(),
-                    voting.waited_for(&late, progress)
-                ),
-                Cause::Passing,
-            ),
-            None => Reason::own(
-                None,
-                "hold_timeout",
-                String::from("held, and neither committed nor aborted in time"),
-                Cause::Passing,
-            ),
-        };
-        self.give_up(reason);
-    }
-
-    /// Aborts an undecided run: at once, unless others may have committed it already.
-    fn give_up(&mut self, reason: Reason) {
-        if self.past_no_return().is_some() {
-            return;
-        }
-        if self.live.voting.as_ref().is_some_and(Voting::is_paxos) {
-            self.lead_to_abort(reason);
-        } else {
-            self.decide(Decision::Abort(reason));
-        }
-    }
-}
-
-/// Helpers for all parts.
-impl Step<'_> {
-    fn voting(&mut self, run: RunId) -> Option<&mut Voting> {
-        self.live.voting.as_mut().filter(|voting| voting.run == run)
-    }
-
-    fn reply(&mut self, request: RequestId, answer: Answer) {
-        self.out.effect(Effect::Reply { request, answer });
-    }
-
-    fn arm(&mut self, timer: Timer, after_ms: u64) {
-        self.out.effect(Effect::Arm { timer, after_ms });
     }
 }
 

@@ -2,4 +2,71 @@
 
 pub(super) mod joins;
 pub(super) mod leased;
+pub(super) mod open;
 pub(super) mod sessions;
+
+use crate::{
+    id::RequestId,
+    transaction::{AckWhen, Answer, Begin, Effect, Record, Timer, Voting, index, transition::Step},
+};
+
+impl Step<'_> {
+    pub(crate) fn begin(&mut self, begin: Begin) {
+        let before = self.known.map(|known| &known.fingerprint);
+        let before = before.or(self.live.voting.as_ref().map(|voting| &voting.fingerprint));
+        // The repeats of a leased run have its own id.
+        if before.is_some() && !begin.run.is_leased() {
+            self.out.effect(Effect::Close { run: begin.run });
+        }
+        match before {
+            Some(before) if *before != begin.fingerprint => {
+                self.reply(begin.request, Answer::OtherContent);
+            }
+            Some(_) if self.live.voting.as_ref().is_some_and(Voting::is_held) => {
+                self.reply(begin.request, Answer::Held);
+            }
+            Some(_) => self.attend(begin.request, begin.ack),
+            None => self.start(begin),
+        }
+    }
+
+    fn start(&mut self, begin: Begin) {
+        let voting = Voting::new(&begin);
+        if voting.plan.is_some() {
+            return self.begin_plan(voting, begin.request, begin.ack);
+        }
+        if voting.is_paxos() {
+            self.begin_ballot_0(&voting);
+        }
+        self.live.waiters.push((begin.request, begin.ack));
+        if !voting.is_at_once() {
+            self.start_in_order(voting);
+            return self.arm(Timer::Votes(begin.run), begin.timeout_ms);
+        }
+        for (branch, spec) in begin.branches.into_iter().enumerate() {
+            self.out.effect(Effect::Prepare {
+                run: begin.run,
+                branch: index(branch),
+                resource: spec.resource,
+                work: spec.planned.work,
+                one_phase: voting.one_phase,
+                within_ms: begin.timeout_ms,
+                protocol: voting.protocol.clone(),
+                context: None,
+            });
+        }
+        self.live.voting = Some(voting);
+        self.arm(Timer::Votes(begin.run), begin.timeout_ms);
+    }
+
+    pub(crate) fn begin_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
+        let case = voting.case(&[]);
+        let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };
+        self.live.waiters.push((request, ack));
+        self.live.voting = Some(voting);
+        self.promise(begun, |step| {
+            step.arm_deadline();
+            step.go_on();
+        });
+    }
+}

@@ -1,7 +1,9 @@
 //! Commands of callers and operators to a transaction that has begun.
 
+pub(super) mod cancel;
 pub(super) mod edit_rules;
 pub(super) mod reschedule;
+pub(super) mod resolve;
 pub(super) mod resolve_items;
 pub(super) mod restart_saga;
 pub(super) mod retry_and_edit;
@@ -11,8 +13,8 @@ use alloc::{boxed::Box, string::String, vec::Vec};
 use crate::{
     id::RequestId,
     transaction::{
-        AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, Step, WAITERS_MAX,
-        commands::retry_and_edit::Declared, index, steps::no_return::PAST,
+        AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, WAITERS_MAX,
+        commands::resolve::Declared, index, steps::no_return::PAST, transition::Step,
     },
     vote::{Cause, Proof},
     work::Work,

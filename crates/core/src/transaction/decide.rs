@@ -6,8 +6,12 @@ pub(super) mod deadline;
 pub(super) mod paxos;
 pub(super) mod peers;
 pub(super) mod three_phase;
+pub(super) mod votes;
 
-use crate::transaction::{Decision, Known, Record, Saved, Step, indices};
+use crate::transaction::{
+    Activity, Answer, Decision, Effect, Known, Reason, Record, Saved, Voting, indices,
+    transition::Step,
+};
 
 impl Step<'_> {
     /// Records the decision of a run that waits for votes or has begun, answers its callers, and
@@ -57,5 +61,53 @@ impl Step<'_> {
         }
         after.tell_all();
         after.finish_if_all_told(decided);
+    }
+
+    /// Aborts an undecided run: at once, unless others may have committed it already.
+    pub(crate) fn give_up(&mut self, reason: Reason) {
+        if self.past_no_return().is_some() {
+            return;
+        }
+        if self.live.voting.as_ref().is_some_and(Voting::is_paxos) {
+            self.lead_to_abort(reason);
+        } else {
+            self.decide(Decision::Abort(reason));
+        }
+    }
+
+    /// The run is decided: tries are counted from the beginning, and callers that added a step are
+    /// answered.
+    pub(crate) fn end_steps(&mut self, decided: &Known) {
+        if decided.plan.is_none() {
+            return;
+        }
+        for progress in &mut self.live.progress {
+            progress.reset_tries();
+            (progress.last_answer, progress.is_checked) = (None, false);
+            progress.end_wait();
+            progress.tried = progress.tried.filter(|_| progress.activity == Activity::Doing);
+        }
+        if let Some(Decision::Abort(reason)) = &decided.decision {
+            if self.live.progress.iter().any(|one| one.activity == Activity::Doing) {
+                self.out.effect(Effect::Recall { run: decided.run });
+            }
+            for (request, _) in core::mem::take(&mut self.live.adders) {
+                self.reply(request, Answer::Aborted(reason.clone()));
+            }
+        }
+    }
+
+    /// The only branch has answered how it ended: that is the decision.
+    pub(crate) fn delegate_answered(&mut self, known: &Known, decision: Decision) {
+        self.out.force(Record::Decided { decision: decision.clone(), case: None });
+        let decided = Known { decision: Some(decision), ..known.clone() };
+        self.announce(&decided);
+    }
+
+    /// Announces the state after `record`, which is about to be applied.
+    pub(crate) fn announce_after(&mut self, known: &Known, record: &Record) {
+        let mut after = known.clone();
+        after.apply(record);
+        self.announce(&after);
     }
 }

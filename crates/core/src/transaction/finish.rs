@@ -9,12 +9,13 @@ use alloc::{string::String, sync::Arc, vec::Vec};
 use crate::{
     id::RunId,
     plan::{CallContext, Kind, Plan, Verb},
-    retry,
     transaction::{
-        AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Reason,
-        Record, Step, Timer, Tried, Voted, indices,
+        AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Reason, Record,
+        Tried, Voted, indices,
+        retries::{Failed, How},
+        transition::Step,
     },
-    vote::{Ack, Cause, Reply, RetryAfter},
+    vote::{Ack, Cause},
 };
 
 impl Known {
@@ -55,7 +56,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    fn tell(&mut self, known: &Known, branch: Index) {
+    pub(crate) fn tell(&mut self, known: &Known, branch: Index) {
         let is_turn = known.is_pending(branch) && self.is_turn_to_tell(known, branch);
         let progress = self.progress(known, branch);
         if !is_turn || progress.activity != Activity::Idle {
@@ -210,13 +211,6 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The only branch has answered how it ended: that is the decision.
-    pub(crate) fn delegate_answered(&mut self, known: &Known, decision: Decision) {
-        self.out.force(Record::Decided { decision: decision.clone(), case: None });
-        let decided = Known { decision: Some(decision), ..known.clone() };
-        self.announce(&decided);
-    }
-
     /// The branch was finished against the decision by someone else. Only a person can correct
     /// that. The transaction is kept, and shown as mixed, until an operator acknowledges it.
     fn heuristic(&mut self, known: &Known, branch: Index, detail: String) {
@@ -226,69 +220,8 @@ impl<'a> Step<'a> {
         self.announce_after(known, &record);
     }
 
-    /// Announces the state after `record`, which is about to be applied.
-    pub(crate) fn announce_after(&mut self, known: &Known, record: &Record) {
-        let mut after = known.clone();
-        after.apply(record);
-        self.announce(&after);
-    }
-
-    /// Retries a call that must succeed. When its tries are used up, the branch is stuck.
-    pub(crate) fn try_later(&mut self, known: &Known, branch: Index, failed: Failed) {
-        let persistence = known.plan.as_ref().and_then(|plan| {
-            plan.branches.get(usize::from(branch)).map(|planned| &planned.persistence)
-        });
-        let progress = self.progress(known, branch);
-        let Failed { detail, how, after_ms } = failed;
-        progress.count(how);
-        progress.last_answer = Some(detail.as_str().into());
-        let calls = progress.calls();
-        let (wait_ms, is_over) = match persistence {
-            _ if how == How::Broken => {
-                (persistence.map_or(retry::CAP_MS, |persistence| persistence.cap_ms), true)
-            }
-            Some(persistence) => {
-                let wait_ms = persistence.wait_ms(calls).max(after_ms);
-                progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
-                (wait_ms, persistence.is_over(progress.tries, progress.spent_ms))
-            }
-            None => (retry::backoff_ms(calls).max(after_ms), false),
-        };
-        self.wait(known.run, branch, wait_ms);
-        let is_new =
-            matches!(known.branches[usize::from(branch)].fate, Fate::Open | Fate::Rerun(_));
-        if is_over && is_new {
-            let stuck = Record::Stuck { branch, detail };
-            self.out.note(stuck.clone());
-            self.tell_stuck();
-            if known.may_be_passed_over(branch) {
-                self.announce_after(known, &stuck);
-            }
-        }
-    }
-
-    /// Makes a branch wait before its next call. It must have an entry in `progress`.
-    pub(crate) fn wait(&mut self, run: RunId, branch: Index, wait_ms: u64) {
-        let progress = &mut self.live.progress[usize::from(branch)];
-        progress.activity = Activity::Waiting;
-        progress.queued = None;
-        self.arm(Timer::Retry(run, branch), wait_ms);
-    }
-
-    /// The wait of a branch is over, or an operator ends it.
-    pub(crate) fn retry(&mut self, run: RunId, branch: Index) {
-        if self.do_now(run, branch) {
-            return;
-        }
-        let known = self.told(run).filter(|known| usize::from(branch) < known.branches.len());
-        if let Some(known) = known {
-            self.progress(known, branch).end_wait();
-            self.tell(known, branch);
-        }
-    }
-
     /// The run, if the decision is being sent to its branches.
-    fn told(&self, run: RunId) -> Option<&'a Known> {
+    pub(crate) fn told(&self, run: RunId) -> Option<&'a Known> {
         let known = self.known.filter(|known| known.run == run && !known.finished);
         known.filter(|known| !known.is_undecided())
     }
@@ -317,89 +250,6 @@ impl<'a> Step<'a> {
 
     pub(crate) fn are_prepared_told(&self, known: &Known) -> bool {
         indices(known).all(|at| known.kind(at) != Kind::Prepare || known.is_told(self.live, at))
-    }
-
-    /// The progress of `branch`, which must be one of `known`'s.
-    pub(crate) fn progress(&mut self, known: &Known, branch: Index) -> &mut Progress {
-        self.live.progress.resize(known.branches.len(), Progress::default());
-        &mut self.live.progress[usize::from(branch)]
-    }
-}
-
-/// A call that failed, and must be repeated.
-pub(crate) struct Failed {
-    /// The answer.
-    pub(crate) detail: String,
-    pub(crate) how: How,
-    /// Least wait before the next call, in ms.
-    pub(crate) after_ms: u64,
-}
-
-/// How a call failed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum How {
-    /// It is not known whether it succeeded.
-    Unknown,
-    /// It does not count as a try: the call did not arrive, the service did not take it, or the
-    /// service still works on an earlier one.
-    Unsent,
-    /// The answer makes no sense.
-    Broken,
-}
-
-impl Failed {
-    pub(crate) fn unknown(detail: String) -> Self {
-        Self { detail, how: How::Unknown, after_ms: 0 }
-    }
-
-    pub(crate) fn unsent(detail: String) -> Self {
-        Self { detail, how: How::Unsent, after_ms: 0 }
-    }
-
-    pub(crate) fn broken(detail: String) -> Self {
-        Self { detail, how: How::Broken, after_ms: 0 }
-    }
-}
-
-impl From<RetryAfter> for Failed {
-    fn from(later: RetryAfter) -> Self {
-        let is_failed = later.may_be_done && !later.is_worked_on;
-        let how = if is_failed { How::Unknown } else { How::Unsent };
-        Self { detail: later.detail, how, after_ms: later.after_ms }
-    }
-}
-
-impl Progress {
-    /// Notes what follows from the answer to a do or try: whether it may have taken effect, and
-    /// whether it may still do so later. A final answer covers everything that the service was
-    /// working on.
-    pub(crate) fn heard(&mut self, reply: &Reply) {
-        match reply {
-            Reply::Done(_) | Reply::Refused(_) => self.is_worked_on = false,
-            Reply::Broken(_) => (self.may_be_done, self.is_worked_on) = (true, false),
-            Reply::InProgress(_)
-            | Reply::RetryAfter(RetryAfter { may_be_done: false, is_worked_on: true, .. }) => {
-                (self.may_be_done, self.is_worked_on) = (true, true);
-            }
-            Reply::RetryAfter(RetryAfter { may_be_done: true, .. }) | Reply::Unknown(_) => {
-                self.may_arrive()
-            }
-            Reply::RetryAfter(_) | Reply::Unsent(_) => {}
-        }
-    }
-
-    /// A do or try may have been sent, and its result is not known.
-    pub(crate) fn may_arrive(&mut self) {
-        (self.may_be_done, self.may_be_late) = (true, true);
-    }
-
-    /// Counts a failed call.
-    pub(crate) fn count(&mut self, how: How) {
-        let tries = match how {
-            How::Unsent => &mut self.unsent,
-            How::Unknown | How::Broken => &mut self.tries,
-        };
-        *tries = tries.saturating_add(1);
     }
 }
 

@@ -22,6 +22,7 @@
 
 pub(super) mod backlog;
 pub(super) mod branch_rules;
+pub(super) mod do_results;
 pub(super) mod fallbacks;
 pub(super) mod item_calls;
 pub(super) mod later_replies;
@@ -30,84 +31,19 @@ pub(super) mod pause;
 pub(super) mod responses;
 pub(super) mod signals;
 
-use alloc::{format, string::String, sync::Arc, vec::Vec};
+use alloc::sync::Arc;
 
 use crate::{
-    id::{RequestId, RunId},
-    machine::Machine,
+    id::RunId,
     plan::{CallContext, Kind, Patience, Plan, Verb},
-    transaction::{
-        AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Progress, Reason, Record,
-        Saved, Step, Timer, Transaction, Tried, Voted, Voting,
-        finish::{Failed, How},
-    },
-    vote::{Cause, Proof, Refusal, Reply, Vote},
+    transaction::{Activity, Effect, Index, Progress, Record, Timer, Voting, transition::Step},
+    vote::Proof,
 };
 
 impl Step<'_> {
-    pub(crate) fn begin_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
-        let case = voting.case(&[]);
-        let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };
-        self.live.waiters.push((request, ack));
-        self.live.voting = Some(voting);
-        self.promise(begun, |step| {
-            step.arm_deadline();
-            step.go_on();
-        });
-    }
-
-    /// After a restart: continues a run that is not decided, or aborts it.
-    pub(crate) fn resume(&mut self) {
-        let Some(known) = self.known.filter(|known| !known.finished) else { return };
-        let Some(plan) = &known.plan else { return };
-        self.live.progress.resize(known.branches.len(), Progress::default());
-        for ((at, told), progress) in (0..).zip(&known.branches).zip(&mut self.live.progress) {
-            progress.repeats_undo = known.must_repeat_undo(at);
-            progress.may_be_late = known.decision.is_some() && told.vote == Voted::Unknown;
-        }
-        if known.decision.is_some() {
-            return self.arm_periods(known);
-        }
-        let voting = Voting::resumed(known, plan);
-        let mut prepares = false;
-        for (branch, planned) in (0..).zip(&plan.branches) {
-            let is_held_back = |at: &Index| known.is_held_back(*at) && voting.vote(*at).is_none();
-            let rests = plan.has_rules()
-                && (known.period(branch).is_some()
-                    || planned.after.iter().chain([&branch]).any(is_held_back));
-            if !rests && voting.may_have_begun(branch, planned) {
-                self.live.progress[usize::from(branch)].may_arrive();
-                prepares |= planned.kind == Kind::Prepare;
-            }
-        }
-        self.live.voting = Some(voting);
-        if prepares {
-            let message = String::from("the node restarted while branches prepared");
-            let reason = Reason::own(None, "node_restarted", message, Cause::Passing);
-            return self.decide(Decision::Abort(reason));
-        }
-        self.keep_pauses(known);
-        self.arm_deadline();
-        self.arm_periods(known);
-        self.go_on();
-    }
-
-    pub(crate) fn arm_deadline(&mut self) {
-        let Some((run, plan)) = self.plan() else { return };
-        if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
-            self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
-        }
-    }
-
-    /// The run that is not decided yet, and its plan.
-    fn plan(&self) -> Option<(RunId, Arc<Plan>)> {
-        let voting = self.live.voting.as_ref()?;
-        Some((voting.run, voting.plan.clone()?))
-    }
-
     /// The retries of a step or reservation now. Polls have a time limit of their own, and a failed
     /// one says nothing about the work.
-    fn patience(&self, plan: &Plan, branch: Index) -> Patience {
+    pub(crate) fn patience(&self, plan: &Plan, branch: Index) -> Patience {
         let patience = plan.patience(branch);
         match self.known.and_then(|known| known.polling(branch)) {
             Some(poll) => Patience { attempts: None, within_ms: Some(poll.within_ms), ..patience },
@@ -197,17 +133,6 @@ impl Step<'_> {
         });
     }
 
-    /// A branch answered the prepare.
-    pub(crate) fn prepared(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
-        let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
-        let is_first = voting.is_some_and(|voting| voting.vote(branch).is_none());
-        let progress = self.live.progress.get_mut(usize::from(branch));
-        if let Some(progress) = progress.filter(|_| is_first) {
-            progress.tried = tried;
-        }
-        self.voted(run, branch, vote);
-    }
-
     /// Records the output of a branch that prepares. It is forced, because a step may use it, and
     /// then that step's undo after a crash.
     pub(crate) fn returned(&mut self, run: RunId, branch: Index, output: Proof) {
@@ -216,233 +141,6 @@ impl Step<'_> {
         let known = self.known.filter(|known| known.plan.is_some() && !known.is_called(branch));
         if voting.is_some_and(is_asked) && known.is_some_and(|it| it.output(branch).is_none()) {
             self.out.force(Record::Returned { branch, output });
-        }
-    }
-
-    /// A service answered the do of a step, or the try of a reservation.
-    pub(crate) fn answered(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
-        let Some(progress) = self.live.progress.get_mut(usize::from(branch)) else { return };
-        if progress.activity != Activity::Doing {
-            return;
-        }
-        let known = self.known.filter(|known| known.run == run && !known.finished);
-        let known = known.filter(|known| known.decision.is_some());
-        let is_voting = self.live.voting.as_ref().is_some_and(|voting| voting.run == run);
-        if !is_voting && known.is_none() {
-            return;
-        }
-        progress.activity = Activity::Idle;
-        progress.heard(&reply);
-        let is_certain = |known: &Known| {
-            known.items(branch).is_none() && known.is_refusal_certain(branch, progress)
-        };
-        if matches!(reply, Reply::Refused(_)) && self.known.is_some_and(is_certain) {
-            progress.may_be_done = false;
-        }
-        if !matches!(reply, Reply::InProgress(_)) {
-            progress.tried = Some(Tried::again(progress.tried, took_ms));
-        }
-        match known.filter(|_| !is_voting) {
-            Some(known) => self.late_do_answered(known, branch, reply),
-            None => {
-                progress.spent_ms = progress.spent_ms.saturating_add(took_ms);
-                self.do_answered(run, branch, reply);
-            }
-        }
-    }
-
-    fn do_answered(&mut self, run: RunId, branch: Index, reply: Reply) {
-        if let Reply::Refused(refusal) = &reply
-            && self.falls_back(branch, refusal)
-        {
-            return;
-        }
-        if let Some(known) = self.past_no_return() {
-            return self.answered_past(known, branch, reply);
-        }
-        let reserves = self.plan().is_some_and(|(_, plan)| plan.reserves(branch));
-        match reply {
-            Reply::Done(output) if reserves => self.voted(run, branch, Vote::Yes(output)),
-            Reply::Done(output) => self.done(run, branch, output, None),
-            Reply::Refused(refusal) => self.refused(run, branch, refusal),
-            Reply::InProgress(after_ms) => {
-                if self.known.is_some_and(|known| known.polling(branch).is_some()) {
-                    // Failures that are spread over a long job must not add up.
-                    let progress = &mut self.live.progress[usize::from(branch)];
-                    (progress.tries, progress.unsent) = (0, 0);
-                }
-                self.do_later(run, branch, (after_ms, after_ms), "in progress".into());
-            }
-            Reply::Unsent(detail) => self.do_again(run, branch, Failed::unsent(detail)),
-            Reply::RetryAfter(later) => self.do_again(run, branch, later.into()),
-            Reply::Unknown(detail) => self.do_again(run, branch, Failed::unknown(detail)),
-            // Others hold locks while it prepares, so it does not wait for an operator.
-            Reply::Broken(message) if reserves => {
-                let (code, cause) = ("service_broken".into(), Cause::Request);
-                self.voted(run, branch, Vote::Lost(Refusal { code, message, cause }));
-            }
-            Reply::Broken(detail) => self.do_again(run, branch, Failed::broken(detail)),
-        }
-    }
-
-    /// The service refused this call. But an earlier call without an answer may have succeeded: a
-    /// service that refuses a known key may have done what first came with it.
-    pub(crate) fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
-        match self.live.progress[usize::from(branch)].may_be_done {
-            true => self.voted(run, branch, Vote::Lost(refusal)),
-            false => self.voted(run, branch, Vote::No(refusal)),
-        }
-    }
-
-    /// The step is done. This is recorded before any effect that depends on it leaves.
-    pub(crate) fn done(
-        &mut self,
-        run: RunId,
-        branch: Index,
-        output: Proof,
-        declared: Option<String>,
-    ) {
-        let called = self.live.progress.get(usize::from(branch)).filter(|_| declared.is_none());
-        let tried = called.and_then(|progress| progress.tried);
-        let record = Record::Done { branch, output: output.clone(), declared, tried };
-        if let Some(known) = self.ruled() {
-            // Nothing reads it any more, and the run may wait for a year.
-            *self.progress(known, branch) = Progress::default();
-        } else if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
-            progress.queued = None;
-        }
-        self.promise(record, |step| {
-            step.answer_adders(branch, &output);
-            step.voted(run, branch, Vote::Yes(output));
-        });
-    }
-
-    /// Answers the callers that added a step.
-    pub(crate) fn answer_adders(&mut self, branch: Index, output: &Proof) {
-        let adders = core::mem::take(&mut self.live.adders);
-        let (mine, others): (Vec<_>, Vec<_>) =
-            adders.into_iter().partition(|(_, added)| *added == branch);
-        self.live.adders = others;
-        for (request, _) in mine {
-            self.reply(request, Answer::Done(output.clone()));
-        }
-    }
-
-    fn do_again(&mut self, run: RunId, branch: Index, failed: Failed) {
-        let Some((_, plan)) = self.plan() else { return };
-        let (Failed { detail, how, after_ms }, patience) = (failed, self.patience(&plan, branch));
-        let progress = &mut self.live.progress[usize::from(branch)];
-        progress.count(how);
-        if how == How::Broken {
-            let wait_ms = patience.cap_ms;
-            return self.do_stuck(run, branch, wait_ms, detail);
-        }
-        if patience.is_over(progress.tries, progress.spent_ms) {
-            return self.lose_patience(run, branch, &detail);
-        }
-        let wait_ms = patience.wait_ms(progress.calls());
-        self.do_later(run, branch, (wait_ms, after_ms), detail);
-    }
-
-    /// The step waits for an operator, or for the transaction's deadline.
-    fn do_stuck(&mut self, run: RunId, branch: Index, wait_ms: u64, detail: String) {
-        self.live.progress[usize::from(branch)].last_answer = Some(detail.as_str().into());
-        let is_new = self
-            .known
-            .is_some_and(|known| matches!(known.branches[usize::from(branch)].fate, Fate::Open));
-        if is_new {
-            self.out.note(Record::Stuck { branch, detail });
-            self.tell_stuck();
-        }
-        self.wait(run, branch, wait_ms);
-    }
-
-    /// Answers the waiting callers: it is not known how long an operator takes.
-    pub(crate) fn tell_stuck(&mut self) {
-        let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
-        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
-        for request in waiters.chain(adders) {
-            self.reply(request, Answer::Stuck);
-        }
-    }
-
-    /// Retries after `wait_ms`, but not before the `least_ms` that the service asked for. Gives up
-    /// if the time limit is reached first.
-    fn do_later(
-        &mut self,
-        run: RunId,
-        branch: Index,
-        (wait_ms, least_ms): (u64, u64),
-        detail: String,
-    ) {
-        let Some((_, plan)) = self.plan() else { return };
-        let patience = self.patience(&plan, branch);
-        let progress = &mut self.live.progress[usize::from(branch)];
-        progress.last_answer = Some(detail.as_str().into());
-        let Some(wait_ms) = patience.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
-            return self.lose_patience(run, branch, &detail);
-        };
-        progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
-        self.wait(run, branch, wait_ms);
-    }
-
-    fn lose_patience(&mut self, run: RunId, branch: Index, detail: &str) {
-        if self.pauses(branch, detail) {
-            return;
-        }
-        let plan = self.plan().map(|(_, plan)| plan);
-        let reserves = plan.as_ref().is_some_and(|plan| plan.reserves(branch));
-        let has_undo = plan.is_some_and(|plan| plan.has_undo(branch));
-        let stays = match self.live.progress[usize::from(branch)].may_be_done && !has_undo {
-            true => "; it may be done all the same, and has no `undo`",
-            false => "",
-        };
-        let message = format!("it was tried for long enough{stays}; its last answer: {detail}");
-        let code = if reserves { "vote_timeout" } else { "step_timeout" };
-        let refusal = Refusal { code: code.into(), message, cause: Cause::Passing };
-        self.refused(run, branch, refusal);
-    }
-
-    /// The run was aborted during this call. The answer shows what there is to undo.
-    fn late_do_answered(&mut self, known: &Known, branch: Index, reply: Reply) {
-        let progress = &mut self.live.progress[usize::from(branch)];
-        // The tries of the undo are counted from the beginning.
-        let tried = progress.tried.take();
-        let may_be_done = progress.may_be_done;
-        if let Reply::Done(output) = reply {
-            let done = Record::Done { branch, output, declared: None, tried };
-            // Its undo may use its output.
-            self.out.force(done.clone());
-            let mut after = known.clone();
-            after.apply(&done);
-            return Step { known: Some(&after), live: self.live, out: self.out }.tell_all();
-        }
-        if !may_be_done && known.is_pending(branch) {
-            return self.applied(known, branch, None);
-        }
-        self.tell_all();
-        self.finish_if_all_told(known);
-    }
-
-    /// The run is decided: tries are counted from the beginning, and callers that added a step are
-    /// answered.
-    pub(crate) fn end_steps(&mut self, decided: &Known) {
-        if decided.plan.is_none() {
-            return;
-        }
-        for progress in &mut self.live.progress {
-            progress.reset_tries();
-            (progress.last_answer, progress.is_checked) = (None, false);
-            progress.end_wait();
-            progress.tried = progress.tried.filter(|_| progress.activity == Activity::Doing);
-        }
-        if let Some(Decision::Abort(reason)) = &decided.decision {
-            if self.live.progress.iter().any(|one| one.activity == Activity::Doing) {
-                self.out.effect(Effect::Recall { run: decided.run });
-            }
-            for (request, _) in core::mem::take(&mut self.live.adders) {
-                self.reply(request, Answer::Aborted(reason.clone()));
-            }
         }
     }
 
@@ -460,32 +158,5 @@ impl Step<'_> {
             self.ask_to_do(branch);
         }
         waits
-    }
-
-    /// No branch can be added any more, so branches that prepare can start.
-    pub(crate) fn seal(&mut self) {
-        let Some(voting) = &mut self.live.voting else { return };
-        let prepares =
-            |plan: &Arc<Plan>| plan.branches.iter().any(|planned| planned.kind == Kind::Prepare);
-        let was_open = core::mem::take(&mut voting.open);
-        let prepares = was_open && voting.plan.as_ref().is_some_and(prepares);
-        if prepares && voting.only_checks_votes() {
-            self.out.note(Record::Sealed);
-            return self.go_on();
-        }
-        // The caller of a run that waits is answered before the decision, and does not ask again.
-        if prepares || self.ruled().is_some_and(|known| !known.sealed) {
-            self.promise(Record::Sealed, |step| step.go_on());
-        } else {
-            self.go_on();
-        }
-    }
-
-    /// Forces a record, and continues with the state after it.
-    pub(crate) fn promise(&mut self, record: Record, then: impl FnOnce(&mut Step<'_>)) {
-        self.out.force(record.clone());
-        let mut after = Saved { known: self.known.cloned() };
-        Transaction::apply(&mut after, &record);
-        then(&mut Step { known: after.known.as_ref(), live: self.live, out: self.out });
     }
 }

@@ -9,7 +9,7 @@
 
 use crate::{
     id::RequestId,
-    transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, Step},
+    transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, transition::Step},
 };
 
 /// The end of a run that may have no record yet.

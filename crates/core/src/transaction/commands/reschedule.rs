@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use crate::{
     id::RequestId,
-    transaction::{Answer, Index, Record, Step},
+    transaction::{Answer, Index, Record, transition::Step},
 };
 
 impl Step<'_> {

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use crate::{
     id::RequestId,
     transaction::{
-        Activity, Answer, Fate, Index, ItemEnd, ItemIndex, Known, Live, Record, Step,
-        commands::retry_and_edit::Declared, steps::no_return::PAST,
+        Activity, Answer, Fate, Index, ItemEnd, ItemIndex, Known, Live, Record,
+        commands::resolve::Declared, steps::no_return::PAST, transition::Step,
     },
     vote::{Cause, Proof, Refusal},
 };

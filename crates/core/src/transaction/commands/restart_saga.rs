@@ -14,7 +14,9 @@ use crate::{
     id::RequestId,
     machine::{Misfit, require},
     plan::Kind,
-    transaction::{Activity, Answer, Fate, Index, Known, Live, Progress, Record, Step, indices},
+    transaction::{
+        Activity, Answer, Fate, Index, Known, Live, Progress, Record, indices, transition::Step,
+    },
 };
 
 /// The try that follows a restarted run. After a crash it may not have begun yet.

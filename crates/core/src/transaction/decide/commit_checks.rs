@@ -8,7 +8,9 @@
 use crate::{
     plan::Kind,
     rules::Verdict,
-    transaction::{Decision, Index, Known, Reason, Step, Voted, indices, state::history::null},
+    transaction::{
+        Decision, Index, Known, Reason, Voted, indices, state::history::null, transition::Step,
+    },
     vote::{Proof, Vote},
 };
 

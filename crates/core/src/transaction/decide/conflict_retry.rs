@@ -25,7 +25,9 @@ use crate::{
     id::RunId,
     protocol::Protocol,
     retry,
-    transaction::{Activity, Begin, Decision, Effect, Index, Live, Progress, Reason, Step, Voting},
+    transaction::{
+        Activity, Begin, Decision, Effect, Index, Live, Progress, Reason, Voting, transition::Step,
+    },
     vote::Ack,
     work::Work,
 };

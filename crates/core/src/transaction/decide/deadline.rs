@@ -6,7 +6,8 @@ use crate::{
     id::RunId,
     plan::{CallContext, Patience},
     transaction::{
-        Effect, Known, Reason, Record, Step, Timer, Voting, steps::branch_rules::waited_for,
+        Effect, Known, Reason, Record, Timer, Voting, steps::branch_rules::waited_for,
+        transition::Step,
     },
     vote::{Cause, Reply, RetryAfter},
 };
@@ -104,5 +105,12 @@ impl Step<'_> {
             }
         };
         self.arm(Timer::Deadline(run), wait_ms);
+    }
+
+    pub(crate) fn arm_deadline(&mut self) {
+        let Some((run, plan)) = self.plan() else { return };
+        if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
+            self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
+        }
     }
 }

@@ -6,7 +6,8 @@ use crate::{
         paxos::{Change, Heard, Leader, Proposal, Value},
     },
     transaction::{
-        Decision, Known, Lead, Reason, Record, Step, Timer, Voting, decide::peers::taken_over,
+        Decision, Known, Lead, Reason, Record, Timer, Voting, decide::peers::taken_over,
+        transition::Step,
     },
 };
 

@@ -3,7 +3,7 @@
 use crate::{
     id::RunId,
     protocol::{Algorithm, Content, Message, Protocol},
-    transaction::{Decision, Effect, Known, Lead, Reason, Step},
+    transaction::{Decision, Effect, Known, Lead, Reason, transition::Step},
     vote::Cause,
 };
 
@@ -47,18 +47,6 @@ impl Step<'_> {
                 self.ballot_over(known, protocol);
             }
             Some(protocol) => self.members_over(protocol),
-            None => {}
-        }
-    }
-
-    /// After a restart: continues a run that its commit protocol decides.
-    pub(crate) fn lead_again(&mut self) {
-        let Some(known) = self.known.filter(|known| known.is_left_to_protocol()) else { return };
-        match &known.protocol {
-            Some(protocol) if protocol.algorithm == Algorithm::Paxos => {
-                self.lead_ballot(known, protocol, None)
-            }
-            Some(protocol) => self.ask_members(protocol),
             None => {}
         }
     }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 
 use crate::{
     protocol::{Content, Protocol, TERMINATION_MS, member_poll::MemberPoll},
-    transaction::{Decision, Fate, Index, Lead, Record, Step, Timer, indices},
+    transaction::{Decision, Fate, Index, Lead, Record, Timer, indices, transition::Step},
 };
 
 impl Step<'_> {

@@ -2,7 +2,7 @@
 
 use crate::{
     id::{RequestId, RunId},
-    transaction::{Answer, Decision, Known, Step},
+    transaction::{Answer, Decision, Known, transition::Step},
 };
 
 impl Step<'_> {

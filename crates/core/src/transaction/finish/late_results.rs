@@ -17,7 +17,8 @@ use crate::{
     id::RunId,
     plan::Kind,
     transaction::{
-        Activity, Effect, Fate, Index, ItemIndex, Known, Progress, Record, Step, indices,
+        Activity, Effect, Fate, Index, ItemIndex, Known, Progress, Record, indices,
+        transition::Step,
     },
     tries,
 };

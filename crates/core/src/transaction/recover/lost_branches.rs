@@ -6,8 +6,8 @@ use alloc::{format, string::String, vec::Vec};
 use crate::{
     id::{RequestId, RunId},
     transaction::{
-        Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, Step,
-        finish, indices, views::trace::end,
+        Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, finish,
+        indices, transition::Step, views::trace::end,
     },
     vote::Ack,
 };

@@ -10,7 +10,7 @@ use crate::{
     plan::Kind,
     transaction::{
         Answer, Case, CaseBranch, Decision, Fate, Index, ItemEnd, Known, KnownBranch, Live, Record,
-        Saved, Step, Transaction, Voted, indices,
+        Saved, Transaction, Voted, indices, transition::Step,
     },
     vote::Proof,
 };

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::RunId,
     plan::Verb,
-    transaction::{Index, Known, Live, NextTry, Record, Step},
+    transaction::{Index, Known, Live, NextTry, Record, transition::Step},
 };
 
 /// Up to this count, every failure of a call is recorded.

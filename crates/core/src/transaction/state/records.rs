@@ -12,7 +12,7 @@ use crate::{
     tagged::records,
     transaction::{
         Branch, Case, Decision, Failure, Index, ItemEnd, ItemIndex, NextTry, Response, Tried,
-        inputs::is_empty,
+        state::record_parts::is_empty,
     },
     vote::Proof,
     work::Work,

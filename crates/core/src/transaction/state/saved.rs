@@ -7,12 +7,10 @@ use crate::{
     plan::{Calls, Kind, Plan},
     protocol::{
         Protocol,
-        paxos::{Acceptor, Ballot, Change},
+        paxos::{Acceptor, Ballot},
     },
-    rules::Rules,
     transaction::{
-        Branch, Case, CaseBranch, Course, Decision, Index, Items, Record, Voted, indices,
-        state::failures::Setbacks,
+        Case, CaseBranch, Course, Decision, Index, Items, Voted, state::failures::Setbacks,
     },
     vote::Proof,
     work::{Sql, Work},
@@ -108,7 +106,7 @@ pub enum Fate {
 }
 
 impl KnownBranch {
-    fn new(name: String, resource: String, vote: Voted, proof: Proof) -> Self {
+    pub(crate) fn new(name: String, resource: String, vote: Voted, proof: Proof) -> Self {
         let (sql, fate, course) = (None, Fate::Open, None);
         Self { name, resource, vote, proof, sql, is_against: false, is_tried: false, fate, course }
     }
@@ -140,7 +138,11 @@ impl Known {
         }
     }
 
-    fn begun(case: &Case, protocol: Option<&Protocol>, plan: Option<&Arc<Plan>>) -> Self {
+    pub(crate) fn begun(
+        case: &Case,
+        protocol: Option<&Protocol>,
+        plan: Option<&Arc<Plan>>,
+    ) -> Self {
         Self { protocol: protocol.cloned(), plan: plan.cloned(), ..Self::new(case, None) }
     }
 
@@ -311,191 +313,6 @@ impl Known {
             Some(Decision::Commit) => "committing",
             Some(Decision::Abort(_)) if self.finished => "aborted",
             Some(Decision::Abort(_)) => "aborting",
-        }
-    }
-}
-
-impl Saved {
-    /// See [`crate::machine::Machine::apply`]. The record must have passed
-    /// [`crate::machine::Machine::check`].
-    pub fn apply(&mut self, record: &Record) {
-        match (&mut self.known, record) {
-            (known @ None, Record::Delegated(case)) => *known = Some(Known::new(case, None)),
-            (known @ None, Record::Decided { decision, case: Some(case) }) => {
-                *known = Some(Known::new(case, Some(decision.clone())));
-            }
-            (known @ None, Record::Begun { case, protocol, plan }) => {
-                *known = Some(Known::begun(case, protocol.as_ref(), plan.as_ref()));
-            }
-            (known @ None, Record::PreCommitted { case, protocol }) => {
-                *known = Some(Known::begun(case, Some(protocol), None));
-            }
-            (Some(known), record) => known.apply(record),
-            (None, _) => {}
-        }
-    }
-}
-
-impl Known {
-    /// The state after these records.
-    pub(crate) fn after(&self, records: &[Record]) -> Self {
-        let mut after = self.clone();
-        records.iter().for_each(|record| after.apply(record));
-        after
-    }
-
-    pub(crate) fn apply(&mut self, record: &Record) {
-        if self.has_rules() {
-            self.end_periods(record);
-            self.apply_to_items(record);
-        }
-        if !self.pausing_steps().is_empty() {
-            self.apply_to_pauses(record);
-        }
-        self.apply_to_run(record);
-    }
-
-    fn apply_to_run(&mut self, record: &Record) {
-        match record {
-            Record::Decided { decision, case } if self.takes_decision(decision) => {
-                self.take_decision(decision, case.as_ref());
-            }
-            Record::Added(branch) => self.add(branch, None),
-            Record::AddedWith { branch, rules } => self.add(branch, Some(rules)),
-            Record::Sealed => self.sealed = true,
-            Record::Done { branch, output, .. } => {
-                if let Some(told) = self.branches.get_mut(usize::from(*branch)) {
-                    (told.vote, told.proof, told.fate) = (Voted::Yes, output.clone(), Fate::Open);
-                }
-            }
-            Record::AskStuck { detail } => self.ask_stuck = Some(detail.clone()),
-            Record::Applied { branch, .. } => self.end(*branch, Fate::Applied, false),
-            Record::Edited { branch, work, uses, .. } => self.edit(*branch, work, uses.as_ref()),
-            Record::Heuristic { branch, detail } => {
-                self.end(*branch, Fate::Heuristic(detail.clone()), true);
-            }
-            Record::Found { branch, detail, .. } => {
-                self.open_again();
-                self.end(*branch, Fate::Heuristic(detail.clone()), true);
-            }
-            Record::Rerun { branch, reason } => {
-                self.set_fate(*branch, Fate::Rerun(reason.clone()));
-            }
-            Record::Stuck { branch, detail } => self.set_fate(*branch, Fate::Stuck(detail.clone())),
-            Record::Resolved { branch, committed, open, reason } => {
-                let (committed, open, reason) = (*committed, *open, reason.clone());
-                self.set_fate(*branch, Fate::Resolved { committed, open, reason });
-            }
-            Record::LateResult { branch, attempt } => self.apply_late_result(*branch, attempt),
-            Record::Failed { failure } => self.apply_failure(failure),
-            Record::Restarted { next, .. } => self.setbacks_mut().next_try = Some((**next).clone()),
-            Record::Finished => self.finished = true,
-            Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
-            Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
-            Record::Accepted { proposal } => self.acceptor.apply(Change::Accepted(*proposal)),
-            Record::Reached { .. }
-            | Record::Skipped { .. }
-            | Record::Waiting { .. }
-            | Record::TimedOut { .. }
-            | Record::Signalled { .. }
-            | Record::Replied { .. }
-            | Record::Returned { .. }
-            | Record::Refused { .. }
-            | Record::Rescheduled { .. }
-            | Record::Responded { .. } => self.apply_to_course(record),
-            Record::Begun { .. }
-            | Record::PreCommitted { .. }
-            | Record::Decided { .. }
-            | Record::Listed { .. }
-            | Record::ItemEnded { .. }
-            | Record::Paused { .. }
-            | Record::Resumed { .. }
-            | Record::AskedBack
-            | Record::Delegated(_) => {}
-        }
-    }
-
-    fn take_decision(&mut self, decision: &Decision, case: Option<&Case>) {
-        self.decision = Some(decision.clone());
-        self.forget_refused_job(decision);
-        // The records before the decision do not contain the votes.
-        if let Some(case) = case.filter(|case| case.run == self.run) {
-            self.take_votes(case);
-        }
-    }
-
-    /// The output of a step is recorded once, when the step is done.
-    fn take_votes(&mut self, case: &Case) {
-        if self.plan.is_none() {
-            self.branches = case.branches.iter().map(KnownBranch::from).collect();
-            return;
-        }
-        for (told, voted) in self.branches.iter_mut().zip(&case.branches) {
-            (told.vote, told.is_tried) = (voted.vote, voted.tried.is_some());
-            told.fate = Fate::Open;
-            if !voted.proof.0.is_empty() {
-                told.proof = voted.proof.clone();
-            }
-        }
-    }
-
-    fn add(&mut self, branch: &Branch, rules: Option<&Rules>) {
-        let Some(plan) = &mut self.plan else { return };
-        let Branch { name, resource, planned } = branch.clone();
-        let plan = Arc::make_mut(plan);
-        let at = Index::try_from(plan.branches.len()).ok();
-        plan.terms.rules.extend(at.zip(rules.cloned()));
-        plan.branches.push(planned);
-        self.branches.push(KnownBranch::new(name, resource, Voted::Unknown, Proof::default()));
-    }
-
-    fn edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
-        let key = self.calls(branch).map(|calls| calls.act.key);
-        if matches!(work, Work::Calls(calls) if Some(calls.act.key) != key) {
-            self.stop_polling(branch);
-        }
-        let Some(plan) = &mut self.plan else { return };
-        let Plan { branches, terms, .. } = Arc::make_mut(plan);
-        if let Some(planned) = branches.get_mut(usize::from(branch)) {
-            planned.work = work.clone();
-            if let Work::Calls(calls) = &mut planned.work
-                && let Some((_, rules)) = terms.rules.iter_mut().find(|(at, _)| *at == branch)
-                && let Some(repaired) = calls.take_rules(rules)
-            {
-                *rules = repaired;
-            }
-            if let Some(uses) = uses {
-                planned.uses = uses.clone();
-            }
-            self.set_fate(branch, Fate::Open);
-        }
-    }
-
-    /// Opens a finished transaction again. `Finished` was recorded for all branches at once, so
-    /// each branch gets its own outcome here.
-    fn open_again(&mut self) {
-        if !core::mem::take(&mut self.finished) {
-            return;
-        }
-        for branch in indices(self) {
-            let is_told = self.concerns(branch);
-            match &mut self.branches[usize::from(branch)].fate {
-                fate @ Fate::Open if is_told => *fate = Fate::Applied,
-                Fate::Resolved { open, .. } => *open = false,
-                _ => {}
-            }
-        }
-    }
-
-    fn end(&mut self, branch: Index, fate: Fate, is_against: bool) {
-        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
-            (told.fate, told.is_against) = (fate, is_against);
-        }
-    }
-
-    fn set_fate(&mut self, branch: Index, fate: Fate) {
-        if let Some(branch) = self.branches.get_mut(usize::from(branch)) {
-            branch.fate = fate;
         }
     }
 }

@@ -9,7 +9,9 @@ use alloc::string::String;
 use crate::{
     id::RunId,
     plan::Kind,
-    transaction::{Activity, Decision, Fate, Index, Known, Live, Progress, Step, Voted, indices},
+    transaction::{
+        Activity, Decision, Fate, Index, Known, Live, Progress, Voted, indices, transition::Step,
+    },
     vote::Reply,
 };
 

@@ -22,25 +22,13 @@ use crate::{
     plan::Kind,
     rules::{Rules, Time, Verdict},
     transaction::{
-        Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, Step,
-        Timer, Wait, WaitsFor,
-        finish::{self, Failed},
-        indices,
-        state::history::null,
-        steps::signals::signal_output,
+        Effect, Fate, Index, Known, Progress, Record, Timer, finish, indices, retries::Failed,
+        state::history::null, steps::signals::signal_output, transition::Step,
     },
     vote::{Cause, Refusal, Vote},
 };
 
-/// Callers are not kept waiting for a time that is longer than this, in ms.
-pub const WAITS_BRIEFLY_MS: u64 = 5_000;
-
-impl<'a> Step<'a> {
-    /// The run, if any of its branches has rules.
-    pub(crate) fn ruled(&self) -> Option<&'a Known> {
-        self.known.filter(|known| known.has_rules())
-    }
-
+impl Step<'_> {
     /// The turn of a branch has come. True if its rules keep it from being called now.
     pub(crate) fn holds_back(&mut self, known: &Known, branch: Index) -> bool {
         if known.period(branch).is_some() {
@@ -225,39 +213,26 @@ impl<'a> Step<'a> {
         });
     }
 
-    /// Answers the callers of a run that has nothing to do for long. `known` is the state after
-    /// this step.
-    pub(crate) fn release_callers(&mut self, known: &Known) {
-        if !waits_for_long(known, self.live) {
-            return;
+    /// Ends the period or the run, whichever time is over first, and continues with the state after
+    /// that. So it does not matter how late a timer fires, as it does after the node was down.
+    pub(crate) fn after_timeout(
+        &mut self,
+        branch: Index,
+        now_ms: u64,
+        then: impl FnOnce(&mut Step<'_>, &Known),
+    ) {
+        let Some(known) = self.known else { return };
+        let until_ms = known.period(branch).and_then(|period| period.until_ms);
+        let is_over = |at_ms: u64| at_ms <= now_ms && !known.is_overdue(at_ms);
+        let before = self.out.records().len();
+        match known.course(branch).filter(|_| until_ms.is_some_and(is_over)) {
+            Some(course) => self.due(known.run, branch, course.round),
+            None if known.is_overdue(now_ms) => self.deadline_over(known.run),
+            None => return then(self, known),
         }
-        let answer = match known.decision {
-            Some(Decision::Commit) => Answer::Committed,
-            Some(Decision::Abort(_)) => return,
-            None => Answer::Waiting,
-        };
-        let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
-        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
-        for request in waiters.chain(adders) {
-            self.reply(request, answer.clone());
-        }
+        let after = known.after(&self.out.records()[before..]);
+        then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
     }
-}
-
-/// Whether a run waits for nothing but signals and far times. Branches may be prepared meanwhile.
-fn waits_for_long(known: &Known, live: &Live) -> bool {
-    let is_long = |(_, wait): (Index, Wait<'_>)| match (wait.what, wait.until_ms) {
-        (WaitsFor::Time, Some(until)) => until.saturating_sub(wait.since_ms) > WAITS_BRIEFLY_MS,
-        (what, _) => what == WaitsFor::Signal,
-    };
-    let is_idle = |one: &Progress| {
-        !one.is_checked && matches!(one.activity, Activity::Idle | Activity::Finished)
-    };
-    let prepares = live.voting.iter().any(|voting| voting.late(&live.progress).next().is_some());
-    known.waiting().next().is_some()
-        && known.waiting().all(is_long)
-        && live.progress.iter().all(is_idle)
-        && !prepares
 }
 
 /// The text about the branches that wait, for the reason of an abort; `None` if none does.

@@ -7,7 +7,7 @@
 use alloc::string::String;
 
 use crate::{
-    transaction::{Index, Known, Progress, Record, Step, state::history::null},
+    transaction::{Index, Known, Progress, Record, state::history::null, transition::Step},
     vote::{Cause, Refusal, Vote},
 };
 

@@ -19,10 +19,10 @@ use crate::{
     id::RunId,
     plan::{CallContext, Kind, Patience, Verb},
     transaction::{
-        Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, Step,
-        finish::{self, Failed, How},
+        Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, finish,
         indices,
-        steps::no_return::refused,
+        retries::{Failed, How, refused},
+        transition::Step,
     },
     vote::{Ack, Proof, Reply, Vote},
 };

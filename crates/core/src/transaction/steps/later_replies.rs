@@ -13,8 +13,8 @@ use crate::{
     id::{RequestId, RunId},
     retry,
     transaction::{
-        Activity, Answer, Decision, Fate, Index, Known, Late, Progress, Receipt, Record, Step,
-        Voted, finish::Failed,
+        Activity, Answer, Decision, Fate, Index, Known, Late, Progress, Receipt, Record, Voted,
+        retries::Failed, transition::Step,
     },
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
 };

@@ -5,13 +5,11 @@
 //! step's service refuses it while no earlier call may have done it, or an operator declares that
 //! it is not done. After a restart an earlier call always may have.
 
-use alloc::{format, string::String};
-
 use crate::{
-    limits::REASON_BYTES_MAX,
     transaction::{
-        Fate, Index, Known, Record, Step,
-        finish::{Failed, How},
+        Index, Known,
+        retries::{Failed, How, refused},
+        transition::Step,
     },
     vote::{Refusal, Reply, Vote},
 };
@@ -59,17 +57,4 @@ impl<'a> Step<'a> {
         }
         self.be_stuck(known, branch, failed.detail);
     }
-
-    pub(crate) fn be_stuck(&mut self, known: &Known, branch: Index, detail: String) {
-        if known.branches[usize::from(branch)].fate == Fate::Open {
-            self.out.note(Record::Stuck { branch, detail });
-            self.tell_stuck();
-        }
-    }
-}
-
-pub(crate) fn refused(message: &str) -> Failed {
-    // A service's refusal may be as long as an output.
-    let end = message.floor_char_boundary(REASON_BYTES_MAX);
-    Failed::broken(format!("it refused: {}", &message[..end]))
 }

@@ -7,7 +7,7 @@
 
 use crate::{
     plan::Kind,
-    transaction::{Activity, Fate, Index, Known, Live, Record, Step, indices},
+    transaction::{Activity, Fate, Index, Known, Live, Record, indices, transition::Step},
 };
 
 impl Known {

@@ -16,14 +16,11 @@ use crate::{
     id::RunId,
     plan::Poll,
     transaction::{
-        Decision, Fate, Index, ItemEnd, Known, Progress, Record, Step, inputs::is_empty,
+        Decision, Fate, Index, ItemEnd, Known, Progress, Record, state::record_parts::is_empty,
+        transition::Step,
     },
     vote::Proof,
 };
-
-/// A call that must succeed is stuck after it was in progress for this long, in ms, unless its
-/// branch has another limit.
-const IN_PROGRESS_MS_MAX: u64 = 3_600_000;
 
 /// A response of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -115,23 +112,5 @@ impl Step<'_> {
             true => self.out.note(Record::Responded { branch, response }),
             false => self.out.force(Record::Responded { branch, response }),
         }
-    }
-
-    /// A call that must succeed is in progress. It is no failure, but it must not go on unnoticed.
-    pub(crate) fn ask_again(&mut self, known: &Known, branch: Index, after_ms: u64) {
-        self.progress(known, branch).last_answer = Some("in progress".into());
-        let Some(plan) = known.plan.as_ref().filter(|_| known.is_called(branch)) else {
-            return self.wait(known.run, branch, after_ms);
-        };
-        let persistence = &plan.branches[usize::from(branch)].persistence;
-        let poll = known.polling(branch).filter(|_| known.decision.is_none());
-        let within_ms = poll.map(|poll| poll.within_ms).or(persistence.within_ms);
-        let progress = self.progress(known, branch);
-        progress.spent_ms = progress.spent_ms.saturating_add(after_ms);
-        if progress.spent_ms < within_ms.unwrap_or(IN_PROGRESS_MS_MAX) {
-            return self.wait(known.run, branch, after_ms);
-        }
-        self.wait(known.run, branch, after_ms.max(persistence.cap_ms));
-        self.be_stuck(known, branch, "in progress for longer than its time limit".into());
     }
 }

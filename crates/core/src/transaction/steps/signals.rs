@@ -6,11 +6,8 @@ use alloc::{format, string::String, vec::Vec};
 
 use crate::{
     id::RequestId,
-    plan::Kind,
     rules::Rules,
-    transaction::{
-        Answer, Decision, Fate, Index, Known, Progress, Record, Skip, Step, state::history::null,
-    },
+    transaction::{Answer, Decision, Index, Known, Record, state::history::null, transition::Step},
     vote::Proof,
 };
 
@@ -189,64 +186,5 @@ impl Step<'_> {
                 step.done(known.run, branch, signal_output(&data), None);
             }
         });
-    }
-
-    /// Ends the period or the run, whichever time is over first, and continues with the state after
-    /// that. So it does not matter how late a timer fires, as it does after the node was down.
-    pub(crate) fn after_timeout(
-        &mut self,
-        branch: Index,
-        now_ms: u64,
-        then: impl FnOnce(&mut Step<'_>, &Known),
-    ) {
-        let Some(known) = self.known else { return };
-        let until_ms = known.period(branch).and_then(|period| period.until_ms);
-        let is_over = |at_ms: u64| at_ms <= now_ms && !known.is_overdue(at_ms);
-        let before = self.out.records().len();
-        match known.course(branch).filter(|_| until_ms.is_some_and(is_over)) {
-            Some(course) => self.due(known.run, branch, course.round),
-            None if known.is_overdue(now_ms) => self.deadline_over(known.run),
-            None => return then(self, known),
-        }
-        let after = known.after(&self.out.records()[before..]);
-        then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
-    }
-
-    /// Cancels a delivery of which no call can have arrived. After the record `Reached`, only the
-    /// process that wrote it can know that: calls are not recorded.
-    pub(crate) fn cancel(&mut self, request: RequestId, branch: Index, reason: String) {
-        let Some(known) = self.known else { return };
-        let fate = &known.branches[usize::from(branch)].fate;
-        let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
-        // Its condition or its time cannot be evaluated.
-        let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
-        let progress = self.live.progress.get(usize::from(branch));
-        let is_unsent = |progress: &Progress| progress.is_begun && !progress.may_be_done;
-        let may_have_arrived = known.is_reached(branch) && !progress.is_some_and(is_unsent);
-        let answer = match known.skipped(branch) {
-            Some(Skip::Cancelled) => known.receipt(branch, Receipt::Repeated { differs: false }),
-            _ if known.kind(branch) != Kind::Deliver || !(is_delayed || is_stuck) => {
-                Answer::WrongState("only a delivery with `delay_ms` or `until` can be cancelled")
-            }
-            Some(Skip::If | Skip::Refused) => Answer::TooLate(Late::Skipped),
-            None if known.is_aborted() && !known.is_on_abort(branch) => {
-                Answer::TooLate(Late::Aborted)
-            }
-            None if known.decision.is_some() && !known.is_affected(branch) => {
-                Answer::TooLate(Late::Skipped)
-            }
-            None if may_have_arrived => Answer::TooLate(Late::Left),
-            None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
-            // Its list is empty, or an operator has declared all its items.
-            None if known.decision.is_some() && !known.concerns(branch) => {
-                Answer::TooLate(Late::Over)
-            }
-            None if self.live.activity(branch).is_called() => Answer::CallUnderWay,
-            None => {
-                self.reply(request, known.receipt(branch, Receipt::Taken));
-                return self.skip(branch, Some(reason));
-            }
-        };
-        self.reply(request, answer);
     }
 }

@@ -1,0 +1,49 @@
+//! TODO
+
+use alloc::string::String;
+
+use crate::{
+    id::RequestId,
+    plan::Kind,
+    transaction::{Answer, Fate, Index, Late, Progress, Receipt, Skip, transition::Step},
+};
+
+impl Step<'_> {
+    /// Cancels a delivery of which no call can have arrived. After the record `Reached`, only the
+    /// process that wrote it can know that: calls are not recorded.
+    pub(crate) fn cancel(&mut self, request: RequestId, branch: Index, reason: String) {
+        let Some(known) = self.known else { return };
+        let fate = &known.branches[usize::from(branch)].fate;
+        let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
+        // Its condition or its time cannot be evaluated.
+        let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
+        let progress = self.live.progress.get(usize::from(branch));
+        let is_unsent = |progress: &Progress| progress.is_begun && !progress.may_be_done;
+        let may_have_arrived = known.is_reached(branch) && !progress.is_some_and(is_unsent);
+        let answer = match known.skipped(branch) {
+            Some(Skip::Cancelled) => known.receipt(branch, Receipt::Repeated { differs: false }),
+            _ if known.kind(branch) != Kind::Deliver || !(is_delayed || is_stuck) => {
+                Answer::WrongState("only a delivery with `delay_ms` or `until` can be cancelled")
+            }
+            Some(Skip::If | Skip::Refused) => Answer::TooLate(Late::Skipped),
+            None if known.is_aborted() && !known.is_on_abort(branch) => {
+                Answer::TooLate(Late::Aborted)
+            }
+            None if known.decision.is_some() && !known.is_affected(branch) => {
+                Answer::TooLate(Late::Skipped)
+            }
+            None if may_have_arrived => Answer::TooLate(Late::Left),
+            None if matches!(fate, Fate::Resolved { .. }) => Answer::TooLate(Late::Over),
+            // Its list is empty, or an operator has declared all its items.
+            None if known.decision.is_some() && !known.concerns(branch) => {
+                Answer::TooLate(Late::Over)
+            }
+            None if self.live.activity(branch).is_called() => Answer::CallUnderWay,
+            None => {
+                self.reply(request, known.receipt(branch, Receipt::Taken));
+                return self.skip(branch, Some(reason));
+            }
+        };
+        self.reply(request, answer);
+    }
+}
