@@ -16,7 +16,7 @@ use alloc::{boxed::Box, string::String, vec::Vec};
 use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
 
 pub use self::calls::{Call, Calls, Poll, Responses};
-use crate::{rules::Rules, transaction::Index, vote::Proof, work::Work};
+use crate::{rules::Rules, transaction::Index, vote::JsonText, work::Work};
 
 /// What a branch does before and after the decision.
 #[derive(
@@ -374,7 +374,7 @@ pub struct CallContext {
     /// The plan.
     pub plan: alloc::sync::Arc<Plan>,
     /// The outputs of the branches that the call uses, as far as there are any.
-    pub outputs: Vec<(Index, Proof)>,
+    pub outputs: Vec<(Index, JsonText)>,
     /// The number of this try since the node started, from 1.
     pub attempt: u32,
     /// For an undo or cancel: a do or try of the branch may still arrive after this call. So the

@@ -79,13 +79,13 @@ pub use commands::{
     Command,
     restart_saga::{NextTry, RestartRefusal},
 };
-pub use decide::conflict_retry::Again;
+pub use decide::conflict_retry::{Again, ConflictRetry};
 pub use effects::{Answer, Effect};
 pub use inputs::{AckWhen, Begin, Branch, Index, Input, Timer};
 pub use state::{
     evicted::Evicted,
-    failures::Failure,
-    history::{Course, Skip, Wait, WaitsFor},
+    failures::CallFailure,
+    history::{BranchHistory, Course, Skip, Wait, WaitsFor},
     items::{ItemEnd, ItemIndex, ItemState, Items},
     live::{Activity, Lead, Live, Progress},
     record_parts::{Case, CaseBranch, Decision, Reason, Tried, Voted},
@@ -103,7 +103,7 @@ pub use views::branch_state::{BranchState, NotDone};
 
 use alloc::vec::Vec;
 
-use self::transition::Step;
+use self::transition::Transition;
 use crate::machine::{Machine, Misfit, Output, Summary};
 
 /// The machine. One for each gid.
@@ -121,53 +121,68 @@ impl Machine for Transaction {
 
     fn step(saved: &Saved, live: &mut Live, input: Input, out: &mut Output<Self>) {
         let before = out.records().len();
-        let mut step = Step { known: saved.known.as_ref(), live, out };
+        let mut transition = Transition { known: saved.known.as_ref(), live, out };
         match input {
-            Input::Begin(begin) => step.begin(begin),
-            Input::Leased(brought) => step.leased_decision(*brought),
+            Input::Begin(begin) => transition.on_begin(begin),
+            Input::Leased(decision) => transition.on_leased_decision(*decision),
             Input::Voted { run, branch, vote, tried } => {
-                step.prepared(run, branch, vote, tried);
+                transition.on_vote(run, branch, vote, tried);
             }
-            Input::Acked { run, branch, ack, .. } if step.took_back(run, branch, &ack) => {}
-            Input::Acked { run, branch, ack, took_ms } => step.acked(run, branch, ack, took_ms),
+            Input::Acked { run, branch, ack, .. }
+                if transition.take_rollback_ack(run, branch, &ack) => {}
+            Input::Acked { run, branch, ack, took_ms } => {
+                transition.on_decision_ack(run, branch, ack, took_ms)
+            }
             Input::Answered { run, branch, reply, took_ms } => {
-                step.answered(run, branch, reply, took_ms);
+                transition.on_do_response(run, branch, reply, took_ms);
             }
-            Input::AskedBack { run, reply } => step.asked_back(run, reply),
-            Input::Fired(Timer::Votes(run)) => step.votes_timed_out(run),
-            Input::Fired(Timer::Retry(run, branch)) => step.retry(run, branch),
-            Input::Fired(Timer::Lead(run)) => step.lead_timed_out(run),
-            Input::Fired(Timer::Deadline(run)) => step.deadline_over(run),
-            Input::Received { message } => step.received(&message),
-            Input::Inquired { request, run } => step.inquired(request, run),
-            Input::Command { request, command, reason } => step.command(request, command, reason),
-            Input::Add { request, branch } => step.add(request, branch, None),
-            Input::AddWith { request, branch, rules } => step.add(request, branch, Some(*rules)),
-            Input::Checked { run, branch, verdict } => step.checked(run, branch, verdict),
+            Input::AskedBack { run, reply } => transition.on_ask_response(run, reply),
+            Input::Fired(Timer::Votes(run)) => transition.on_vote_timeout(run),
+            Input::Fired(Timer::Retry(run, branch)) => transition.on_retry_timer(run, branch),
+            Input::Fired(Timer::Lead(run)) => transition.on_protocol_timeout(run),
+            Input::Fired(Timer::Deadline(run)) => transition.on_deadline(run),
+            Input::Received { message } => transition.on_peer_message(&message),
+            Input::Inquired { request, run } => transition.on_inquiry(request, run),
+            Input::Command { request, command, reason } => {
+                transition.on_command(request, command, reason)
+            }
+            Input::Add { request, branch } => transition.on_add_branch(request, branch, None),
+            Input::AddWith { request, branch, rules } => {
+                transition.on_add_branch(request, branch, Some(*rules))
+            }
+            Input::Checked { run, branch, verdict } => {
+                transition.on_rule_verdict(run, branch, verdict)
+            }
             Input::Accepted { run, branch, undo, now_ms } => {
-                step.accepted(run, branch, undo, now_ms);
+                transition.on_call_accepted(run, branch, undo, now_ms);
             }
-            Input::Returned { run, branch, output } => step.returned(run, branch, output),
-            Input::Responded { run, branch, response } => step.responded(run, branch, *response),
+            Input::Returned { run, branch, output } => {
+                transition.on_sql_output(run, branch, output)
+            }
+            Input::Responded { run, branch, response } => {
+                transition.on_response_details(run, branch, *response)
+            }
             Input::ItemAnswered { run, branch, item, reply, took_ms } => {
-                step.item_answered(run, (branch, item), reply, took_ms);
+                transition.on_item_response(run, branch, item, reply, took_ms);
             }
-            Input::Fired(Timer::Due(run, branch, round)) => step.due(run, branch, round),
-            Input::Queued { run, branch, reason } => step.call_queued(run, branch, reason),
+            Input::Fired(Timer::Due(run, branch, round)) => {
+                transition.on_wait_timer(run, branch, round)
+            }
+            Input::Queued { run, branch, reason } => transition.on_call_queued(run, branch, reason),
             Input::LateResult { run, branch, item, attempt } => {
-                step.late_result(run, (branch, item), attempt);
+                transition.on_late_result(run, branch, item, attempt);
             }
             Input::Seen { run, branch, committed, detail } => {
-                step.seen(run, branch, committed, detail);
+                transition.on_outcome_observed(run, branch, committed, detail);
             }
-            Input::Failed { run, failure } => step.count_failure(run, failure),
-            Input::SaveFailures => step.save_failures(before),
+            Input::Failed { run, failure } => transition.on_attempt_failed(run, failure),
+            Input::SaveFailures => transition.save_failures(before),
         }
-        step.save_failures_with_result(before);
-        let has_callers = !step.live.waiters.is_empty() || !step.live.adders.is_empty();
-        if let Some(known) = step.ruled().filter(|_| has_callers) {
-            let after = known.after(&step.out.records()[before..]);
-            step.release_callers(&after);
+        transition.save_failures_with_result(before);
+        let has_callers = !transition.live.waiters.is_empty() || !transition.live.adders.is_empty();
+        if let Some(known) = transition.run_with_rules().filter(|_| has_callers) {
+            let after = known.after_records(&transition.out.records()[before..]);
+            transition.answer_callers_of_long_wait(&after);
         }
     }
 
@@ -180,13 +195,13 @@ impl Machine for Transaction {
     }
 
     fn restart(saved: &Saved, live: &mut Live, out: &mut Output<Self>) {
-        let mut step = Step { known: saved.known.as_ref(), live, out };
-        step.lead_again();
-        step.resume();
-        step.tell_all();
+        let mut transition = Transition { known: saved.known.as_ref(), live, out };
+        transition.resume_protocol();
+        transition.resume_plan();
+        transition.send_decision_to_all();
         // The log may end between the record of the last branch or item, and `Finished`.
-        if let Some(known) = step.ruled().filter(|known| known.decision.is_some()) {
-            step.finish_if_all_told(known);
+        if let Some(known) = transition.run_with_rules().filter(|known| known.decision.is_some()) {
+            transition.finish_if_all_applied(known);
         }
     }
 

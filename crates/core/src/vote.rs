@@ -23,6 +23,13 @@ pub enum Vote {
 #[serde(transparent)]
 pub struct Proof(pub String);
 
+/// JSON that the machines keep and pass on without parsing it: the output of a branch, the data of
+/// a signal, or an item of a list. Empty if there is none.
+///
+/// It is an alias and no type of its own, because released signatures carry such data as a
+/// [`Proof`], and a step's output is stored in the place of its vote's proof.
+pub type JsonText = Proof;
+
 impl Proof {
     /// Of an output: whether an object in it has the field that marks it as kept only in part.
     pub fn is_partial(&self) -> bool {
@@ -86,7 +93,7 @@ pub enum Ack {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reply {
     /// It is done, with this output as JSON; empty if there is none.
-    Done(Proof),
+    Done(JsonText),
     /// It is certainly not done and never will be, for business reasons.
     Refused(Refusal),
     /// The service works on it; ask again after this time, in ms.

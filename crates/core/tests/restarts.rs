@@ -2,7 +2,7 @@
 
 use handfast_core::{
     labels,
-    transaction::{Failure, Input, Record, Transaction},
+    transaction::{CallFailure, Input, Record, Transaction},
 };
 
 use crate::{
@@ -32,7 +32,7 @@ fn any_text_of_a_label_is_one_word() {
     }
 }
 
-fn failures(world: &World<Transaction>) -> Vec<Failure> {
+fn failures(world: &World<Transaction>) -> Vec<CallFailure> {
     world.saved.known.as_ref().unwrap().failures(&world.live)
 }
 
@@ -73,7 +73,7 @@ fn a_failure_is_bounded_and_never_shows_an_older_text() {
     let mut world = after("begin r1 A:step@x; A raises do KeyError");
     let first = failures(&world).remove(0);
     let mut last_after = |id: &str, text: &str| {
-        let failure = Failure { text: text.into(), worker: Some(text.into()), ..first.clone() };
+        let failure = CallFailure { text: text.into(), worker: Some(text.into()), ..first.clone() };
         world.step(Input::Failed { run: run(id), failure: failure.into() });
         failures(&world).remove(0)
     };

@@ -6,7 +6,7 @@ use handfast_core::{
     plan::{Planned, Verb},
     rules::{ForEach, Require, Rules, Time, Verdict},
     transaction::{
-        Branch, Command, Effect, Evicted, Failure, Input, Live, NextTry, Timer, Transaction,
+        Branch, CallFailure, Command, Effect, Evicted, Input, Live, NextTry, Timer, Transaction,
     },
     vote::{Cause, Proof, Refusal},
 };
@@ -160,7 +160,7 @@ pub fn input(line: &str) -> Input {
 
 /// `undo KeyError refund`: the verb, the text, and perhaps the function.
 fn failed(branch: &str, words: &[&str], at_ms: u64) -> Input {
-    let failure = Failure {
+    let failure = CallFailure {
         branch: index(branch),
         verb: if words[0] == "undo" { Verb::Undo } else { Verb::Do },
         count: 0,

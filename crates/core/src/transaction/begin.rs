@@ -7,11 +7,13 @@ pub(super) mod sessions;
 
 use crate::{
     id::RequestId,
-    transaction::{AckWhen, Answer, Begin, Effect, Record, Timer, Voting, index, transition::Step},
+    transaction::{
+        AckWhen, Answer, Begin, Effect, Record, Timer, Voting, index, transition::Transition,
+    },
 };
 
-impl Step<'_> {
-    pub(crate) fn begin(&mut self, begin: Begin) {
+impl Transition<'_> {
+    pub(crate) fn on_begin(&mut self, begin: Begin) {
         let before = self.known.map(|known| &known.fingerprint);
         let before = before.or(self.live.voting.as_ref().map(|voting| &voting.fingerprint));
         // The repeats of a leased run have its own id.
@@ -20,28 +22,28 @@ impl Step<'_> {
         }
         match before {
             Some(before) if *before != begin.fingerprint => {
-                self.reply(begin.request, Answer::OtherContent);
+                self.answer(begin.request, Answer::OtherContent);
             }
             Some(_) if self.live.voting.as_ref().is_some_and(Voting::is_held) => {
-                self.reply(begin.request, Answer::Held);
+                self.answer(begin.request, Answer::Held);
             }
-            Some(_) => self.attend(begin.request, begin.ack),
-            None => self.start(begin),
+            Some(_) => self.answer_or_wait(begin.request, begin.ack),
+            None => self.start_run(begin),
         }
     }
 
-    fn start(&mut self, begin: Begin) {
+    fn start_run(&mut self, begin: Begin) {
         let voting = Voting::new(&begin);
         if voting.plan.is_some() {
-            return self.begin_plan(voting, begin.request, begin.ack);
+            return self.start_plan(voting, begin.request, begin.ack);
         }
         if voting.is_paxos() {
             self.begin_ballot_0(&voting);
         }
         self.live.waiters.push((begin.request, begin.ack));
         if !voting.is_at_once() {
-            self.start_in_order(voting);
-            return self.arm(Timer::Votes(begin.run), begin.timeout_ms);
+            self.start_ordered_prepares(voting);
+            return self.arm_timer(Timer::Votes(begin.run), begin.timeout_ms);
         }
         for (branch, spec) in begin.branches.into_iter().enumerate() {
             self.out.effect(Effect::Prepare {
@@ -56,17 +58,17 @@ impl Step<'_> {
             });
         }
         self.live.voting = Some(voting);
-        self.arm(Timer::Votes(begin.run), begin.timeout_ms);
+        self.arm_timer(Timer::Votes(begin.run), begin.timeout_ms);
     }
 
-    pub(crate) fn begin_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
+    pub(crate) fn start_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
         let case = voting.case(&[]);
         let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };
         self.live.waiters.push((request, ack));
         self.live.voting = Some(voting);
-        self.promise(begun, |step| {
-            step.arm_deadline();
-            step.go_on();
+        self.force_then(begun, |transition| {
+            transition.arm_deadline();
+            transition.advance();
         });
     }
 }

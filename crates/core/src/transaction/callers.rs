@@ -6,9 +6,9 @@ use crate::{
     id::RequestId,
     transaction::{
         AckWhen, Activity, Answer, Decision, Index, Known, Live, Progress, Wait, WaitsFor,
-        transition::Step,
+        transition::Transition,
     },
-    vote::Proof,
+    vote::JsonText,
 };
 
 /// Most callers that may wait for one transaction.
@@ -17,9 +17,9 @@ pub const WAITERS_MAX: usize = 256;
 /// Callers are not kept waiting for a time that is longer than this, in ms.
 pub const WAITS_BRIEFLY_MS: u64 = 5_000;
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Answers the caller if its answer is known; otherwise the caller waits.
-    pub(crate) fn attend(&mut self, request: RequestId, ack: AckWhen) {
+    pub(crate) fn answer_or_wait(&mut self, request: RequestId, ack: AckWhen) {
         let answer = match self.known {
             Some(known) if known.is_mixed() => Some(Answer::Mixed),
             Some(Known { decision: Some(Decision::Abort(reason)), .. }) => {
@@ -28,7 +28,7 @@ impl Step<'_> {
             Some(known @ Known { decision: Some(Decision::Commit), finished, .. }) => {
                 let is_early = match ack {
                     AckWhen::Decided => true,
-                    AckWhen::PreparedApplied => self.are_prepared_told(known),
+                    AckWhen::PreparedApplied => self.have_prepared_applied(known),
                     AckWhen::Applied => false,
                 };
                 (*finished || is_early).then_some(Answer::Committed)
@@ -37,36 +37,36 @@ impl Step<'_> {
         };
         let is_stuck = || self.known.is_some_and(Known::has_stuck_branch);
         match answer {
-            Some(answer) => self.reply(request, answer),
-            None if is_stuck() => self.reply(request, Answer::Stuck),
-            None if self.live.waiters.len() >= WAITERS_MAX => self.reply(request, Answer::Busy),
+            Some(answer) => self.answer(request, answer),
+            None if is_stuck() => self.answer(request, Answer::Stuck),
+            None if self.live.waiters.len() >= WAITERS_MAX => self.answer(request, Answer::Busy),
             None => self.live.waiters.push((request, ack)),
         }
     }
 
     /// Answers the callers that added a step.
-    pub(crate) fn answer_adders(&mut self, branch: Index, output: &Proof) {
+    pub(crate) fn answer_adders(&mut self, branch: Index, output: &JsonText) {
         let adders = core::mem::take(&mut self.live.adders);
         let (mine, others): (Vec<_>, Vec<_>) =
             adders.into_iter().partition(|(_, added)| *added == branch);
         self.live.adders = others;
         for (request, _) in mine {
-            self.reply(request, Answer::Done(output.clone()));
+            self.answer(request, Answer::Done(output.clone()));
         }
     }
 
     /// Answers the waiting callers: it is not known how long an operator takes.
-    pub(crate) fn tell_stuck(&mut self) {
+    pub(crate) fn answer_callers_stuck(&mut self) {
         let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
         let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
         for request in waiters.chain(adders) {
-            self.reply(request, Answer::Stuck);
+            self.answer(request, Answer::Stuck);
         }
     }
 
     /// Answers the callers of a run that has nothing to do for long. `known` is the state after
     /// this step.
-    pub(crate) fn release_callers(&mut self, known: &Known) {
+    pub(crate) fn answer_callers_of_long_wait(&mut self, known: &Known) {
         if !waits_for_long(known, self.live) {
             return;
         }
@@ -78,7 +78,7 @@ impl Step<'_> {
         let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
         let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
         for request in waiters.chain(adders) {
-            self.reply(request, answer.clone());
+            self.answer(request, answer.clone());
         }
     }
 }
@@ -89,10 +89,13 @@ fn waits_for_long(known: &Known, live: &Live) -> bool {
         (WaitsFor::Time, Some(until)) => until.saturating_sub(wait.since_ms) > WAITS_BRIEFLY_MS,
         (what, _) => what == WaitsFor::Signal,
     };
-    let is_idle = |one: &Progress| {
-        !one.is_checked && matches!(one.activity, Activity::Idle | Activity::Finished)
+    let is_idle = |entry: &Progress| {
+        !entry.is_checked && matches!(entry.activity, Activity::Idle | Activity::Finished)
     };
-    let prepares = live.voting.iter().any(|voting| voting.late(&live.progress).next().is_some());
+    let prepares = live
+        .voting
+        .iter()
+        .any(|voting| voting.unanswered_branches(&live.progress).next().is_some());
     known.waiting().next().is_some()
         && known.waiting().all(is_long)
         && live.progress.iter().all(is_idle)

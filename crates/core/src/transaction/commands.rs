@@ -14,9 +14,10 @@ use crate::{
     id::RequestId,
     transaction::{
         AckWhen, Answer, CommitRequest, Index, Known, NextTry, Reason, WAITERS_MAX,
-        commands::resolve::Declared, index, steps::no_return::PAST, transition::Step,
+        commands::resolve::Resolution, index, steps::no_return::PAST_NO_RETURN,
+        transition::Transition,
     },
-    vote::{Cause, Proof},
+    vote::{Cause, JsonText},
     work::Work,
 };
 
@@ -66,7 +67,7 @@ pub enum Command {
         /// The signal's name.
         name: String,
         /// Its data as JSON, which become the wait's output; empty for none.
-        data: Proof,
+        data: JsonText,
         /// The time now, in ms since 1970. A timeout that is over by then comes first.
         now_ms: u64,
     },
@@ -77,7 +78,7 @@ pub enum Command {
         /// Whether it is the result of the undo.
         undo: bool,
         /// The output as JSON, or the reason of a refusal.
-        result: Result<Proof, String>,
+        result: Result<JsonText, String>,
         /// The time now, in ms since 1970. A timeout that is over by then comes first.
         now_ms: u64,
     },
@@ -142,37 +143,41 @@ impl Command {
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Carries out a command. `reason` says why it was given, and by whom.
-    pub(crate) fn command(&mut self, request: RequestId, command: Command, reason: String) {
+    pub(crate) fn on_command(&mut self, request: RequestId, command: Command, reason: String) {
         let branch = match command.branch().map(|name| self.branch_named(name)).transpose() {
             Ok(branch) => branch,
-            Err(refusal) => return self.reply(request, refusal),
+            Err(refusal) => return self.answer(request, refusal),
         };
         // Commands that need a branch always have one.
         let named = branch.unwrap_or_default();
         match command {
-            Command::Commit => self.commit_asked(request, &CommitRequest::default()),
-            Command::CommitWith(commit) => self.commit_asked(request, &commit),
-            Command::Abort => self.abort_asked(request, reason, Cause::Business),
-            Command::AbortRetryable => self.abort_asked(request, reason, Cause::Passing),
+            Command::Commit => self.commit_command(request, &CommitRequest::default()),
+            Command::CommitWith(commit) => self.commit_command(request, &commit),
+            Command::Abort => self.abort_command(request, reason, Cause::Business),
+            Command::AbortRetryable => self.abort_command(request, reason, Cause::Passing),
             Command::Retry { fresh_key, .. } => {
-                self.retry_asked(request, branch, fresh_key.then_some(reason));
+                self.retry_command(request, branch, fresh_key.then_some(reason));
             }
-            Command::Edit { work, uses, .. } => self.edit(request, named, (work, uses), reason),
+            Command::Edit { work, uses, .. } => {
+                self.edit_command(request, named, work, uses, reason)
+            }
             Command::Resolve { committed, anyway, .. } => {
-                self.resolved(request, named, Declared { committed, anyway, reason });
+                self.resolve_command(request, named, Resolution { committed, anyway, reason });
             }
-            Command::Rerun { .. } => self.rerun(request, branch, reason),
-            Command::Signal { name, data, now_ms } => self.signal(request, &name, data, now_ms),
+            Command::Rerun { .. } => self.rerun_command(request, branch, reason),
+            Command::Signal { name, data, now_ms } => {
+                self.signal_command(request, &name, data, now_ms)
+            }
             Command::Reply { undo, result, now_ms, .. } => {
-                self.replied(request, (named, undo), result, now_ms);
+                self.reply_command(request, named, undo, result, now_ms);
             }
-            Command::Cancel { .. } => self.cancel(request, named, reason),
+            Command::Cancel { .. } => self.cancel_command(request, named, reason),
             Command::Reschedule { until_ms, now_ms, .. } => {
-                self.reschedule(request, named, (until_ms, now_ms), reason);
+                self.reschedule_command(request, named, until_ms, now_ms, reason);
             }
-            Command::Restart(next) => self.restart_asked(request, next, reason),
+            Command::Restart(next) => self.restart_command(request, next, reason),
         }
     }
 
@@ -190,51 +195,52 @@ impl Step<'_> {
         at.map(index).ok_or(Answer::NoSuchBranch)
     }
 
-    fn commit_asked(&mut self, request: RequestId, commit: &CommitRequest) {
+    fn commit_command(&mut self, request: RequestId, commit: &CommitRequest) {
         match &mut self.live.voting {
             Some(voting) if !voting.may_be_committed_by(commit) => {
-                self.reply(request, Answer::NotOwner);
+                self.answer(request, Answer::NotOwner);
             }
             Some(voting) if !voting.hold && !voting.open && !voting.was_open() => {
-                self.reply(request, Answer::WrongState("it prepares, and is not held"));
+                self.answer(request, Answer::WrongState("it prepares, and is not held"));
             }
             Some(_) if self.live.waiters.len() >= WAITERS_MAX => {
-                self.reply(request, Answer::Busy);
+                self.answer(request, Answer::Busy);
             }
             Some(voting) => {
                 // The caller's `:commit` may come before the last vote. Then the transaction is no
                 // longer held.
                 voting.hold = false;
-                let wrong_report = voting.wrong_report(&commit.joined).filter(|_| voting.open);
-                self.attend(request, commit.ack);
+                let wrong_report =
+                    voting.join_report_mismatch(&commit.joined).filter(|_| voting.open);
+                self.answer_or_wait(request, commit.ack);
                 match wrong_report {
-                    Some(reason) => self.give_up(reason),
+                    Some(reason) => self.abort_if_possible(reason),
                     None => self.seal(),
                 }
             }
-            None if self.known.is_some() => self.attend(request, commit.ack),
-            None => self.reply(request, Answer::NoSuchTransaction),
+            None if self.known.is_some() => self.answer_or_wait(request, commit.ack),
+            None => self.answer(request, Answer::NoSuchTransaction),
         }
     }
 
-    fn abort_asked(&mut self, request: RequestId, reason: String, cause: Cause) {
-        if self.past_no_return().is_some() {
-            return self.reply(request, Answer::WrongState(PAST));
+    fn abort_command(&mut self, request: RequestId, reason: String, cause: Cause) {
+        if self.run_past_no_return().is_some() {
+            return self.answer(request, Answer::WrongState(PAST_NO_RETURN));
         }
         if self.live.voting.is_some() {
-            let reason = Reason::own(None, "caller_abort", reason, cause);
-            self.give_up(reason.clone());
+            let reason = Reason::from_coordinator(None, "caller_abort", reason, cause);
+            self.abort_if_possible(reason.clone());
             return match self.live.voting {
-                Some(_) => self.attend(request, AckWhen::Decided),
-                None => self.reply(request, Answer::Aborted(reason)),
+                Some(_) => self.answer_or_wait(request, AckWhen::Decided),
+                None => self.answer(request, Answer::Aborted(reason)),
             };
         }
         match self.known {
-            None => self.reply(request, Answer::NoSuchTransaction),
+            None => self.answer(request, Answer::NoSuchTransaction),
             Some(Known { decision: None, .. }) => {
-                self.reply(request, Answer::WrongState("deciding"));
+                self.answer(request, Answer::WrongState("deciding"));
             }
-            Some(_) => self.attend(request, AckWhen::Decided),
+            Some(_) => self.answer_or_wait(request, AckWhen::Decided),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     plan::{CallContext, Verb},
     protocol::{Message, Peer, Protocol},
     transaction::{Index, Item, Late, Reason, Receipt, Timer},
-    vote::Proof,
+    vote::{JsonText, Proof},
     work::{Sql, Work},
 };
 
@@ -218,7 +218,7 @@ pub enum Answer {
     /// The branch was added. It starts after the caller's `:commit`; a session may begin now.
     Added,
     /// The added step is done, with this output.
-    Done(Proof),
+    Done(JsonText),
     /// Decided, but a branch was finished against the decision.
     Mixed,
     /// The transaction continues only after an operator has resolved what a branch's participant

@@ -12,8 +12,8 @@ use crate::{
     transaction::{
         AckWhen, Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Reason, Record,
         Tried, Voted, indices,
-        retries::{Failed, How},
-        transition::Step,
+        retries::{FailedCall, FailureKind},
+        transition::Transition,
     },
     vote::{Ack, Cause},
 };
@@ -28,11 +28,13 @@ impl Known {
             && self.decision == Some(Decision::Commit)
             && self.is_pending(delivery);
         indices(self).take_while(move |_| waits).filter(move |at| {
-            self.kind(*at) == Kind::Prepare && !self.is_called(*at) && !self.is_told(live, *at)
+            self.kind(*at) == Kind::Prepare
+                && !self.is_called(*at)
+                && !self.has_applied_decision(live, *at)
         })
     }
 
-    pub(crate) fn is_told(&self, live: &Live, branch: Index) -> bool {
+    pub(crate) fn has_applied_decision(&self, live: &Live, branch: Index) -> bool {
         let fate = &self.branches[usize::from(branch)].fate;
         live.activity(branch) == Activity::Finished
             || !self.concerns(branch)
@@ -40,55 +42,57 @@ impl Known {
     }
 }
 
-impl<'a> Step<'a> {
+impl<'a> Transition<'a> {
     /// Sends the decision to every pending branch whose turn it is, except those with a call under
     /// way and those that wait for a retry.
-    pub(crate) fn tell_all(&mut self) {
+    pub(crate) fn send_decision_to_all(&mut self) {
         let open = |known: &&Known| !known.finished && !known.is_undecided();
         if let Some(known) = self.known.filter(open) {
-            self.tell_all_of(known);
+            self.send_decision_to_branches(known);
         }
     }
 
-    fn tell_all_of(&mut self, known: &Known) {
+    fn send_decision_to_branches(&mut self, known: &Known) {
         for branch in indices(known) {
-            self.tell(known, branch);
+            self.send_decision(known, branch);
         }
     }
 
-    pub(crate) fn tell(&mut self, known: &Known, branch: Index) {
-        let is_turn = known.is_pending(branch) && self.is_turn_to_tell(known, branch);
-        let progress = self.progress(known, branch);
+    pub(crate) fn send_decision(&mut self, known: &Known, branch: Index) {
+        let is_turn = known.is_pending(branch) && self.is_turn_for_decision(known, branch);
+        let progress = self.progress_mut(known, branch);
         if !is_turn || progress.activity != Activity::Idle {
             return;
         }
-        if known.has_rules() && self.holds_back(known, branch) {
+        if known.has_rules() && self.defer_for_rules(known, branch) {
             return;
         }
         // This comes after the rules, so that a slow database does not lengthen a delay.
         if known.awaited_commits(self.live, branch).next().is_some() {
-            return self.keep_place(known, branch);
+            return self.keep_queue_position(known, branch);
         }
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         progress.activity = Activity::Applying;
         if known.items(branch).is_some() {
             return self.begin_round(known, branch);
         }
         let attempt = progress.calls().saturating_add(1);
-        let told = &known.branches[usize::from(branch)];
-        let (run, resource, proof) = (known.run, told.resource.clone(), told.proof.clone());
-        if let Fate::Rerun(_) = told.fate {
-            return self.run_again(known, branch, attempt);
+        let recorded = &known.branches[usize::from(branch)];
+        let run = known.run;
+        let resource = recorded.resource.clone();
+        let proof = recorded.proof.clone();
+        if let Fate::Rerun(_) = recorded.fate {
+            return self.send_rerun(known, branch, attempt);
         }
         let may_run = progress.is_worked_on || known.polling(branch).is_some();
-        let may_come = told.vote != Voted::Yes && (progress.may_be_late || may_run);
-        let called = known.plan.as_ref().zip(verb(known, branch));
-        self.out.effect(match (called, known.commits(branch)) {
+        let may_come = recorded.vote != Voted::Yes && (progress.may_be_late || may_run);
+        let called = known.plan.as_ref().zip(verb_after_decision(known, branch));
+        self.out.effect(match (called, known.must_commit(branch)) {
             (Some((plan, verb)), _) => {
                 let within_ms = plan.branches[usize::from(branch)].persistence.call_ms;
                 let is_early = may_come && matches!(verb, Verb::Undo | Verb::Cancel);
                 let is_repeated = attempt > 1;
-                let context = context(known, plan, branch, attempt);
+                let context = call_context(known, plan, branch, attempt);
                 let context = CallContext { is_early, is_repeated, ..context };
                 Effect::Call { run, branch, resource, verb, within_ms, context }
             }
@@ -101,7 +105,7 @@ impl<'a> Step<'a> {
     }
 
     /// Keeps deliveries of later decisions from overtaking one that waits for its databases.
-    fn keep_place(&mut self, known: &Known, branch: Index) {
+    fn keep_queue_position(&mut self, known: &Known, branch: Index) {
         if let Some(key) = known.calls(branch).and_then(|calls| calls.order_key.clone()) {
             let resource = known.branches[usize::from(branch)].resource.clone();
             self.out.effect(Effect::KeepPlace { run: known.run, branch, resource, key });
@@ -111,7 +115,7 @@ impl<'a> Step<'a> {
     /// A step is undone after all steps that came after it, and not before their dos have been
     /// answered. A delivery leaves after the deliveries before it, and after an abort after all
     /// undos.
-    pub(crate) fn is_turn_to_tell(&self, known: &Known, branch: Index) -> bool {
+    pub(crate) fn is_turn_for_decision(&self, known: &Known, branch: Index) -> bool {
         let Some(plan) = &known.plan else { return true };
         let activity = |other| self.live.activity(other);
         let is_over = |other| activity(other) == Activity::Finished || !known.is_pending(other);
@@ -134,10 +138,10 @@ impl<'a> Step<'a> {
         }
     }
 
-    pub(crate) fn acked(&mut self, run: RunId, branch: Index, ack: Ack, took_ms: u64) {
-        let Some(known) = self.told(run) else { return };
-        let Some(told) = known.branches.get(usize::from(branch)) else { return };
-        let progress = self.progress(known, branch);
+    pub(crate) fn on_decision_ack(&mut self, run: RunId, branch: Index, ack: Ack, took_ms: u64) {
+        let Some(known) = self.finishing_run(run) else { return };
+        let Some(recorded) = known.branches.get(usize::from(branch)) else { return };
+        let progress = self.progress_mut(known, branch);
         let is_over = matches!(progress.activity, Activity::Doing | Activity::Finished);
         if !known.is_pending(branch) || is_over {
             return;
@@ -153,43 +157,50 @@ impl<'a> Step<'a> {
             progress.tried = Some(Tried::again(progress.tried, took_ms));
         }
         let tried = progress.tried;
-        let Some(ack) = self.acked_later(known, branch, ack) else { return };
-        let progress = self.progress(known, branch);
+        let Some(ack) = self.take_ack_after_command(known, branch, ack) else { return };
+        let progress = self.progress_mut(known, branch);
         match ack {
             Ack::Finished if known.decision.is_none() => {
                 progress.activity = Activity::Finished;
-                self.delegate_answered(known, Decision::Commit);
+                self.record_delegated_outcome(known, Decision::Commit);
             }
-            Ack::Finished => self.applied(known, branch, tried),
+            Ack::Finished => self.mark_applied(known, branch, tried),
             Ack::Heuristic(detail) if known.decision.is_none() => {
                 progress.activity = Activity::Finished;
-                let name = Some(told.name.clone());
-                let reason = Reason::own(name, "participant_lost", detail, Cause::Passing);
-                self.delegate_answered(known, Decision::Abort(reason));
+                let name = Some(recorded.name.clone());
+                let reason =
+                    Reason::from_coordinator(name, "participant_lost", detail, Cause::Passing);
+                self.record_delegated_outcome(known, Decision::Abort(reason));
             }
-            Ack::Heuristic(detail) => self.heuristic(known, branch, detail),
-            Ack::Unknown(detail) => self.try_later(known, branch, Failed::unknown(detail)),
-            Ack::Unsent(detail) => self.try_later(known, branch, Failed::unsent(detail)),
-            Ack::Broken(detail) => self.try_later(known, branch, Failed::broken(detail)),
+            Ack::Heuristic(detail) => self.record_heuristic(known, branch, detail),
+            Ack::Unknown(detail) => {
+                self.retry_required_call(known, branch, FailedCall::unknown(detail))
+            }
+            Ack::Unsent(detail) => {
+                self.retry_required_call(known, branch, FailedCall::unsent(detail))
+            }
+            Ack::Broken(detail) => {
+                self.retry_required_call(known, branch, FailedCall::broken(detail))
+            }
             // This counts as a try, whether the service took the call or not: if it always answers
             // this, an operator is needed.
             Ack::RetryAfter(later) => {
-                let failed = Failed { how: How::Unknown, ..later.into() };
-                self.try_later(known, branch, failed);
+                let failed = FailedCall { kind: FailureKind::Unknown, ..later.into() };
+                self.retry_required_call(known, branch, failed);
             }
-            Ack::InProgress(after_ms) => self.ask_again(known, branch, after_ms),
+            Ack::InProgress(after_ms) => self.poll_call_in_progress(known, branch, after_ms),
         }
     }
 
     /// The branch has applied the decision. Without a plan this is not recorded, unless the branch
     /// was run again, because sending the decision once more costs little. With a plan the record
     /// spares services a repeated call, keeps the order of the undos, and completes the timeline.
-    pub(crate) fn applied(&mut self, known: &Known, branch: Index, tried: Option<Tried>) {
-        let progress = self.progress(known, branch);
+    pub(crate) fn mark_applied(&mut self, known: &Known, branch: Index, tried: Option<Tried>) {
+        let progress = self.progress_mut(known, branch);
         progress.queued = None;
         if core::mem::take(&mut progress.repeats_undo) {
             progress.activity = Activity::Idle;
-            return self.tell(known, branch);
+            return self.send_decision(known, branch);
         }
         progress.activity = Activity::Finished;
         let is_rerun = matches!(known.branches[usize::from(branch)].fate, Fate::Rerun(_));
@@ -199,37 +210,38 @@ impl<'a> Step<'a> {
         } else if known.plan.is_some() || is_rerun {
             self.out.note(Record::Applied { branch, tried });
         }
-        if self.is_all_told(known) {
-            return self.finish_if_all_told(known);
+        if self.have_all_applied(known) {
+            return self.finish_if_all_applied(known);
         }
-        self.tell_all_of(known);
-        if self.are_prepared_told(known) {
+        self.send_decision_to_branches(known);
+        if self.have_prepared_applied(known) {
             let is_due = |(_, ack): &mut (_, AckWhen)| *ack == AckWhen::PreparedApplied;
             for (request, ack) in self.live.waiters.extract_if(.., is_due).collect::<Vec<_>>() {
-                Step { known: Some(known), live: self.live, out: self.out }.attend(request, ack);
+                Transition { known: Some(known), live: self.live, out: self.out }
+                    .answer_or_wait(request, ack);
             }
         }
     }
 
     /// The branch was finished against the decision by someone else. Only a person can correct
     /// that. The transaction is kept, and shown as mixed, until an operator acknowledges it.
-    fn heuristic(&mut self, known: &Known, branch: Index, detail: String) {
+    fn record_heuristic(&mut self, known: &Known, branch: Index, detail: String) {
         let record = Record::Heuristic { branch, detail: detail.clone() };
         self.out.force(record.clone());
         self.out.effect(Effect::Alarm { run: known.run, branch, detail });
-        self.announce_after(known, &record);
+        self.carry_out_decision_after(known, &record);
     }
 
     /// The run, if the decision is being sent to its branches.
-    pub(crate) fn told(&self, run: RunId) -> Option<&'a Known> {
+    pub(crate) fn finishing_run(&self, run: RunId) -> Option<&'a Known> {
         let known = self.known.filter(|known| known.run == run && !known.finished);
         known.filter(|known| !known.is_undecided())
     }
 
     /// Records the end once every branch is proved or declared finished. The record is lazy: if a
     /// crash loses it, the decision is only sent once more.
-    pub(crate) fn finish_if_all_told(&mut self, known: &Known) {
-        if known.finished || !self.is_all_told(known) {
+    pub(crate) fn finish_if_all_applied(&mut self, known: &Known) {
+        if known.finished || !self.have_all_applied(known) {
             return;
         }
         if let Some(branch) = known.unreported_late_result() {
@@ -239,22 +251,23 @@ impl<'a> Step<'a> {
         self.out.effect(Effect::Close { run: known.run });
         let mixed = known.is_mixed();
         for (request, _) in core::mem::take(&mut self.live.waiters) {
-            self.reply(request, if mixed { Answer::Mixed } else { Answer::Committed });
+            self.answer(request, if mixed { Answer::Mixed } else { Answer::Committed });
         }
         self.live.progress.clear();
     }
 
-    fn is_all_told(&self, known: &Known) -> bool {
-        indices(known).all(|branch| known.is_told(self.live, branch))
+    fn have_all_applied(&self, known: &Known) -> bool {
+        indices(known).all(|branch| known.has_applied_decision(self.live, branch))
     }
 
-    pub(crate) fn are_prepared_told(&self, known: &Known) -> bool {
-        indices(known).all(|at| known.kind(at) != Kind::Prepare || known.is_told(self.live, at))
+    pub(crate) fn have_prepared_applied(&self, known: &Known) -> bool {
+        indices(known)
+            .all(|at| known.kind(at) != Kind::Prepare || known.has_applied_decision(self.live, at))
     }
 }
 
 /// The purpose of a call after the decision; `None` if the branch does not belong to a service.
-pub(crate) fn verb(known: &Known, branch: Index) -> Option<Verb> {
+pub(crate) fn verb_after_decision(known: &Known, branch: Index) -> Option<Verb> {
     let reserves = known.plan.as_ref().is_some_and(|plan| plan.reserves(branch));
     match (known.kind(branch), &known.decision) {
         (Kind::Prepare, _) if !reserves => None,
@@ -266,7 +279,12 @@ pub(crate) fn verb(known: &Known, branch: Index) -> Option<Verb> {
 }
 
 /// The data that a branch's call may use after the decision.
-pub(crate) fn context(known: &Known, plan: &Arc<Plan>, branch: Index, attempt: u32) -> CallContext {
+pub(crate) fn call_context(
+    known: &Known,
+    plan: &Arc<Plan>,
+    branch: Index,
+    attempt: u32,
+) -> CallContext {
     let output = |used: &Index| Some((*used, known.output(*used)?.clone()));
     let outputs = plan.branches[usize::from(branch)].uses.iter().filter_map(output).collect();
     CallContext { plan: Arc::clone(plan), outputs, attempt, is_early: false, is_repeated: false }

@@ -9,8 +9,8 @@ use crate::{
     plan::{Planned, Terms},
     protocol::{Message, Protocol},
     rules::{Rules, Verdict},
-    transaction::{Command, Failure, ItemIndex, LeasedDecision, QueuedFor, Response, Tried},
-    vote::{Ack, Proof, Reply, Vote},
+    transaction::{CallFailure, Command, ItemIndex, LeasedDecision, QueuedFor, Response, Tried},
+    vote::{Ack, JsonText, Reply, Vote},
 };
 
 /// A branch's place in its transaction, from 0.
@@ -143,7 +143,7 @@ pub enum Input {
         /// The branch.
         branch: Index,
         /// The output.
-        output: Proof,
+        output: JsonText,
     },
     /// A service's response is to be recorded. It must come before the call's answer.
     Responded {
@@ -194,7 +194,7 @@ pub enum Input {
         /// The run.
         run: RunId,
         /// The failure. The machine sets its count.
-        failure: Box<Failure>,
+        failure: Box<CallFailure>,
     },
     /// The live state is about to be dropped, so its failures are to be recorded.
     SaveFailures,

@@ -6,22 +6,22 @@ use crate::{
     id::RunId,
     limits::REASON_BYTES_MAX,
     retry,
-    transaction::{Activity, Fate, Index, Known, Record, Timer, transition::Step},
+    transaction::{Activity, Fate, Index, Known, Record, Timer, transition::Transition},
     vote::RetryAfter,
 };
 
 /// A call that failed, and must be repeated.
-pub(crate) struct Failed {
+pub(crate) struct FailedCall {
     /// The answer.
     pub(crate) detail: String,
-    pub(crate) how: How,
+    pub(crate) kind: FailureKind,
     /// Least wait before the next call, in ms.
     pub(crate) after_ms: u64,
 }
 
 /// How a call failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum How {
+pub(crate) enum FailureKind {
     /// It is not known whether it succeeded.
     Unknown,
     /// It does not count as a try: the call did not arrive, the service did not take it, or the
@@ -31,41 +31,41 @@ pub(crate) enum How {
     Broken,
 }
 
-impl Failed {
+impl FailedCall {
     pub(crate) fn unknown(detail: String) -> Self {
-        Self { detail, how: How::Unknown, after_ms: 0 }
+        Self { detail, kind: FailureKind::Unknown, after_ms: 0 }
     }
 
     pub(crate) fn unsent(detail: String) -> Self {
-        Self { detail, how: How::Unsent, after_ms: 0 }
+        Self { detail, kind: FailureKind::Unsent, after_ms: 0 }
     }
 
     pub(crate) fn broken(detail: String) -> Self {
-        Self { detail, how: How::Broken, after_ms: 0 }
+        Self { detail, kind: FailureKind::Broken, after_ms: 0 }
     }
 }
 
-impl From<RetryAfter> for Failed {
+impl From<RetryAfter> for FailedCall {
     fn from(later: RetryAfter) -> Self {
         let is_failed = later.may_be_done && !later.is_worked_on;
-        let how = if is_failed { How::Unknown } else { How::Unsent };
-        Self { detail: later.detail, how, after_ms: later.after_ms }
+        let kind = if is_failed { FailureKind::Unknown } else { FailureKind::Unsent };
+        Self { detail: later.detail, kind, after_ms: later.after_ms }
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Retries a call that must succeed. When its tries are used up, the branch is stuck.
-    pub(crate) fn try_later(&mut self, known: &Known, branch: Index, failed: Failed) {
+    pub(crate) fn retry_required_call(&mut self, known: &Known, branch: Index, failed: FailedCall) {
         let persistence = known.plan.as_ref().and_then(|plan| {
             plan.branches.get(usize::from(branch)).map(|planned| &planned.persistence)
         });
-        let progress = self.progress(known, branch);
-        let Failed { detail, how, after_ms } = failed;
-        progress.count(how);
+        let progress = self.progress_mut(known, branch);
+        let FailedCall { detail, kind, after_ms } = failed;
+        progress.count_failure(kind);
         progress.last_answer = Some(detail.as_str().into());
         let calls = progress.calls();
         let (wait_ms, is_over) = match persistence {
-            _ if how == How::Broken => {
+            _ if kind == FailureKind::Broken => {
                 (persistence.map_or(retry::CAP_MS, |persistence| persistence.cap_ms), true)
             }
             Some(persistence) => {
@@ -75,61 +75,62 @@ impl Step<'_> {
             }
             None => (retry::backoff_ms(calls).max(after_ms), false),
         };
-        self.wait(known.run, branch, wait_ms);
+        self.schedule_retry(known.run, branch, wait_ms);
         let is_new =
             matches!(known.branches[usize::from(branch)].fate, Fate::Open | Fate::Rerun(_));
         if is_over && is_new {
             let stuck = Record::Stuck { branch, detail };
             self.out.note(stuck.clone());
-            self.tell_stuck();
+            self.answer_callers_stuck();
             if known.may_be_passed_over(branch) {
-                self.announce_after(known, &stuck);
+                self.carry_out_decision_after(known, &stuck);
             }
         }
     }
 
     /// Makes a branch wait before its next call. It must have an entry in `progress`.
-    pub(crate) fn wait(&mut self, run: RunId, branch: Index, wait_ms: u64) {
+    pub(crate) fn schedule_retry(&mut self, run: RunId, branch: Index, wait_ms: u64) {
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.activity = Activity::Waiting;
         progress.queued = None;
-        self.arm(Timer::Retry(run, branch), wait_ms);
+        self.arm_timer(Timer::Retry(run, branch), wait_ms);
     }
 
     /// The wait of a branch is over, or an operator ends it.
-    pub(crate) fn retry(&mut self, run: RunId, branch: Index) {
-        if self.do_now(run, branch) {
+    pub(crate) fn on_retry_timer(&mut self, run: RunId, branch: Index) {
+        if self.try_retry_do(run, branch) {
             return;
         }
-        let known = self.told(run).filter(|known| usize::from(branch) < known.branches.len());
+        let known =
+            self.finishing_run(run).filter(|known| usize::from(branch) < known.branches.len());
         if let Some(known) = known {
-            self.progress(known, branch).end_wait();
-            self.tell(known, branch);
+            self.progress_mut(known, branch).end_wait();
+            self.send_decision(known, branch);
         }
     }
 
     /// A call that must succeed is in progress. It is no failure, but it must not go on unnoticed.
-    pub(crate) fn ask_again(&mut self, known: &Known, branch: Index, after_ms: u64) {
-        self.progress(known, branch).last_answer = Some("in progress".into());
+    pub(crate) fn poll_call_in_progress(&mut self, known: &Known, branch: Index, after_ms: u64) {
+        self.progress_mut(known, branch).last_answer = Some("in progress".into());
         let Some(plan) = known.plan.as_ref().filter(|_| known.is_called(branch)) else {
-            return self.wait(known.run, branch, after_ms);
+            return self.schedule_retry(known.run, branch, after_ms);
         };
         let persistence = &plan.branches[usize::from(branch)].persistence;
         let poll = known.polling(branch).filter(|_| known.decision.is_none());
         let within_ms = poll.map(|poll| poll.within_ms).or(persistence.within_ms);
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         progress.spent_ms = progress.spent_ms.saturating_add(after_ms);
         if progress.spent_ms < within_ms.unwrap_or(IN_PROGRESS_MS_MAX) {
-            return self.wait(known.run, branch, after_ms);
+            return self.schedule_retry(known.run, branch, after_ms);
         }
-        self.wait(known.run, branch, after_ms.max(persistence.cap_ms));
-        self.be_stuck(known, branch, "in progress for longer than its time limit".into());
+        self.schedule_retry(known.run, branch, after_ms.max(persistence.cap_ms));
+        self.mark_stuck(known, branch, "in progress for longer than its time limit".into());
     }
 
-    pub(crate) fn be_stuck(&mut self, known: &Known, branch: Index, detail: String) {
+    pub(crate) fn mark_stuck(&mut self, known: &Known, branch: Index, detail: String) {
         if known.branches[usize::from(branch)].fate == Fate::Open {
             self.out.note(Record::Stuck { branch, detail });
-            self.tell_stuck();
+            self.answer_callers_stuck();
         }
     }
 }
@@ -138,8 +139,8 @@ impl Step<'_> {
 /// branch has another limit.
 const IN_PROGRESS_MS_MAX: u64 = 3_600_000;
 
-pub(crate) fn refused(message: &str) -> Failed {
+pub(crate) fn refusal_as_failure(message: &str) -> FailedCall {
     // A service's refusal may be as long as an output.
     let end = message.floor_char_boundary(REASON_BYTES_MAX);
-    Failed::broken(format!("it refused: {}", &message[..end]))
+    FailedCall::broken(format!("it refused: {}", &message[..end]))
 }

@@ -36,14 +36,16 @@ use alloc::sync::Arc;
 use crate::{
     id::RunId,
     plan::{CallContext, Kind, Patience, Plan, Verb},
-    transaction::{Activity, Effect, Index, Progress, Record, Timer, Voting, transition::Step},
-    vote::Proof,
+    transaction::{
+        Activity, Effect, Index, Progress, Record, Timer, Voting, transition::Transition,
+    },
+    vote::JsonText,
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// The retries of a step or reservation now. Polls have a time limit of their own, and a failed
     /// one says nothing about the work.
-    pub(crate) fn patience(&self, plan: &Plan, branch: Index) -> Patience {
+    pub(crate) fn retry_limits(&self, plan: &Plan, branch: Index) -> Patience {
         let patience = plan.patience(branch);
         match self.known.and_then(|known| known.polling(branch)) {
             Some(poll) => Patience { attempts: None, within_ms: Some(poll.within_ms), ..patience },
@@ -52,8 +54,8 @@ impl Step<'_> {
     }
 
     /// Starts every branch whose turn has come.
-    pub(crate) fn take_turns(&mut self) {
-        let Some((run, plan)) = self.plan() else { return self.prepare_next() };
+    pub(crate) fn start_ready_branches(&mut self) {
+        let Some((run, plan)) = self.undecided_plan() else { return self.prepare_next_in_order() };
         self.live.progress.resize(plan.branches.len(), Progress::default());
         for (branch, planned) in (0..).zip(&plan.branches) {
             let is_begun = self.live.progress[usize::from(branch)].is_begun;
@@ -61,7 +63,7 @@ impl Step<'_> {
             if is_begun || !voting.is_turn_of(branch, planned) {
                 continue;
             }
-            if self.ruled().is_some_and(|known| self.holds_back(known, branch)) {
+            if self.run_with_rules().is_some_and(|known| self.defer_for_rules(known, branch)) {
                 continue;
             }
             if let Some(outputs) = self.known.and_then(|known| known.items(branch)?.outputs()) {
@@ -72,13 +74,13 @@ impl Step<'_> {
             let kind = planned.kind;
             let is_first = kind == Kind::Prepare && !self.has_begun_to_prepare(&plan);
             match kind {
-                Kind::Step => self.ask_to_do(branch),
-                Kind::Prepare if plan.reserves(branch) => self.ask_to_do(branch),
-                Kind::Prepare => self.ask_to_prepare(run, &plan, branch),
+                Kind::Step => self.send_do(branch),
+                Kind::Prepare if plan.reserves(branch) => self.send_do(branch),
+                Kind::Prepare => self.send_prepare(run, &plan, branch),
                 Kind::Deliver => {}
             }
             if is_first {
-                self.arm(Timer::Votes(run), plan.terms.timeout_ms);
+                self.arm_timer(Timer::Votes(run), plan.terms.timeout_ms);
             }
         }
     }
@@ -89,12 +91,14 @@ impl Step<'_> {
     }
 
     /// Calls a service to do its step, or to make its reservation.
-    fn ask_to_do(&mut self, branch: Index) {
+    fn send_do(&mut self, branch: Index) {
         let Some(voting) = &self.live.voting else { return };
-        let Some(plan) = voting.plan.clone() else { return self.prepare_next() };
-        let (insists, patience) = (self.past_no_return().is_some(), self.patience(&plan, branch));
+        let Some(plan) = voting.plan.clone() else { return self.prepare_next_in_order() };
+        let must_succeed = self.run_past_no_return().is_some();
+        let patience = self.retry_limits(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
-        (progress.is_begun, progress.activity) = (true, Activity::Doing);
+        progress.is_begun = true;
+        progress.activity = Activity::Doing;
         progress.queued = None;
         if let Some(known) = self.known.filter(|known| known.items(branch).is_some()) {
             return self.begin_round(known, branch);
@@ -102,8 +106,9 @@ impl Step<'_> {
         // A service that answered "in progress" explicitly will do so again, so this call does not
         // count as repeated.
         let is_repeated = progress.may_be_late && !progress.is_worked_on;
-        let context = voting.context(self.known, &plan, branch, progress.calls().saturating_add(1));
-        let within_ms = match insists {
+        let context =
+            voting.call_context(self.known, &plan, branch, progress.calls().saturating_add(1));
+        let within_ms = match must_succeed {
             true => plan.branches[usize::from(branch)].persistence.call_ms,
             false => patience.call_within_ms(progress.spent_ms),
         };
@@ -117,9 +122,10 @@ impl Step<'_> {
         });
     }
 
-    fn ask_to_prepare(&mut self, run: RunId, plan: &Arc<Plan>, branch: Index) {
+    fn send_prepare(&mut self, run: RunId, plan: &Arc<Plan>, branch: Index) {
         let progress = &mut self.live.progress[usize::from(branch)];
-        (progress.is_begun, progress.may_be_done) = (true, true);
+        progress.is_begun = true;
+        progress.may_be_done = true;
         let voting = self.live.voting.as_ref().expect("its turn came");
         self.out.effect(Effect::Prepare {
             run,
@@ -129,15 +135,17 @@ impl Step<'_> {
             one_phase: false,
             within_ms: plan.terms.timeout_ms,
             protocol: None,
-            context: Some(voting.context(self.known, plan, branch, 1)),
+            context: Some(voting.call_context(self.known, plan, branch, 1)),
         });
     }
 
     /// Records the output of a branch that prepares. It is forced, because a step may use it, and
     /// then that step's undo after a crash.
-    pub(crate) fn returned(&mut self, run: RunId, branch: Index, output: Proof) {
+    pub(crate) fn on_sql_output(&mut self, run: RunId, branch: Index, output: JsonText) {
         let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
-        let is_asked = |voting: &Voting| voting.late(&self.live.progress).any(|at| at == branch);
+        let is_asked = |voting: &Voting| {
+            voting.unanswered_branches(&self.live.progress).any(|at| at == branch)
+        };
         let known = self.known.filter(|known| known.plan.is_some() && !known.is_called(branch));
         if voting.is_some_and(is_asked) && known.is_some_and(|it| it.output(branch).is_none()) {
             self.out.force(Record::Returned { branch, output });
@@ -145,7 +153,7 @@ impl Step<'_> {
     }
 
     /// Retries a step after its wait, unless it is paused; false if it is not waiting.
-    pub(crate) fn do_now(&mut self, run: RunId, branch: Index) -> bool {
+    pub(crate) fn try_retry_do(&mut self, run: RunId, branch: Index) -> bool {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return false;
         };
@@ -154,8 +162,9 @@ impl Step<'_> {
         }
         let is_open = voting.vote(branch).is_none();
         let waits = is_open && self.live.activity(branch) == Activity::Waiting;
-        if waits && !self.ruled().is_some_and(|known| self.holds_back(known, branch)) {
-            self.ask_to_do(branch);
+        if waits && !self.run_with_rules().is_some_and(|known| self.defer_for_rules(known, branch))
+        {
+            self.send_do(branch);
         }
         waits
     }

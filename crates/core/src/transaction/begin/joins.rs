@@ -56,7 +56,7 @@ impl Voting {
     }
 
     /// Why the run must abort, unless exactly the `reported` branches have joined it.
-    pub(crate) fn wrong_report(&self, reported: &[String]) -> Option<Reason> {
+    pub(crate) fn join_report_mismatch(&self, reported: &[String]) -> Option<Reason> {
         let planned = self.plan.iter().flat_map(|plan| &plan.branches);
         let joined = self.branches.iter().zip(planned);
         let joined =
@@ -76,6 +76,6 @@ impl Voting {
                 (None, format!("`joined` lists `{name}`, but no service has added such a branch"))
             }
         };
-        Some(Reason::own(branch, "unreported_branch", message, Cause::Passing))
+        Some(Reason::from_coordinator(branch, "unreported_branch", message, Cause::Passing))
     }
 }

@@ -9,7 +9,7 @@
 
 use crate::{
     id::RequestId,
-    transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, transition::Step},
+    transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, transition::Transition},
 };
 
 /// The end of a run that may have no record yet.
@@ -25,28 +25,28 @@ pub struct LeasedDecision {
     pub is_applied: bool,
 }
 
-impl Step<'_> {
-    pub(crate) fn leased_decision(&mut self, brought: LeasedDecision) {
+impl Transition<'_> {
+    pub(crate) fn on_leased_decision(&mut self, brought: LeasedDecision) {
         let LeasedDecision { request, case, decision, is_applied } = brought;
         match (&self.live.voting, decision) {
-            (Some(_), Decision::Commit) => self.reply(request, Answer::WrongState("it is open")),
+            (Some(_), Decision::Commit) => self.answer(request, Answer::WrongState("it is open")),
             (Some(_), Decision::Abort(reason)) => {
-                self.attend(request, AckWhen::Decided);
-                self.give_up(reason);
+                self.answer_or_wait(request, AckWhen::Decided);
+                self.abort_if_possible(reason);
             }
-            (None, _) if self.known.is_some() => self.attend(request, AckWhen::Decided),
+            (None, _) if self.known.is_some() => self.answer_or_wait(request, AckWhen::Decided),
             (None, Decision::Commit) if is_applied => {
                 let run = case.run;
                 self.out.force(Record::Decided { decision: Decision::Commit, case: Some(case) });
                 self.out.note(Record::Finished);
                 self.out.effect(Effect::Close { run });
-                self.reply(request, Answer::Committed);
+                self.answer(request, Answer::Committed);
             }
             (None, decision) => {
                 let decided = Known::new(&case, Some(decision.clone()));
                 self.out.force(Record::Decided { decision, case: Some(case) });
                 self.live.waiters.push((request, AckWhen::Decided));
-                self.announce(&decided);
+                self.carry_out_decision(&decided);
             }
         }
     }

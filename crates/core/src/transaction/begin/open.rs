@@ -8,29 +8,34 @@ use crate::{
     plan::{Kind, Plan},
     rules::Rules,
     transaction::{
-        Answer, Branch, Decision, Index, Record, Voter, WAITERS_MAX, index, state::history::null,
-        transition::Step,
+        Answer, Branch, Decision, Index, Record, Voter, WAITERS_MAX, index,
+        state::history::null_output, transition::Transition,
     },
     vote::Vote,
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Adds a branch to an open run. A repeated request returns the result of the first one.
-    pub(crate) fn add(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
+    pub(crate) fn on_add_branch(
+        &mut self,
+        request: RequestId,
+        branch: Branch,
+        rules: Option<Rules>,
+    ) {
         let rules = rules.filter(|rules| *rules != Rules::default());
         let Some(voting) = &self.live.voting else {
             return match self.known {
-                None => self.reply(request, Answer::NoSuchTransaction),
+                None => self.answer(request, Answer::NoSuchTransaction),
                 Some(known) => match &known.decision {
                     Some(Decision::Abort(reason)) => {
-                        self.reply(request, Answer::Aborted(reason.clone()));
+                        self.answer(request, Answer::Aborted(reason.clone()));
                     }
-                    _ => self.reply(request, Answer::WrongState(known.state())),
+                    _ => self.answer(request, Answer::WrongState(known.state())),
                 },
             };
         };
         if branch.planned.joined_by.as_ref().is_some_and(|it| voting.has_other_run_of(it)) {
-            return self.reply(request, Answer::RepeatedCall);
+            return self.answer(request, Answer::RepeatedCall);
         }
         let at = voting.branches.iter().position(|voter| voter.name == branch.name);
         let is_same = |at: usize| {
@@ -41,57 +46,57 @@ impl Step<'_> {
                 && plan.and_then(|plan| plan.rules(index(at))) == rules.as_ref()
         };
         if let Some(why) = voting.refuses_sessions().filter(|_| branch.planned.work.is_session()) {
-            return self.reply(request, Answer::WrongState(why));
+            return self.answer(request, Answer::WrongState(why));
         }
         if rules.as_ref().is_some_and(|rules| rules.no_return || branch.planned.work.is_session()) {
             let why = "an added branch is no point of no return, and a session has no conditions";
-            return self.reply(request, Answer::WrongState(why));
+            return self.answer(request, Answer::WrongState(why));
         }
         let signals = rules.as_ref().map_or(&[][..], Rules::signal_names);
         let has_it =
             |plan: &Plan| plan.signals().any(|(_, taken)| signals.iter().any(|it| it == taken));
         if at.is_none() && voting.plan.as_deref().is_some_and(has_it) {
-            return self.reply(request, Answer::WrongState("another wait has that signal"));
+            return self.answer(request, Answer::WrongState("another wait has that signal"));
         }
         match at {
-            Some(at) if is_same(at) => self.attend_added(request, index(at)),
-            Some(_) => self.reply(request, Answer::OtherContent),
-            None if !voting.open => self.reply(request, Answer::WrongState("it is not open")),
+            Some(at) if is_same(at) => self.answer_adder_or_wait(request, index(at)),
+            Some(_) => self.answer(request, Answer::OtherContent),
+            None if !voting.open => self.answer(request, Answer::WrongState("it is not open")),
             None if voting.branches.len() >= BRANCHES_MAX => {
-                self.reply(request, Answer::WrongState("it is full of branches"));
+                self.answer(request, Answer::WrongState("it is full of branches"));
             }
-            None if self.live.adders.len() >= WAITERS_MAX => self.reply(request, Answer::Busy),
-            None => self.added(request, branch, rules),
+            None if self.live.adders.len() >= WAITERS_MAX => self.answer(request, Answer::Busy),
+            None => self.record_added_branch(request, branch, rules),
         }
     }
 
-    fn added(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
+    fn record_added_branch(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
         let voter = Voter::of(&branch);
         let record = match rules {
             Some(rules) => Record::AddedWith { branch, rules: Box::new(rules) },
             None => Record::Added(branch),
         };
-        self.promise(record, |step| {
-            let Some(voting) = &mut step.live.voting else { return };
-            voting.plan = step.known.and_then(|known| known.plan.clone());
+        self.force_then(record, |transition| {
+            let Some(voting) = &mut transition.live.voting else { return };
+            voting.plan = transition.known.and_then(|known| known.plan.clone());
             voting.branches.push(voter);
             let at = index(voting.branches.len() - 1);
-            step.attend_added(request, at);
-            step.take_turns();
+            transition.answer_adder_or_wait(request, at);
+            transition.start_ready_branches();
         });
     }
 
-    fn attend_added(&mut self, request: RequestId, branch: Index) {
+    fn answer_adder_or_wait(&mut self, request: RequestId, branch: Index) {
         let Some(voting) = &self.live.voting else { return };
         let answer = match (voting.kind(branch), voting.vote(branch)) {
             (Kind::Prepare | Kind::Deliver, _) => Answer::Added,
             (Kind::Step, Some(Vote::Yes(output))) => Answer::Done(output.clone()),
-            (Kind::Step, Some(Vote::ReadOnly)) => Answer::Done(null()),
-            (Kind::Step, _) if voting.waits_for_word(branch) => Answer::Added,
+            (Kind::Step, Some(Vote::ReadOnly)) => Answer::Done(null_output()),
+            (Kind::Step, _) if voting.waits_for_commit_command(branch) => Answer::Added,
             (Kind::Step, _) if self.live.adders.len() >= WAITERS_MAX => Answer::Busy,
             (Kind::Step, _) => return self.live.adders.push((request, branch)),
         };
-        self.reply(request, answer);
+        self.answer(request, answer);
     }
 
     /// No branch can be added any more, so branches that prepare can start.
@@ -103,13 +108,13 @@ impl Step<'_> {
         let prepares = was_open && voting.plan.as_ref().is_some_and(prepares);
         if prepares && voting.only_checks_votes() {
             self.out.note(Record::Sealed);
-            return self.go_on();
+            return self.advance();
         }
         // The caller of a run that waits is answered before the decision, and does not ask again.
-        if prepares || self.ruled().is_some_and(|known| !known.sealed) {
-            self.promise(Record::Sealed, |step| step.go_on());
+        if prepares || self.run_with_rules().is_some_and(|known| !known.sealed) {
+            self.force_then(Record::Sealed, |transition| transition.advance());
         } else {
-            self.go_on();
+            self.advance();
         }
     }
 }

@@ -5,18 +5,18 @@ use alloc::string::String;
 use crate::{
     id::RequestId,
     plan::Kind,
-    transaction::{Answer, Fate, Index, Late, Progress, Receipt, Skip, transition::Step},
+    transaction::{Answer, Fate, Index, Late, Progress, Receipt, Skip, transition::Transition},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Cancels a delivery of which no call can have arrived. After the record `Reached`, only the
     /// process that wrote it can know that: calls are not recorded.
-    pub(crate) fn cancel(&mut self, request: RequestId, branch: Index, reason: String) {
+    pub(crate) fn cancel_command(&mut self, request: RequestId, branch: Index, reason: String) {
         let Some(known) = self.known else { return };
         let fate = &known.branches[usize::from(branch)].fate;
         let is_delayed = known.rules(branch).is_some_and(|rules| rules.time.is_some());
         // Its condition or its time cannot be evaluated.
-        let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_held_back(branch);
+        let is_stuck = matches!(fate, Fate::Stuck(_)) && known.is_not_yet_reached(branch);
         let progress = self.live.progress.get(usize::from(branch));
         let is_unsent = |progress: &Progress| progress.is_begun && !progress.may_be_done;
         let may_have_arrived = known.is_reached(branch) && !progress.is_some_and(is_unsent);
@@ -40,10 +40,10 @@ impl Step<'_> {
             }
             None if self.live.activity(branch).is_called() => Answer::CallUnderWay,
             None => {
-                self.reply(request, known.receipt(branch, Receipt::Taken));
-                return self.skip(branch, Some(reason));
+                self.answer(request, known.receipt(branch, Receipt::Taken));
+                return self.skip_branch(branch, Some(reason));
             }
         };
-        self.reply(request, answer);
+        self.answer(request, answer);
     }
 }

@@ -4,28 +4,31 @@ use alloc::string::String;
 
 use crate::{
     id::RequestId,
-    transaction::{Answer, Index, Record, transition::Step},
+    transaction::{Answer, Index, Record, transition::Transition},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// A time that is not after `now_ms` ends the wait at once, as its timer would.
-    pub(crate) fn reschedule(
+    pub(crate) fn reschedule_command(
         &mut self,
         request: RequestId,
         branch: Index,
-        (until_ms, now_ms): (u64, u64),
+        until_ms: u64,
+        now_ms: u64,
         reason: String,
     ) {
-        self.after_timeout(branch, now_ms, |step, known| {
-            if known.period(branch).is_none() {
+        self.apply_timeouts_then(branch, now_ms, |transition, known| {
+            if known.wait_period(branch).is_none() {
                 let why = "the branch waits for no signal, time or reply now";
-                return step.reply(request, Answer::WrongState(why));
+                return transition.answer(request, Answer::WrongState(why));
             }
-            step.reply(request, Answer::Taken);
-            step.promise(Record::Rescheduled { branch, until_ms, reason }, |step| {
-                match step.known.and_then(|known| known.course(branch)) {
-                    Some(course) if until_ms <= now_ms => step.due(known.run, branch, course.round),
-                    _ => step.arm_period(branch),
+            transition.answer(request, Answer::Taken);
+            transition.force_then(Record::Rescheduled { branch, until_ms, reason }, |transition| {
+                match transition.known.and_then(|known| known.history(branch)) {
+                    Some(history) if until_ms <= now_ms => {
+                        transition.on_wait_timer(known.run, branch, history.round)
+                    }
+                    _ => transition.arm_wait_timer(branch),
                 }
             });
         });

@@ -6,14 +6,14 @@ use crate::{
     id::RequestId,
     plan::Kind,
     transaction::{
-        Activity, Answer, Decision, Fate, Index, Known, Reason, Record, state::history::null,
-        steps::no_return::PAST, transition::Step,
+        Activity, Answer, Decision, Fate, Index, Known, Reason, Record,
+        state::history::null_output, steps::no_return::PAST_NO_RETURN, transition::Transition,
     },
-    vote::{Cause, Proof, Refusal, Vote},
+    vote::{Cause, JsonText, Refusal, Vote},
 };
 
 /// An operator's declaration about a branch.
-pub(crate) struct Declared {
+pub(crate) struct Resolution {
     /// Whether the branch was seen committed at the participant.
     pub(crate) committed: bool,
     /// Resolve the branch even if it can still end by itself.
@@ -21,104 +21,109 @@ pub(crate) struct Declared {
     pub(crate) reason: String,
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// An operator declares how a branch ended.
-    pub(crate) fn resolved(&mut self, request: RequestId, branch: Index, declared: Declared) {
+    pub(crate) fn resolve_command(
+        &mut self,
+        request: RequestId,
+        branch: Index,
+        declared: Resolution,
+    ) {
         let Some(known) = self.known else {
-            return self.reply(request, Answer::NoSuchTransaction);
+            return self.answer(request, Answer::NoSuchTransaction);
         };
         if self.live.voting.is_some() && known.kind(branch) == Kind::Step {
-            return self.declare_step(known, request, branch, declared);
+            return self.resolve_step(known, request, branch, declared);
         }
         // A run that its commit protocol decides can be resolved only after the votes. By then all
         // processes that could decide may have forgotten it, and the operator has seen the outcome.
         let is_voting = self.live.voting.is_some();
         let open = known.branches.get(usize::from(branch)).filter(|_| known.concerns(branch));
-        let Some(told) = open.filter(|_| !known.finished && !is_voting) else {
-            return self.reply(request, Answer::WrongState(known.state()));
+        let Some(recorded) = open.filter(|_| !known.finished && !is_voting) else {
+            return self.answer(request, Answer::WrongState(known.state()));
         };
-        let activity = self.progress(known, branch).activity;
+        let activity = self.progress_mut(known, branch).activity;
         if activity == Activity::Doing {
-            return self.reply(request, Answer::CallUnderWay);
+            return self.answer(request, Answer::CallUnderWay);
         }
-        if activity == Activity::Finished || told.fate == Fate::Applied {
+        if activity == Activity::Finished || recorded.fate == Fate::Applied {
             let state = "the branch is finished at its participant";
-            return self.reply(request, Answer::WrongState(state));
+            return self.answer(request, Answer::WrongState(state));
         }
-        if matches!(told.fate, Fate::Resolved { open: false, .. }) {
-            return self.reply(request, Answer::WrongState("the branch is resolved already"));
+        if matches!(recorded.fate, Fate::Resolved { open: false, .. }) {
+            return self.answer(request, Answer::WrongState("the branch is resolved already"));
         }
-        if known.items(branch).is_some() && !declared.anyway && !told.is_against {
-            return self.declare_items(known, request, branch, declared);
+        if known.items(branch).is_some() && !declared.anyway && !recorded.is_against {
+            return self.resolve_items(known, request, branch, declared);
         }
-        let Declared { committed, anyway, reason } = declared;
+        let Resolution { committed, anyway, reason } = declared;
         // A declaration ends a service's branch: it is not called any more.
-        let open =
-            !known.is_called(branch) && !matches!(told.fate, Fate::Stuck(_) | Fate::Heuristic(_));
+        let open = !known.is_called(branch)
+            && !matches!(recorded.fate, Fate::Stuck(_) | Fate::Heuristic(_));
         if open && !anyway {
-            return self.reply(request, Answer::EndsByItself);
+            return self.answer(request, Answer::EndsByItself);
         }
         // The answer to the call under way could be mistaken for the answer to the next one.
         if open && activity.is_called() {
-            return self.reply(request, Answer::CallUnderWay);
+            return self.answer(request, Answer::CallUnderWay);
         }
-        self.progress(known, branch).queued = None;
+        self.progress_mut(known, branch).queued = None;
         let record = Record::Resolved { branch, committed, open, reason: reason.clone() };
         self.out.force(record.clone());
-        self.reply(request, Answer::Taken);
+        self.answer(request, Answer::Taken);
         if known.decision.is_some() {
-            return self.announce_after(known, &record);
+            return self.carry_out_decision_after(known, &record);
         }
         let mut resolved = known.clone();
         resolved.apply(&record);
         let decision = if committed {
             Decision::Commit
         } else {
-            let name = Some(told.name.clone());
-            Decision::Abort(Reason::own(name, "resolved", reason, Cause::Business))
+            let name = Some(recorded.name.clone());
+            Decision::Abort(Reason::from_coordinator(name, "resolved", reason, Cause::Business))
         };
         self.live.lead = None;
-        self.delegate_answered(&resolved, decision);
+        self.record_delegated_outcome(&resolved, decision);
     }
 
     /// Before the decision: after a step that is done the run continues; one that is not done
     /// aborts it.
-    fn declare_step(
+    fn resolve_step(
         &mut self,
         known: &Known,
         request: RequestId,
         branch: Index,
-        declared: Declared,
+        declared: Resolution,
     ) {
         let Some(voting) = &self.live.voting else { return };
         if usize::from(branch) >= voting.branches.len() || voting.vote(branch).is_some() {
-            return self.reply(request, Answer::WrongState("the step has its answer"));
+            return self.answer(request, Answer::WrongState("the step has its answer"));
         }
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         if progress.activity.is_called() {
-            return self.reply(request, Answer::CallUnderWay);
+            return self.answer(request, Answer::CallUnderWay);
         }
-        if !progress.is_begun && known.period(branch).is_none() {
-            return self.reply(request, Answer::WrongState("the step's turn has not come"));
+        if !progress.is_begun && known.wait_period(branch).is_none() {
+            return self.answer(request, Answer::WrongState("the step's turn has not come"));
         }
         // Past the point of no return, items that are done cannot be taken back.
         let has_done_items = known.items(branch).is_some_and(|items| items.done() > 0);
         let can_abort =
             known.can_abort_for(branch) && !(has_done_items && known.is_past_no_return());
         if !declared.committed && !can_abort {
-            return self.reply(request, Answer::WrongState(PAST));
+            return self.answer(request, Answer::WrongState(PAST_NO_RETURN));
         }
         if known.items(branch).is_some() && !(declared.committed && declared.anyway) {
-            return self.declare_items(known, request, branch, declared);
+            return self.resolve_items(known, request, branch, declared);
         }
-        let Declared { committed: is_done, reason, .. } = declared;
-        self.reply(request, Answer::Taken);
+        let Resolution { committed: is_done, reason, .. } = declared;
+        self.answer(request, Answer::Taken);
         if is_done {
-            let output = if known.is_wait(branch) { null() } else { Proof::default() };
-            return self.done(known.run, branch, output, Some(reason));
+            let output = if known.is_wait(branch) { null_output() } else { JsonText::default() };
+            return self.complete_step(known.run, branch, output, Some(reason));
         }
         let refusal =
             Refusal { code: "declared_undone".into(), message: reason, cause: Cause::Business };
-        self.voted(known.run, branch, Vote::No(refusal));
+        self.count_vote(known.run, branch, Vote::No(refusal));
     }
 }

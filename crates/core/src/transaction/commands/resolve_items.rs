@@ -9,9 +9,9 @@ use crate::{
     id::RequestId,
     transaction::{
         Activity, Answer, Fate, Index, ItemEnd, ItemIndex, Known, Live, Record,
-        commands::resolve::Declared, steps::no_return::PAST, transition::Step,
+        commands::resolve::Resolution, steps::no_return::PAST_NO_RETURN, transition::Transition,
     },
-    vote::{Cause, Proof, Refusal},
+    vote::{Cause, JsonText, Refusal},
 };
 
 impl Known {
@@ -23,70 +23,79 @@ impl Known {
         };
         match self.branches[usize::from(branch)].fate {
             // It was stuck before a restart, or its items are in progress for too long.
-            Fate::Stuck(_) if calls.stuck.is_empty() => calls.with(Activity::Waiting).collect(),
+            Fate::Stuck(_) if calls.stuck.is_empty() => {
+                calls.in_activity(Activity::Waiting).collect()
+            }
             _ => calls.stuck.iter().copied().collect(),
         }
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// An operator declares how the stuck items have ended. The others go on.
-    pub(crate) fn declare_items(
+    pub(crate) fn resolve_items(
         &mut self,
         known: &Known,
         request: RequestId,
         branch: Index,
-        declared: Declared,
+        declared: Resolution,
     ) {
         if self.live.activity(branch).is_called() {
-            return self.reply(request, Answer::CallUnderWay);
+            return self.answer(request, Answer::CallUnderWay);
         }
         let stuck = known.stuck_items(self.live, branch);
         if stuck.is_empty() {
-            return self.reply(request, Answer::EndsByItself);
+            return self.answer(request, Answer::EndsByItself);
         }
         if declared.committed != (!known.is_aborted() || known.is_on_abort(branch)) {
-            return self.declare_not_done(known, request, (branch, &stuck), declared);
+            return self.resolve_items_as_not_done(known, request, branch, &stuck, declared);
         }
         stuck.iter().for_each(|item| self.item_calls(known, branch).close(*item));
-        self.reply(request, Answer::Taken);
+        self.answer(request, Answer::Taken);
         let end = if known.decision.is_some() { ItemEnd::Applied } else { ItemEnd::Done };
         let record = |item| {
-            let (output, declared) = (Proof::default(), Some(declared.reason.clone()));
+            let output = JsonText::default();
+            let declared = Some(declared.reason.clone());
             Record::ItemEnded { branch, item, end, output, declared }
         };
         let records: Vec<_> = stuck.into_iter().map(record).collect();
         records.iter().for_each(|record| self.out.force(record.clone()));
-        let after = known.after(&records);
-        let mut step = Step { known: Some(&after), live: self.live, out: self.out };
-        step.note_if_any_may_be_done(&after, branch);
+        let after = known.after_records(&records);
+        let mut transition = Transition { known: Some(&after), live: self.live, out: self.out };
+        transition.update_may_be_done_from_items(&after, branch);
         match after.decision.is_some() && !after.concerns(branch) {
-            true => step.applied(&after, branch, None),
-            false => step.try_anew(&after, branch),
+            true => transition.mark_applied(&after, branch, None),
+            false => transition.retry_with_fresh_limits(&after, branch),
         }
     }
 
     /// Aborts the run, which undoes the other items.
-    fn declare_not_done(
+    fn resolve_items_as_not_done(
         &mut self,
         known: &Known,
         request: RequestId,
-        (branch, stuck): (Index, &[ItemIndex]),
-        declared: Declared,
+        branch: Index,
+        stuck: &[ItemIndex],
+        declared: Resolution,
     ) {
         if known.decision.is_some() {
             let why = "this would give up all its remaining items; add `anyway` for that";
-            return self.reply(request, Answer::WrongState(why));
+            return self.answer(request, Answer::WrongState(why));
         }
         let calls = self.item_calls(known, branch);
         let may_other_be_done = calls.open().any(|(at, it)| it.may_be_done && !stuck.contains(&at));
         if may_other_be_done && known.is_past_no_return() {
-            return self.reply(request, Answer::WrongState(PAST));
+            return self.answer(request, Answer::WrongState(PAST_NO_RETURN));
         }
         stuck.iter().for_each(|item| calls.close(*item));
-        self.reply(request, Answer::Taken);
-        self.note_if_any_may_be_done(known, branch);
-        let (code, cause) = ("declared_undone".into(), Cause::Business);
-        self.refused(known.run, branch, Refusal { code, message: declared.reason, cause });
+        self.answer(request, Answer::Taken);
+        self.update_may_be_done_from_items(known, branch);
+        let code = "declared_undone".into();
+        let cause = Cause::Business;
+        self.vote_after_refusal(
+            known.run,
+            branch,
+            Refusal { code, message: declared.reason, cause },
+        );
     }
 }

@@ -15,7 +15,8 @@ use crate::{
     machine::{Misfit, require},
     plan::Kind,
     transaction::{
-        Activity, Answer, Fate, Index, Known, Live, Progress, Record, indices, transition::Step,
+        Activity, Answer, Fate, Index, Known, Live, Progress, Record, indices,
+        transition::Transition,
     },
 };
 
@@ -60,7 +61,7 @@ impl Known {
 
     /// The try that follows this run, if an operator has restarted it.
     pub fn next_try(&self) -> Option<&NextTry> {
-        self.setbacks.as_ref()?.next_try.as_ref()
+        self.failures_and_restart.as_ref()?.next_try.as_ref()
     }
 
     /// Returns the deliveries that a restart would cancel.
@@ -75,7 +76,7 @@ impl Known {
             return Ok(Vec::new());
         }
         let (deliveries, undos): (Vec<_>, Vec<_>) = indices(self)
-            .filter(|at| !self.is_told(live, *at))
+            .filter(|at| !self.has_applied_decision(live, *at))
             .partition(|at| self.kind(*at) == Kind::Deliver);
         let is_stuck = |at: &Index| matches!(self.branches[usize::from(*at)].fate, Fate::Stuck(_));
         if undos.iter().any(is_stuck) || self.unreported_late_result().is_some() {
@@ -101,7 +102,7 @@ impl Known {
         (0..).zip(&plan.branches).any(|(at, planned)| {
             self.is_on_abort(at)
                 && self.skipped(at).is_none()
-                && !self.is_held_back(at)
+                && !self.is_not_yet_reached(at)
                 && (self.finished || !planned.after.iter().any(|before| self.is_pending(*before)))
                 && !live.progress.get(usize::from(at)).is_some_and(is_unsent)
         })
@@ -113,29 +114,36 @@ impl Known {
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn restart_asked(&mut self, request: RequestId, next: Box<NextTry>, reason: String) {
+impl Transition<'_> {
+    pub(crate) fn restart_command(
+        &mut self,
+        request: RequestId,
+        next: Box<NextTry>,
+        reason: String,
+    ) {
         let known = match self.known {
-            Some(known) if known.next_try().is_some() => return self.reply(request, Answer::Taken),
+            Some(known) if known.next_try().is_some() => {
+                return self.answer(request, Answer::Taken);
+            }
             Some(known) => known,
             None if self.live.voting.is_some() => {
-                return self.reply(request, RestartRefusal::NotAborted.answer());
+                return self.answer(request, RestartRefusal::NotAborted.answer());
             }
-            None => return self.reply(request, Answer::NoSuchTransaction),
+            None => return self.answer(request, Answer::NoSuchTransaction),
         };
         let deliveries = match known.check_restart(self.live) {
             Ok(deliveries) => deliveries,
-            Err(refusal) => return self.reply(request, refusal.answer()),
+            Err(refusal) => return self.answer(request, refusal.answer()),
         };
         let first = self.out.records().len();
         // The last one comes first: if the log ends between these records, no later delivery has
         // got its turn by them.
         for branch in deliveries.into_iter().rev() {
-            *self.progress(known, branch) = Progress::default();
+            *self.progress_mut(known, branch) = Progress::default();
             self.out.force(Record::Skipped { branch, cancelled: Some(reason.clone()) });
         }
         self.out.force(Record::Restarted { next, reason });
-        self.announce(&known.after(&self.out.records()[first..]));
-        self.reply(request, Answer::Taken);
+        self.carry_out_decision(&known.after_records(&self.out.records()[first..]));
+        self.answer(request, Answer::Taken);
     }
 }

@@ -9,7 +9,8 @@ use crate::{
     plan::Kind,
     rules::Verdict,
     transaction::{
-        Decision, Index, Known, Reason, Voted, indices, state::history::null, transition::Step,
+        Decision, Index, Known, Reason, Voted, indices, state::history::null_output,
+        transition::Transition,
     },
     vote::{Proof, Vote},
 };
@@ -18,7 +19,7 @@ impl Known {
     /// Whether a branch was skipped, or is a wait that ended without a signal.
     pub fn has_null_output(&self, branch: Index) -> bool {
         self.skipped(branch).is_some()
-            || self.is_wait(branch) && self.output(branch) == Some(&null())
+            || self.is_wait(branch) && self.output(branch) == Some(&null_output())
     }
 
     /// Whether a part of a branch's recorded output or response was too long to be kept.
@@ -31,14 +32,14 @@ impl Known {
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// All have voted yes. Commits, as soon as the calls after the commit are checked.
     pub(crate) fn commit_after_checks(&mut self) {
         let Some(known) = self.known.filter(|known| known.plan.is_some()) else {
             return self.decide(Decision::Commit);
         };
         if !indices(known).any(|at| self.is_checked_before_commit(at)) {
-            self.check_next_branch(known, 0);
+            self.check_next_or_commit(known, 0);
         }
     }
 
@@ -80,10 +81,10 @@ impl Step<'_> {
     }
 
     /// The driver has checked a branch before the decision.
-    pub(crate) fn checked_before_commit(&mut self, known: &Known, branch: Index, verdict: Verdict) {
+    pub(crate) fn handle_commit_check(&mut self, known: &Known, branch: Index, verdict: Verdict) {
         match verdict {
             Verdict::Go { .. } | Verdict::GoWithItems { .. } | Verdict::Skip => {
-                self.check_next_branch(known, branch + 1)
+                self.check_next_or_commit(known, branch + 1)
             }
             Verdict::Refuse(refusal) => {
                 let branch = Some(known.branches[usize::from(branch)].name.clone());
@@ -92,9 +93,9 @@ impl Step<'_> {
         }
     }
 
-    fn check_next_branch(&mut self, known: &Known, first: Index) {
+    fn check_next_or_commit(&mut self, known: &Known, first: Index) {
         match indices(known).find(|at| *at >= first && self.needs_check_before_commit(known, *at)) {
-            Some(branch) => self.check(known, branch),
+            Some(branch) => self.request_rule_check(known, branch),
             None => self.decide(Decision::Commit),
         }
     }

@@ -26,18 +26,19 @@ use crate::{
     protocol::Protocol,
     retry,
     transaction::{
-        Activity, Begin, Decision, Effect, Index, Live, Progress, Reason, Voting, transition::Step,
+        Activity, Begin, Decision, Effect, Index, Live, Progress, Reason, Voting,
+        transition::Transition,
     },
     vote::Ack,
     work::Work,
 };
 
 /// The codes of refusals after which a transaction runs again.
-const COLLISIONS: [&str; 3] = ["deadlock", "lock_timeout", "serialization"];
+const CONFLICT_CODES: [&str; 3] = ["deadlock", "lock_timeout", "serialization"];
 
 /// The state that is needed to run a transaction again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Again {
+pub struct ConflictRetry {
     /// The first run. The timer `Votes` refers to it.
     pub first: RunId,
     /// The work of each branch.
@@ -47,12 +48,15 @@ pub struct Again {
     /// Whether its branches prepare one after the other.
     in_order: bool,
     /// Why the last run was taken back.
-    refused: Option<Reason>,
+    last_conflict: Option<Reason>,
     /// Whether the run is being taken back.
     is_taken_back: bool,
 }
 
-impl Again {
+/// The released name of [`ConflictRetry`].
+pub type Again = ConflictRetry;
+
+impl ConflictRetry {
     /// `None` if the transaction must not run again.
     pub(crate) fn new(begin: &Begin, protocol: Option<&Protocol>) -> Option<Self> {
         let works = begin.branches.iter().map(|branch| branch.planned.work.clone());
@@ -61,7 +65,7 @@ impl Again {
             works: Arc::new(works.collect()),
             timeout_ms: begin.timeout_ms,
             in_order: begin.in_order,
-            refused: None,
+            last_conflict: None,
             is_taken_back: false,
         })
     }
@@ -79,7 +83,7 @@ impl Voting {
 
     /// The resource and the work of each branch; nothing if it has a commit protocol.
     pub fn works(&self) -> impl Iterator<Item = (&str, &Work)> + Clone {
-        let planned = self.plan.iter().flat_map(|plan| &plan.branches).map(|one| &one.work);
+        let planned = self.plan.iter().flat_map(|plan| &plan.branches).map(|entry| &entry.work);
         let plain = self.again.iter().flat_map(|again| again.works.iter());
         self.branches.iter().map(|voter| &*voter.resource).zip(planned.chain(plain))
     }
@@ -95,15 +99,15 @@ impl Voting {
     }
 
     /// Why the last run was taken back, if no branch is preparing at this moment.
-    pub(crate) fn refused_before(&self, progress: &[Progress]) -> Option<&Reason> {
+    pub(crate) fn conflict_between_runs(&self, progress: &[Progress]) -> Option<&Reason> {
         let again = self.again.as_ref()?;
-        let waits = progress.iter().any(|one| one.activity == Activity::Waiting);
-        again.refused.as_ref().filter(|_| again.is_taken_back || waits)
+        let waits = progress.iter().any(|entry| entry.activity == Activity::Waiting);
+        again.last_conflict.as_ref().filter(|_| again.is_taken_back || waits)
     }
 
     /// The part of a timeout's message about the earlier runs.
-    pub(crate) fn runs_before(&self) -> String {
-        let refused = self.again.as_ref().and_then(|again| again.refused.as_ref());
+    pub(crate) fn describe_earlier_runs(&self) -> String {
+        let refused = self.again.as_ref().and_then(|again| again.last_conflict.as_ref());
         refused.map_or_else(String::new, |reason| {
             let runs = self.run.number - self.first_run().number + 1;
             format!(" in {runs} runs, after `{}`", reason.refusal.code)
@@ -111,95 +115,102 @@ impl Voting {
     }
 
     /// The branches in the order of their resources' names, which is the same for all transactions.
-    fn in_order(&self) -> Vec<Index> {
+    fn prepare_order(&self) -> Vec<Index> {
         let mut order: Vec<_> = (0..).take(self.branches.len()).collect();
         order.sort_by_key(|at| &self.branches[usize::from(*at)].resource);
         order
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Starts the first run of a transaction whose branches prepare one after the other.
-    pub(crate) fn start_in_order(&mut self, voting: Voting) {
+    pub(crate) fn start_ordered_prepares(&mut self, voting: Voting) {
         self.live.progress = vec![Progress::default(); voting.branches.len()];
         self.live.voting = Some(voting);
-        self.prepare_next();
+        self.prepare_next_in_order();
     }
 
     /// Takes the run back, if it was refused because of a collision and can run again.
-    pub(crate) fn take_back(&mut self, reason: &Reason) -> bool {
+    pub(crate) fn try_roll_back_for_retry(&mut self, reason: &Reason) -> bool {
         let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return false };
         let run = voting.run;
-        let collided = COLLISIONS.contains(&reason.refusal.code.as_str());
-        let again = voting.again.as_mut().filter(|_| collided && run.again().is_some());
+        let is_conflict = CONFLICT_CODES.contains(&reason.refusal.code.as_str());
+        let again = voting.again.as_mut().filter(|_| is_conflict && run.again().is_some());
         let Some(again) = again else { return false };
-        (again.refused, again.is_taken_back) = (Some(reason.clone()), true);
+        again.last_conflict = Some(reason.clone());
+        again.is_taken_back = true;
         let case = voting.case(progress);
         *progress = vec![Progress::default(); case.branches.len()];
-        for (branch, told) in (0..).zip(case.branches) {
-            if told.vote.is_in_doubt() {
+        for (branch, recorded) in (0..).zip(case.branches) {
+            if recorded.vote.is_in_doubt() {
                 progress[usize::from(branch)].activity = Activity::Applying;
-                let (resource, proof) = (told.resource, told.proof);
+                let resource = recorded.resource;
+                let proof = recorded.proof;
                 self.out.effect(Effect::Abort { run, branch, resource, proof });
             }
         }
-        self.run_again_once_gone();
+        self.start_next_run_if_rolled_back();
         true
     }
 
     /// Handles the answer of a branch in a run that is being taken back; false if this run is not.
-    pub(crate) fn took_back(&mut self, run: RunId, branch: Index, ack: &Ack) -> bool {
+    pub(crate) fn take_rollback_ack(&mut self, run: RunId, branch: Index, ack: &Ack) -> bool {
         let Live { voting, progress, .. } = &mut *self.live;
         let voting = voting.as_ref().filter(|voting| voting.run == run && voting.is_taken_back());
         let Some(again) = voting.and_then(|voting| voting.again.as_ref()) else { return false };
-        let one = progress.get_mut(usize::from(branch));
-        let Some(one) = one.filter(|one| one.activity == Activity::Applying) else { return true };
-        let is_gone = *ack == Ack::Finished;
-        one.activity = if is_gone { Activity::Finished } else { Activity::Idle };
-        match again.refused.clone().filter(|_| !is_gone) {
+        let entry = progress.get_mut(usize::from(branch));
+        let Some(entry) = entry.filter(|entry| entry.activity == Activity::Applying) else {
+            return true;
+        };
+        let is_rolled_back = *ack == Ack::Finished;
+        entry.activity = if is_rolled_back { Activity::Finished } else { Activity::Idle };
+        match again.last_conflict.clone().filter(|_| !is_rolled_back) {
             Some(reason) => self.decide(Decision::Abort(reason)),
-            None => self.run_again_once_gone(),
+            None => self.start_next_run_if_rolled_back(),
         }
         true
     }
 
     /// Begins the next run when all branches of the last one are rolled back: the first time at
     /// once, then after growing waits.
-    fn run_again_once_gone(&mut self) {
+    fn start_next_run_if_rolled_back(&mut self) {
         let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return };
-        if progress.iter().any(|one| one.activity.is_called()) {
+        if progress.iter().any(|entry| entry.activity.is_called()) {
             return;
         }
-        let (run, Some(next)) = (voting.run, voting.run.again()) else { return };
+        let run = voting.run;
+        let Some(next) = run.again() else { return };
         voting.run = next;
         voting.branches.iter_mut().for_each(|voter| voter.vote = None);
         progress.fill(Progress::default());
-        let first = voting.in_order()[0];
+        let first = voting.prepare_order()[0];
         let Some(again) = &mut voting.again else { return };
-        (again.in_order, again.is_taken_back) = (true, false);
+        again.in_order = true;
+        again.is_taken_back = false;
         let before = u32::try_from(run.number - again.first.number).unwrap_or(u32::MAX);
         self.out.effect(Effect::Again { run, next });
         match before {
-            0 => self.prepare_next(),
-            _ => self.wait(next, first, retry::backoff_ms(before)),
+            0 => self.prepare_next_in_order(),
+            _ => self.schedule_retry(next, first, retry::backoff_ms(before)),
         }
     }
 
     /// Starts the next branch of a run whose branches prepare one after the other.
-    pub(crate) fn prepare_next(&mut self) {
+    pub(crate) fn prepare_next_in_order(&mut self) {
         let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return };
         let Some(again) = &voting.again else { return };
         if voting.is_at_once() || again.is_taken_back {
             return;
         }
-        let next = voting.in_order().into_iter().find(|at| voting.vote(*at).is_none());
+        let next = voting.prepare_order().into_iter().find(|at| voting.vote(*at).is_none());
         let Some(branch) = next else { return };
-        let one = &mut progress[usize::from(branch)];
-        if one.is_begun {
+        let entry = &mut progress[usize::from(branch)];
+        if entry.is_begun {
             return;
         }
-        (one.is_begun, one.may_be_done) = (true, true);
-        one.end_wait();
+        entry.is_begun = true;
+        entry.may_be_done = true;
+        entry.end_wait();
         self.out.effect(Effect::Prepare {
             run: voting.run,
             branch,

@@ -6,8 +6,8 @@ use crate::{
     id::RunId,
     plan::{CallContext, Patience},
     transaction::{
-        Effect, Known, Reason, Record, Timer, Voting, steps::branch_rules::waited_for,
-        transition::Step,
+        Effect, Known, Reason, Record, Timer, Voting, steps::branch_rules::describe_waits,
+        transition::Transition,
     },
     vote::{Cause, Reply, RetryAfter},
 };
@@ -26,8 +26,8 @@ impl Known {
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn deadline_over(&mut self, run: RunId) {
+impl Transition<'_> {
+    pub(crate) fn on_deadline(&mut self, run: RunId) {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return;
         };
@@ -37,13 +37,13 @@ impl Step<'_> {
             return;
         }
         let Some(ask) = &plan.terms.ask else {
-            let late: Vec<_> = voting.late(&self.live.progress).collect();
+            let late: Vec<_> = voting.unanswered_branches(&self.live.progress).collect();
             let waited = match late.is_empty() {
                 true => self
                     .known
-                    .and_then(waited_for)
+                    .and_then(describe_waits)
                     .unwrap_or_else(|| "it waited for its caller's word".into()),
-                false => voting.waited_for(&late, &self.live.progress),
+                false => voting.describe_unanswered(&late, &self.live.progress),
             };
             let message = format!("it was not decided in time; {waited}");
             // The same request would meet the same problem, until an operator has resolved it.
@@ -51,27 +51,29 @@ impl Step<'_> {
                 true => Cause::Request,
                 false => Cause::Passing,
             };
-            let reason = Reason::own(None, "deadline", message, cause);
-            return self.give_up(reason);
+            let reason = Reason::from_coordinator(None, "deadline", message, cause);
+            return self.abort_if_possible(reason);
         };
         self.live.asks = self.live.asks.saturating_add(1);
-        let (resource, attempt) = (ask.resource.clone(), self.live.asks);
+        let resource = ask.resource.clone();
+        let attempt = self.live.asks;
         let within_ms = Patience::UNTIL_DONE.call_ms;
-        let (outputs, is_repeated) = (Vec::new(), attempt > 1);
+        let outputs = Vec::new();
+        let is_repeated = attempt > 1;
         let context = CallContext { plan, outputs, attempt, is_early: false, is_repeated };
         self.out.effect(Effect::Ask { run, resource, within_ms, context });
     }
 
     /// An operator wants the question to be asked now.
-    pub(crate) fn ask_now(&mut self, run: RunId) {
+    pub(crate) fn repeat_ask_now(&mut self, run: RunId) {
         if self.live.asks > 0 {
             self.live.asks = 0;
-            self.deadline_over(run);
+            self.on_deadline(run);
         }
     }
 
     /// Handles the answer to the question whether the caller's local transaction committed.
-    pub(crate) fn asked_back(&mut self, run: RunId, reply: Reply) {
+    pub(crate) fn on_ask_response(&mut self, run: RunId, reply: Reply) {
         let is_open = |voting: &&Voting| voting.run == run && voting.open;
         if self.live.voting.as_ref().filter(is_open).is_none() {
             return;
@@ -91,8 +93,9 @@ impl Step<'_> {
             }
             Reply::Refused(refusal) => {
                 let message = refusal.message;
-                let reason = Reason::own(None, "not_submitted", message, Cause::Business);
-                return self.give_up(reason);
+                let reason =
+                    Reason::from_coordinator(None, "not_submitted", message, Cause::Business);
+                return self.abort_if_possible(reason);
             }
             Reply::InProgress(after_ms) => after_ms,
             Reply::RetryAfter(RetryAfter { detail, after_ms, .. }) => {
@@ -104,12 +107,13 @@ impl Step<'_> {
                 Patience::UNTIL_DONE.wait_ms(self.live.asks)
             }
         };
-        self.arm(Timer::Deadline(run), wait_ms);
+        self.arm_timer(Timer::Deadline(run), wait_ms);
     }
 
     pub(crate) fn arm_deadline(&mut self) {
-        let Some((run, plan)) = self.plan() else { return };
-        if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.past_no_return().is_none()) {
+        let Some((run, plan)) = self.undecided_plan() else { return };
+        if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.run_past_no_return().is_none())
+        {
             self.out.effect(Effect::ArmAt { timer: Timer::Deadline(run), at_ms });
         }
     }

@@ -6,12 +6,12 @@ use crate::{
         paxos::{Change, Heard, Leader, Proposal, Value},
     },
     transaction::{
-        Decision, Known, Lead, Reason, Record, Timer, Voting, decide::peers::taken_over,
-        transition::Step,
+        Decision, Known, Lead, Reason, Record, Timer, Voting, decide::peers::takeover_reason,
+        transition::Transition,
     },
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Forces `Begun` before the branches are asked to prepare (the registrar of Gray and Lamport,
     /// section 6). After that they may commit without this node, so its gid must not begin another
     /// run after a crash.
@@ -27,26 +27,26 @@ impl Step<'_> {
     pub(crate) fn accept_votes(&mut self, protocol: &Protocol) {
         let Some(known) = self.known else { return };
         let (change, answer) = known.acceptor.proposed(Proposal::OWN, 0);
-        self.force(change);
+        self.force_acceptor_change(change);
         self.wait_for_acceptors();
-        self.leader_word(protocol, answer);
+        self.handle_acceptor_response(protocol, answer);
     }
 
     /// Wants to abort, but may not do so alone: acceptors may have all votes already.
-    pub(crate) fn lead_to_abort(&mut self, why: Reason) {
+    pub(crate) fn propose_abort(&mut self, why: Reason) {
         let (Some(known), Some(Lead::Paxos { is_timed, .. })) = (self.known, &self.live.lead)
         else {
             return;
         };
         // While the timer is running, this node waits for acceptors already.
         if let (false, Some(protocol)) = (*is_timed, &known.protocol) {
-            self.lead_ballot(known, protocol, Some(why));
+            self.claim_ballot(known, protocol, Some(why));
         }
     }
 
     /// Claims a ballot of its own, above all known ones. If an acceptor has forgotten the run, the
     /// run is so old that the members may have ended it long ago. So they are asked, too.
-    pub(crate) fn lead_ballot(&mut self, known: &Known, protocol: &Protocol, why: Option<Reason>) {
+    pub(crate) fn claim_ballot(&mut self, known: &Known, protocol: &Protocol, why: Option<Reason>) {
         let fresh = || Lead::Paxos { leader: Leader::default(), is_timed: false, reason: None };
         let lead = self.live.lead.get_or_insert_with(fresh);
         let Lead::Paxos { leader, reason, .. } = lead else { return };
@@ -59,19 +59,19 @@ impl Step<'_> {
         let is_old = !leader.retired.is_empty();
         self.out.force(Record::Claimed { ballot });
         for acceptor in protocol.acceptor_numbers() {
-            self.send(protocol, Content::Claim { ballot, acceptor });
+            self.send_to_peer(protocol, Content::Claim { ballot, acceptor });
         }
         if is_old {
-            self.ask_each(protocol);
+            self.ask_members_for_outcome(protocol);
         }
         self.wait_for_acceptors();
     }
 
     /// The acceptors did not answer in time, or another leader holds a higher ballot.
-    pub(crate) fn ballot_over(&mut self, known: &Known, protocol: &Protocol) {
+    pub(crate) fn handle_ballot_timeout(&mut self, known: &Known, protocol: &Protocol) {
         if let Some(Lead::Paxos { is_timed, .. }) = &mut self.live.lead {
             *is_timed = false;
-            self.lead_ballot(known, protocol, None);
+            self.claim_ballot(known, protocol, None);
         }
     }
 
@@ -83,11 +83,11 @@ impl Step<'_> {
         };
         if !core::mem::replace(is_timed, true) {
             let after_ms = leader.wait_ms(0);
-            self.arm(Timer::Lead(known.run), after_ms);
+            self.arm_timer(Timer::Lead(known.run), after_ms);
         }
     }
 
-    pub(crate) fn paxos_message(&mut self, protocol: &Protocol, content: Content) {
+    pub(crate) fn handle_paxos_message(&mut self, protocol: &Protocol, content: Content) {
         let Some(known) = self.known else { return };
         match content {
             Content::Claim { ballot, acceptor: 0 } => {
@@ -98,7 +98,7 @@ impl Step<'_> {
                 let answer = known.acceptor.proposed(proposal, 0);
                 self.answer_leader(known, protocol, proposal.ballot.leader(protocol), answer);
             }
-            content => self.leader_word(protocol, content),
+            content => self.handle_acceptor_response(protocol, content),
         }
     }
 
@@ -114,28 +114,28 @@ impl Step<'_> {
         match &known.decision {
             Some(decision) => {
                 let commit = *decision == Decision::Commit;
-                self.send(protocol, Content::Decided { to, commit });
+                self.send_to_peer(protocol, Content::Decided { to, commit });
             }
             None => {
-                self.force(change);
-                self.send(protocol, content);
+                self.force_acceptor_change(change);
+                self.send_to_peer(protocol, content);
             }
         }
     }
 
     /// Handles an acceptor's answer as leader. After the decision this node no longer leads.
-    fn leader_word(&mut self, protocol: &Protocol, content: Content) {
+    fn handle_acceptor_response(&mut self, protocol: &Protocol, content: Content) {
         let Some(Lead::Paxos { leader, .. }) = &mut self.live.lead else { return };
         match leader.hear(content, protocol) {
             Heard::Nothing => {}
             Heard::Propose(proposal) => {
                 for acceptor in protocol.acceptor_numbers() {
-                    self.send(protocol, Content::Accept { proposal, acceptor });
+                    self.send_to_peer(protocol, Content::Accept { proposal, acceptor });
                 }
             }
-            Heard::Chosen(value) => self.chosen(value),
+            Heard::Chosen(value) => self.decide_chosen_value(value),
             Heard::Outbid => self.wait_for_acceptors(),
-            Heard::Forgotten => self.ask_members(protocol),
+            Heard::Forgotten => self.start_member_poll(protocol),
         }
     }
 
@@ -143,24 +143,24 @@ impl Step<'_> {
     /// The record of a commit is lazy here: if it is lost, any leader finds the same value. The
     /// record of an abort is forced: only this node knows its reason, and the answer to the caller
     /// must not change.
-    fn chosen(&mut self, value: Value) {
+    fn decide_chosen_value(&mut self, value: Value) {
         let reason = match &mut self.live.lead {
             Some(Lead::Paxos { reason, .. }) => reason.take(),
             _ => None,
         };
         let decision = match value {
             Value::Prepared => Decision::Commit,
-            Value::Aborted => Decision::Abort(reason.unwrap_or_else(taken_over)),
+            Value::Aborted => Decision::Abort(reason.unwrap_or_else(takeover_reason)),
         };
         if let Decision::Abort(_) = decision {
             return self.decide(decision);
         }
-        let record = self.decided(decision);
+        let record = self.end_voting(decision);
         self.out.note(record.clone());
-        self.announce_record(&record);
+        self.carry_out_new_decision(&record);
     }
 
-    fn force(&mut self, change: Option<Change>) {
+    fn force_acceptor_change(&mut self, change: Option<Change>) {
         match change {
             Some(Change::Promised(ballot)) => self.out.force(Record::Promised { ballot }),
             Some(Change::Accepted(proposal)) => self.out.force(Record::Accepted { proposal }),

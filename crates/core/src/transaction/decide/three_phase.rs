@@ -4,10 +4,10 @@ use alloc::collections::BTreeSet;
 
 use crate::{
     protocol::{Content, Protocol, TERMINATION_MS, member_poll::MemberPoll},
-    transaction::{Decision, Fate, Index, Lead, Record, Timer, indices, transition::Step},
+    transaction::{Decision, Fate, Index, Lead, Record, Timer, indices, transition::Transition},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// All votes are yes. `PreCommitted` is forced before any member can be precommitted. So a
     /// coordinator that restarts without this record knows that no member can have committed.
     pub(crate) fn precommit(&mut self, protocol: Protocol) {
@@ -15,29 +15,29 @@ impl Step<'_> {
         let case = voting.case(&self.live.progress);
         self.out.force(Record::PreCommitted { case, protocol: protocol.clone() });
         self.live.lead = Some(Lead::PreCommit(BTreeSet::new()));
-        self.order_members(&protocol, &BTreeSet::new());
+        self.send_precommit(&protocol, &BTreeSet::new());
     }
 
-    fn order_members(&mut self, protocol: &Protocol, done: &BTreeSet<u8>) {
+    fn send_precommit(&mut self, protocol: &Protocol, done: &BTreeSet<u8>) {
         for member in protocol.indices().filter(|member| !done.contains(member)) {
-            self.send(protocol, Content::PreCommit { by: 0, member });
+            self.send_to_peer(protocol, Content::PreCommit { by: 0, member });
         }
-        self.arm(Timer::Lead(protocol.run), TERMINATION_MS);
+        self.arm_timer(Timer::Lead(protocol.run), TERMINATION_MS);
     }
 
     /// After a restart with `PreCommitted`, the members may have decided either way, so this node
     /// only asks. Its question shows them that it cannot decide. With Paxos commit, this is used
     /// after a majority of acceptors has forgotten the run, because a member may still know the
     /// outcome.
-    pub(crate) fn ask_members(&mut self, protocol: &Protocol) {
+    pub(crate) fn start_member_poll(&mut self, protocol: &Protocol) {
         self.live.lead = Some(Lead::MemberPoll(MemberPoll::default()));
-        self.ask_each(protocol);
-        self.arm(Timer::Lead(protocol.run), TERMINATION_MS);
+        self.ask_members_for_outcome(protocol);
+        self.arm_timer(Timer::Lead(protocol.run), TERMINATION_MS);
     }
 
-    pub(crate) fn ask_each(&mut self, protocol: &Protocol) {
+    pub(crate) fn ask_members_for_outcome(&mut self, protocol: &Protocol) {
         for member in protocol.indices() {
-            self.send(protocol, Content::Asked { by: 0, member, leads: false });
+            self.send_to_peer(protocol, Content::Asked { by: 0, member, leads: false });
         }
     }
 
@@ -45,7 +45,7 @@ impl Step<'_> {
     /// run, no process can decide it any more, and a guess could split the transaction. An operator
     /// must look at the members' data and declare the outcome (`Resolved`), or a member that is
     /// down now may know it.
-    fn asked_in_vain(&mut self, protocol: &Protocol) {
+    fn handle_member_poll_timeout(&mut self, protocol: &Protocol) {
         let (Some(known), Some(Lead::MemberPoll(member_poll))) = (self.known, &mut self.live.lead)
         else {
             return;
@@ -54,34 +54,34 @@ impl Step<'_> {
         let again_ms = member_poll.wait_ms();
         if let Some(detail) = member_poll.stuck(protocol) {
             let said = Fate::Stuck(detail.clone());
-            let is_news =
+            let is_new_finding =
                 |at: &Index| known.is_pending(*at) && known.branches[usize::from(*at)].fate != said;
-            for branch in indices(known).filter(is_news) {
+            for branch in indices(known).filter(is_new_finding) {
                 self.out.note(Record::Stuck { branch, detail: detail.clone() });
             }
-            self.tell_stuck();
+            self.answer_callers_stuck();
         }
-        self.ask_each(protocol);
-        self.arm(Timer::Lead(protocol.run), again_ms);
+        self.ask_members_for_outcome(protocol);
+        self.arm_timer(Timer::Lead(protocol.run), again_ms);
     }
 
     /// Members that have not acknowledged `PreCommit` are considered dead, and will ask when they
     /// are back. But at least one must have acknowledged. Otherwise all members could crash, come
     /// back uncertain, and abort a transaction that only this node knows to be committed.
-    pub(crate) fn members_over(&mut self, protocol: &Protocol) {
+    pub(crate) fn handle_members_timeout(&mut self, protocol: &Protocol) {
         match &self.live.lead {
             Some(Lead::PreCommit(done)) if done.is_empty() => {
-                self.order_members(protocol, &BTreeSet::new());
+                self.send_precommit(protocol, &BTreeSet::new());
             }
             Some(Lead::PreCommit(_)) => self.decide(Decision::Commit),
-            Some(Lead::MemberPoll(_)) => self.asked_in_vain(protocol),
+            Some(Lead::MemberPoll(_)) => self.handle_member_poll_timeout(protocol),
             Some(Lead::Paxos { .. }) | None => {}
         }
     }
 
     /// Handles the answer of a member: in three-phase commit, or in Paxos commit when asked for the
     /// outcome.
-    pub(crate) fn member_message(&mut self, protocol: &Protocol, content: Content) {
+    pub(crate) fn handle_member_message(&mut self, protocol: &Protocol, content: Content) {
         match (content, &mut self.live.lead) {
             (Content::PreCommitted { by: 0, member }, Some(Lead::PreCommit(done))) => {
                 done.extend(protocol.indices().filter(|known| *known == member));
@@ -90,7 +90,7 @@ impl Step<'_> {
                 }
             }
             (Content::Told { by: 0, stage, .. }, lead) => match (stage.decided(), lead) {
-                (Some(commit), _) => self.told_decision(commit),
+                (Some(commit), _) => self.adopt_members_decision(commit),
                 (None, Some(Lead::MemberPoll(member_poll))) => member_poll.hear(content, protocol),
                 (None, _) => {}
             },

@@ -6,24 +6,26 @@ use crate::{
     id::RunId,
     plan::Kind,
     protocol::Algorithm,
-    transaction::{Answer, Decision, Index, Live, Reason, Timer, Tried, Voter, transition::Step},
+    transaction::{
+        Answer, Decision, Index, Live, Reason, Timer, Tried, Voter, transition::Transition,
+    },
     vote::{Cause, Vote},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// A branch answered the prepare.
-    pub(crate) fn prepared(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
+    pub(crate) fn on_vote(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
         let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
         let is_first = voting.is_some_and(|voting| voting.vote(branch).is_none());
         let progress = self.live.progress.get_mut(usize::from(branch));
         if let Some(progress) = progress.filter(|_| is_first) {
             progress.tried = tried;
         }
-        self.voted(run, branch, vote);
+        self.count_vote(run, branch, vote);
     }
 
-    pub(crate) fn voted(&mut self, run: RunId, branch: Index, vote: Vote) {
-        let Some(voting) = self.voting(run).filter(|voting| !voting.is_taken_back()) else {
+    pub(crate) fn count_vote(&mut self, run: RunId, branch: Index, vote: Vote) {
+        let Some(voting) = self.voting_mut(run).filter(|voting| !voting.is_taken_back()) else {
             return;
         };
         let Some(Voter { name, vote: slot @ None, .. }) =
@@ -37,41 +39,41 @@ impl Step<'_> {
             // chosen.
             Vote::No(refusal) => {
                 let reason = Reason { branch: Some(name.clone()), refusal };
-                if !self.take_back(&reason) {
+                if !self.try_roll_back_for_retry(&reason) {
                     self.decide(Decision::Abort(reason));
                 }
             }
             Vote::Lost(refusal) => {
                 let reason = Reason { branch: Some(name.clone()), refusal };
-                if !self.take_back(&reason) {
-                    self.give_up(reason);
+                if !self.try_roll_back_for_retry(&reason) {
+                    self.abort_if_possible(reason);
                 }
             }
-            Vote::Yes(_) | Vote::ReadOnly => self.go_on(),
+            Vote::Yes(_) | Vote::ReadOnly => self.advance(),
         }
     }
 
     /// After a vote yes, or the caller's `:commit`: decides, waits for the caller, or starts the
     /// next branches.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn advance(&mut self) {
         let Some(voting) = &self.live.voting else { return };
         if voting.is_held() {
             let hold = voting.plan.as_ref().filter(|_| voting.hold && !voting.open);
             let hold = hold.map(|plan| (Timer::Votes(voting.run), plan.terms.timeout_ms));
             if let Some((timer, after_ms)) = hold {
-                self.arm(timer, after_ms);
+                self.arm_timer(timer, after_ms);
             }
             for (request, _) in core::mem::take(&mut self.live.waiters) {
-                self.reply(request, Answer::Held);
+                self.answer(request, Answer::Held);
             }
         } else if voting.is_unanimous() && !voting.open {
-            self.all_voted_yes();
+            self.decide_after_all_yes();
         } else {
-            self.take_turns();
+            self.start_ready_branches();
         }
     }
 
-    fn all_voted_yes(&mut self) {
+    fn decide_after_all_yes(&mut self) {
         let protocol = self.live.voting.as_ref().and_then(|voting| voting.protocol.clone());
         match protocol {
             Some(protocol) if protocol.algorithm == Algorithm::Paxos => {
@@ -84,19 +86,19 @@ impl Step<'_> {
             voting.one_phase && matches!(voting.branches[0].vote, Some(Vote::Yes(_)))
         });
         if delegate {
-            self.delegate();
+            self.delegate_decision();
         } else {
             self.commit_after_checks();
         }
     }
 
-    pub(crate) fn votes_timed_out(&mut self, run: RunId) {
+    pub(crate) fn on_vote_timeout(&mut self, run: RunId) {
         let Live { voting, progress, .. } = &*self.live;
         let Some(voting) = voting.as_ref().filter(|voting| voting.first_run() == run) else {
             return;
         };
-        if let Some(reason) = voting.refused_before(progress) {
-            return self.give_up(reason.clone());
+        if let Some(reason) = voting.conflict_between_runs(progress) {
+            return self.abort_if_possible(reason.clone());
         }
         if voting.is_paxos() && voting.is_unanimous() {
             // The acceptors have the votes, and the timer `Lead` is running.
@@ -104,26 +106,26 @@ impl Step<'_> {
         }
         // Steps have a time limit of their own.
         let prepares = |at: &Index| voting.kind(*at) == Kind::Prepare;
-        let late: Vec<_> = voting.late(progress).filter(prepares).collect();
+        let late: Vec<_> = voting.unanswered_branches(progress).filter(prepares).collect();
         let reason = match late.first() {
             None if voting.plan.is_some() && !voting.is_held() => return,
-            Some(first) => Reason::own(
+            Some(first) => Reason::from_coordinator(
                 Some(voting.branches[usize::from(*first)].name.clone()),
                 "vote_timeout",
                 format!(
                     "not all voted in time{}; {}",
-                    voting.runs_before(),
-                    voting.waited_for(&late, progress)
+                    voting.describe_earlier_runs(),
+                    voting.describe_unanswered(&late, progress)
                 ),
                 Cause::Passing,
             ),
-            None => Reason::own(
+            None => Reason::from_coordinator(
                 None,
                 "hold_timeout",
                 String::from("held, and neither committed nor aborted in time"),
                 Cause::Passing,
             ),
         };
-        self.give_up(reason);
+        self.abort_if_possible(reason);
     }
 }

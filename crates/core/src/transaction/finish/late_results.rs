@@ -18,7 +18,7 @@ use crate::{
     plan::Kind,
     transaction::{
         Activity, Effect, Fate, Index, ItemIndex, Known, Progress, Record, indices,
-        transition::Step,
+        transition::Transition,
     },
     tries,
 };
@@ -31,7 +31,7 @@ const EFFECT_MAY_REMAIN: &str = "an attempt that had lost its lease ended after 
 
 impl Known {
     fn late_attempts(&self, branch: Index) -> &[String] {
-        self.course(branch).map_or(&[], |course| &course.late_attempts)
+        self.history(branch).map_or(&[], |history| &history.late_attempts)
     }
 
     /// After a restart: whether the next success of an undo is no proof. A worker may answer the
@@ -63,11 +63,11 @@ impl Known {
     }
 
     pub(crate) fn apply_late_result(&mut self, branch: Index, attempt: &str) {
-        self.change(branch, |course, fate| {
-            if course.late_attempts.len() >= LATE_ATTEMPTS_MAX {
-                course.late_attempts.remove(0);
+        self.change_history(branch, |history, fate| {
+            if history.late_attempts.len() >= LATE_ATTEMPTS_MAX {
+                history.late_attempts.remove(0);
             }
-            course.late_attempts.push(attempt.into());
+            history.late_attempts.push(attempt.into());
             if *fate == Fate::Applied {
                 *fate = Fate::Open;
             }
@@ -75,33 +75,34 @@ impl Known {
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn late_result(
+impl Transition<'_> {
+    pub(crate) fn on_late_result(
         &mut self,
         run: RunId,
-        (branch, item): (Index, Option<ItemIndex>),
+        branch: Index,
+        item: Option<ItemIndex>,
         attempt: String,
     ) {
         let Some(known) = self.known.filter(|known| known.run == run && known.is_aborted()) else {
             return;
         };
-        let is_news = known.kind(branch) == Kind::Step
+        let is_new_finding = known.kind(branch) == Kind::Step
             && known.plan.as_ref().is_some_and(|plan| plan.has_undo(branch))
             && !known.branches[usize::from(branch)].is_against
             && !known.late_attempts(branch).contains(&attempt);
-        if !is_news {
+        if !is_new_finding {
             return;
         }
         let record = Record::LateResult { branch, attempt };
         if !known.finished && known.is_pending(branch) {
             if self.has_undo_begun(known, branch, item) {
-                self.progress(known, branch).repeats_undo = known.items(branch).is_none();
+                self.progress_mut(known, branch).repeats_undo = known.items(branch).is_none();
                 self.out.force(record);
             }
         } else if known.can_undo_again(branch) {
-            let progress = self.progress(known, branch);
+            let progress = self.progress_mut(known, branch);
             *progress = Progress { may_be_late: progress.may_be_late, ..Progress::default() };
-            self.promise(record, |step| step.tell_all());
+            self.force_then(record, |transition| transition.send_decision_to_all());
         } else {
             self.report_late_result(known, branch);
         }
@@ -111,7 +112,7 @@ impl Step<'_> {
     fn has_undo_begun(&self, known: &Known, branch: Index, item: Option<ItemIndex>) -> bool {
         let is_called = self.live.activity(branch) == Activity::Applying;
         let Some((items, item)) = known.items(branch).zip(item) else {
-            return is_called || known.period(branch).is_some();
+            return is_called || known.wait_period(branch).is_some();
         };
         let calls = self.live.progress.get(usize::from(branch)).and_then(|it| it.items.as_deref());
         let mut open = calls.into_iter().flat_map(|calls| calls.open());
@@ -121,6 +122,6 @@ impl Step<'_> {
 
     pub(crate) fn report_late_result(&mut self, known: &Known, branch: Index) {
         self.out.effect(Effect::Alarm { run: known.run, branch, detail: EFFECT_MAY_REMAIN.into() });
-        self.found(known, branch, true, EFFECT_MAY_REMAIN.into());
+        self.record_found(known, branch, true, EFFECT_MAY_REMAIN.into());
     }
 }

@@ -21,17 +21,17 @@ impl Known {
         let plan = self.plan.as_ref().filter(|_| self.decision.is_some())?;
         // Not only those with a key: an operator may have replaced the work that had one.
         plan.branches.iter().find(|planned| planned.kind == Kind::Deliver)?;
-        Some(indices(self).filter_map(|branch| self.place_of(branch)).collect())
+        Some(indices(self).filter_map(|branch| self.queue_position(branch)).collect())
     }
 
     /// A delivery enters when those before it are finished and, if it is delayed, when it is due.
     /// It keeps its place while its conditions are checked, and while its databases commit.
-    fn place_of(&self, branch: Index) -> Option<Queued> {
+    fn queue_position(&self, branch: Index) -> Option<Queued> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
         let Work::Calls(calls) = &planned.work else { return None };
         let key = calls.order_key.as_deref().filter(|_| planned.kind == Kind::Deliver)?;
         let is_delayed = self.rules(branch).is_some_and(|rules| rules.time.is_some());
-        let is_early = is_delayed && self.is_held_back(branch)
+        let is_early = is_delayed && self.is_not_yet_reached(branch)
             || self.is_aborted() && self.has_pending_undo()
             || planned.after.iter().any(|other| self.is_pending(*other));
         let resource = &self.branches[usize::from(branch)].resource;

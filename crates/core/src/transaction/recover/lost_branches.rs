@@ -7,7 +7,7 @@ use crate::{
     id::{RequestId, RunId},
     transaction::{
         Activity, Answer, Decision, Effect, Fate, Index, Known, Live, Progress, Record, finish,
-        indices, transition::Step, views::trace::end,
+        indices, transition::Transition, views::trace::outcome_name,
     },
     vote::Ack,
 };
@@ -18,38 +18,51 @@ impl Known {
     /// resolved that.
     pub fn ended(&self, live: &Live, branch: Index) -> Option<bool> {
         let decision = self.decision.as_ref().filter(|_| self.concerns(branch))?;
-        let told = self.branches.get(usize::from(branch))?;
+        let recorded = self.branches.get(usize::from(branch))?;
         let is_finished = self.finished || live.activity(branch) == Activity::Finished;
-        match told.fate {
+        match recorded.fate {
             Fate::Applied | Fate::Heuristic(_) => Some(*decision == Decision::Commit),
             Fate::Open if is_finished => Some(*decision == Decision::Commit),
-            Fate::Resolved { committed, .. } if is_finished && !told.is_against => Some(committed),
+            Fate::Resolved { committed, .. } if is_finished && !recorded.is_against => {
+                Some(committed)
+            }
             _ => None,
         }
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Handles what the participant's data show. This is news only for a finished branch: one that
     /// still gets the decision will answer itself, and one that is proved to be against the
     /// decision is known.
-    pub(crate) fn seen(&mut self, run: RunId, branch: Index, committed: bool, detail: String) {
+    pub(crate) fn on_outcome_observed(
+        &mut self,
+        run: RunId,
+        branch: Index,
+        committed: bool,
+        detail: String,
+    ) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
-        let is_news = known.ended(self.live, branch) == Some(!committed);
-        let told = known.branches.get(usize::from(branch)).filter(|_| is_news);
-        let Some(told) = told.filter(|told| !told.is_against) else { return };
-        let detail = match told.fate {
-            Fate::Resolved { committed, .. } => declared(committed, &detail),
+        let is_new_finding = known.ended(self.live, branch) == Some(!committed);
+        let recorded = known.branches.get(usize::from(branch)).filter(|_| is_new_finding);
+        let Some(recorded) = recorded.filter(|recorded| !recorded.is_against) else { return };
+        let detail = match recorded.fate {
+            Fate::Resolved { committed, .. } => describe_contradiction(committed, &detail),
             _ => detail,
         };
         self.out.effect(Effect::Alarm { run, branch, detail: detail.clone() });
-        self.found(known, branch, committed, detail);
+        self.record_found(known, branch, committed, detail);
     }
 
     /// Runs lost branches again: the named one, or all.
-    pub(crate) fn rerun(&mut self, request: RequestId, only: Option<Index>, reason: String) {
+    pub(crate) fn rerun_command(
+        &mut self,
+        request: RequestId,
+        only: Option<Index>,
+        reason: String,
+    ) {
         let Some(known) = self.known else {
-            return self.reply(request, Answer::NoSuchTransaction);
+            return self.answer(request, Answer::NoSuchTransaction);
         };
         let is_lost = |branch: &Index| match known.branches[usize::from(*branch)].fate {
             Fate::Heuristic(_) => true,
@@ -74,63 +87,78 @@ impl Step<'_> {
             _ => Some("abort was decided: what is there all the same must be undone by hand"),
         };
         if let Some(why) = refused {
-            return self.reply(request, Answer::WrongState(why));
+            return self.answer(request, Answer::WrongState(why));
         }
         let mut after = known.clone();
         for branch in lost {
             let record = Record::Rerun { branch, reason: reason.clone() };
             after.apply(&record);
             self.out.force(record);
-            *self.progress(known, branch) = Progress::default();
+            *self.progress_mut(known, branch) = Progress::default();
         }
-        self.reply(request, Answer::Taken);
-        self.announce(&after);
+        self.answer(request, Answer::Taken);
+        self.carry_out_decision(&after);
     }
 
     /// `branch` must be one that is to run again.
-    pub(crate) fn run_again(&mut self, known: &Known, branch: Index, attempt: u32) {
+    pub(crate) fn send_rerun(&mut self, known: &Known, branch: Index, attempt: u32) {
         let Some(sql) = known.lost_work(branch) else { return };
-        let told = &known.branches[usize::from(branch)];
-        let (run, resource, proof) = (known.run, told.resource.clone(), told.proof.clone());
-        let context = known.plan.as_ref().map(|plan| finish::context(known, plan, branch, attempt));
+        let recorded = &known.branches[usize::from(branch)];
+        let run = known.run;
+        let resource = recorded.resource.clone();
+        let proof = recorded.proof.clone();
+        let context =
+            known.plan.as_ref().map(|plan| finish::call_context(known, plan, branch, attempt));
         self.out.effect(Effect::Rerun { run, branch, resource, proof, sql, context });
     }
 
     /// Handles the answer of a branch that runs again, or that was ordered to end as an operator
     /// has declared. Returns the answer if it means the same as for any other branch.
-    pub(crate) fn acked_later(&mut self, known: &Known, branch: Index, ack: Ack) -> Option<Ack> {
+    pub(crate) fn take_ack_after_command(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        ack: Ack,
+    ) -> Option<Ack> {
         match (&known.branches[usize::from(branch)].fate, ack) {
             (Fate::Rerun(_), Ack::Heuristic(why) | Ack::Broken(why)) => {
                 let detail = format!("it was run again, in vain: {why}");
                 if !known.branches[usize::from(branch)].is_against {
                     return Some(Ack::Broken(detail));
                 }
-                self.found(known, branch, false, detail);
+                self.record_found(known, branch, false, detail);
             }
             (Fate::Resolved { committed, .. }, Ack::Heuristic(why)) => {
-                let (run, detail) = (known.run, declared(*committed, &why));
+                let run = known.run;
+                let detail = describe_contradiction(*committed, &why);
                 self.out.effect(Effect::Alarm { run, branch, detail: detail.clone() });
-                self.found(known, branch, !committed, detail);
+                self.record_found(known, branch, !committed, detail);
             }
             // It has ended as declared, or the participant cannot tell.
             (Fate::Resolved { .. }, Ack::Finished | Ack::Broken(_)) => {
-                self.progress(known, branch).activity = Activity::Finished;
-                self.tell_all();
-                self.finish_if_all_told(known);
+                self.progress_mut(known, branch).activity = Activity::Finished;
+                self.send_decision_to_all();
+                self.finish_if_all_applied(known);
             }
             (_, ack) => return Some(ack),
         }
         None
     }
 
-    pub(crate) fn found(&mut self, known: &Known, branch: Index, committed: bool, detail: String) {
-        *self.progress(known, branch) = Progress::default();
+    pub(crate) fn record_found(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        committed: bool,
+        detail: String,
+    ) {
+        *self.progress_mut(known, branch) = Progress::default();
         let record = Record::Found { branch, committed, detail };
         self.out.force(record.clone());
-        self.announce_after(known, &record);
+        self.carry_out_decision_after(known, &record);
     }
 }
 
-fn declared(committed: bool, found: &str) -> String {
-    format!("it was declared {}, but {found}", end(committed))
+fn describe_contradiction(committed: bool, found: &str) -> String {
+    format!("it was declared {}, but {found}", outcome_name(committed))
 }

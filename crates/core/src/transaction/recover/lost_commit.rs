@@ -10,7 +10,7 @@ use crate::{
     plan::Kind,
     transaction::{
         Answer, Case, CaseBranch, Decision, Fate, Index, ItemEnd, Known, KnownBranch, Live, Record,
-        Saved, Transaction, Voted, indices, transition::Step,
+        Saved, Transaction, Voted, indices, transition::Transition,
     },
     vote::Proof,
 };
@@ -44,14 +44,15 @@ impl Known {
         if indices(self).any(|at| plan.reserves(at) && may_be_refused(at) && self.may_vote(at)) {
             return Some("a reservation has a fallback, so it may have been refused");
         }
-        let may_be_skipped = |at| plan.reserves(at) && self.is_held_back(at) && self.may_vote(at);
+        let may_be_skipped =
+            |at| plan.reserves(at) && self.is_not_yet_reached(at) && self.may_vote(at);
         indices(self)
             .any(may_be_skipped)
             .then_some("a reservation has a condition, so it may never have been made")
     }
 
     /// Whether a record of this decision changes the state.
-    pub(crate) fn takes_decision(&self, decision: &Decision) -> bool {
+    pub(crate) fn accepts_decision(&self, decision: &Decision) -> bool {
         self.decision.is_none()
             || *decision == Decision::Commit && self.why_commit_is_not_recovered().is_none()
     }
@@ -80,25 +81,26 @@ impl Transaction {
         let Some(known) = known else { return };
         let before = out.records().len();
         for branch in indices(known).filter(|at| known.may_vote(*at)) {
-            if known.is_held_back(branch) {
+            if known.is_not_yet_reached(branch) {
                 out.force(Record::Reached { branch });
             }
             let is_done = known.kind(branch) == Kind::Step || committed.contains(&branch);
             if is_done && known.branches[usize::from(branch)].vote != Voted::Yes {
-                let (output, declared) = (Proof::default(), Some(String::from(reason)));
+                let output = Proof::default();
+                let declared = Some(String::from(reason));
                 out.force(Record::Done { branch, output, declared, tried: None });
             }
         }
         out.force(Record::Decided { decision: Decision::Commit, case: Some(all_voted_yes(known)) });
-        let decided = known.after(&out.records()[before..]);
-        Step { known: Some(known), live, out }.save_failures(before);
+        let decided = known.after_records(&out.records()[before..]);
+        Transition { known: Some(known), live, out }.save_failures(before);
         let Live { waiters, adders, .. } = core::mem::take(live);
         live.waiters = waiters;
-        let mut step = Step { known: Some(known), live, out };
+        let mut transition = Transition { known: Some(known), live, out };
         for (request, _) in adders {
-            step.reply(request, Answer::Stuck);
+            transition.answer(request, Answer::Stuck);
         }
-        step.announce(&decided);
+        transition.carry_out_decision(&decided);
     }
 }
 

@@ -36,7 +36,7 @@ impl Saved {
 
 impl Known {
     /// The state after these records.
-    pub(crate) fn after(&self, records: &[Record]) -> Self {
+    pub(crate) fn after_records(&self, records: &[Record]) -> Self {
         let mut after = self.clone();
         records.iter().for_each(|record| after.apply(record));
         after
@@ -44,7 +44,7 @@ impl Known {
 
     pub(crate) fn apply(&mut self, record: &Record) {
         if self.has_rules() {
-            self.end_periods(record);
+            self.end_wait_periods(record);
             self.apply_to_items(record);
         }
         if !self.pausing_steps().is_empty() {
@@ -55,38 +55,46 @@ impl Known {
 
     fn apply_to_run(&mut self, record: &Record) {
         match record {
-            Record::Decided { decision, case } if self.takes_decision(decision) => {
-                self.take_decision(decision, case.as_ref());
+            Record::Decided { decision, case } if self.accepts_decision(decision) => {
+                self.apply_decision(decision, case.as_ref());
             }
-            Record::Added(branch) => self.add(branch, None),
-            Record::AddedWith { branch, rules } => self.add(branch, Some(rules)),
+            Record::Added(branch) => self.apply_added(branch, None),
+            Record::AddedWith { branch, rules } => self.apply_added(branch, Some(rules)),
             Record::Sealed => self.sealed = true,
             Record::Done { branch, output, .. } => {
-                if let Some(told) = self.branches.get_mut(usize::from(*branch)) {
-                    (told.vote, told.proof, told.fate) = (Voted::Yes, output.clone(), Fate::Open);
+                if let Some(recorded) = self.branches.get_mut(usize::from(*branch)) {
+                    recorded.vote = Voted::Yes;
+                    recorded.proof = output.clone();
+                    recorded.fate = Fate::Open;
                 }
             }
             Record::AskStuck { detail } => self.ask_stuck = Some(detail.clone()),
-            Record::Applied { branch, .. } => self.end(*branch, Fate::Applied, false),
-            Record::Edited { branch, work, uses, .. } => self.edit(*branch, work, uses.as_ref()),
+            Record::Applied { branch, .. } => self.set_outcome(*branch, Fate::Applied, false),
+            Record::Edited { branch, work, uses, .. } => {
+                self.apply_edit(*branch, work, uses.as_ref())
+            }
             Record::Heuristic { branch, detail } => {
-                self.end(*branch, Fate::Heuristic(detail.clone()), true);
+                self.set_outcome(*branch, Fate::Heuristic(detail.clone()), true);
             }
             Record::Found { branch, detail, .. } => {
-                self.open_again();
-                self.end(*branch, Fate::Heuristic(detail.clone()), true);
+                self.reopen();
+                self.set_outcome(*branch, Fate::Heuristic(detail.clone()), true);
             }
             Record::Rerun { branch, reason } => {
                 self.set_fate(*branch, Fate::Rerun(reason.clone()));
             }
             Record::Stuck { branch, detail } => self.set_fate(*branch, Fate::Stuck(detail.clone())),
             Record::Resolved { branch, committed, open, reason } => {
-                let (committed, open, reason) = (*committed, *open, reason.clone());
+                let committed = *committed;
+                let open = *open;
+                let reason = reason.clone();
                 self.set_fate(*branch, Fate::Resolved { committed, open, reason });
             }
             Record::LateResult { branch, attempt } => self.apply_late_result(*branch, attempt),
             Record::Failed { failure } => self.apply_failure(failure),
-            Record::Restarted { next, .. } => self.setbacks_mut().next_try = Some((**next).clone()),
+            Record::Restarted { next, .. } => {
+                self.failures_and_restart_mut().next_try = Some((**next).clone())
+            }
             Record::Finished => self.finished = true,
             Record::Claimed { ballot } => self.claimed = self.claimed.max(*ballot),
             Record::Promised { ballot } => self.acceptor.apply(Change::Promised(*ballot)),
@@ -100,7 +108,7 @@ impl Known {
             | Record::Returned { .. }
             | Record::Refused { .. }
             | Record::Rescheduled { .. }
-            | Record::Responded { .. } => self.apply_to_course(record),
+            | Record::Responded { .. } => self.apply_to_history(record),
             Record::Begun { .. }
             | Record::PreCommitted { .. }
             | Record::Decided { .. }
@@ -113,31 +121,32 @@ impl Known {
         }
     }
 
-    fn take_decision(&mut self, decision: &Decision, case: Option<&Case>) {
+    fn apply_decision(&mut self, decision: &Decision, case: Option<&Case>) {
         self.decision = Some(decision.clone());
         self.forget_refused_job(decision);
         // The records before the decision do not contain the votes.
         if let Some(case) = case.filter(|case| case.run == self.run) {
-            self.take_votes(case);
+            self.apply_votes(case);
         }
     }
 
     /// The output of a step is recorded once, when the step is done.
-    fn take_votes(&mut self, case: &Case) {
+    fn apply_votes(&mut self, case: &Case) {
         if self.plan.is_none() {
             self.branches = case.branches.iter().map(KnownBranch::from).collect();
             return;
         }
-        for (told, voted) in self.branches.iter_mut().zip(&case.branches) {
-            (told.vote, told.is_tried) = (voted.vote, voted.tried.is_some());
-            told.fate = Fate::Open;
+        for (recorded, voted) in self.branches.iter_mut().zip(&case.branches) {
+            recorded.vote = voted.vote;
+            recorded.is_tried = voted.tried.is_some();
+            recorded.fate = Fate::Open;
             if !voted.proof.0.is_empty() {
-                told.proof = voted.proof.clone();
+                recorded.proof = voted.proof.clone();
             }
         }
     }
 
-    fn add(&mut self, branch: &Branch, rules: Option<&Rules>) {
+    fn apply_added(&mut self, branch: &Branch, rules: Option<&Rules>) {
         let Some(plan) = &mut self.plan else { return };
         let Branch { name, resource, planned } = branch.clone();
         let plan = Arc::make_mut(plan);
@@ -147,7 +156,7 @@ impl Known {
         self.branches.push(KnownBranch::new(name, resource, Voted::Unknown, Proof::default()));
     }
 
-    fn edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
+    fn apply_edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
         let key = self.calls(branch).map(|calls| calls.act.key);
         if matches!(work, Work::Calls(calls) if Some(calls.act.key) != key) {
             self.stop_polling(branch);
@@ -171,23 +180,24 @@ impl Known {
 
     /// Opens a finished transaction again. `Finished` was recorded for all branches at once, so
     /// each branch gets its own outcome here.
-    fn open_again(&mut self) {
+    fn reopen(&mut self) {
         if !core::mem::take(&mut self.finished) {
             return;
         }
         for branch in indices(self) {
-            let is_told = self.concerns(branch);
+            let needed_decision = self.concerns(branch);
             match &mut self.branches[usize::from(branch)].fate {
-                fate @ Fate::Open if is_told => *fate = Fate::Applied,
+                fate @ Fate::Open if needed_decision => *fate = Fate::Applied,
                 Fate::Resolved { open, .. } => *open = false,
                 _ => {}
             }
         }
     }
 
-    fn end(&mut self, branch: Index, fate: Fate, is_against: bool) {
-        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
-            (told.fate, told.is_against) = (fate, is_against);
+    fn set_outcome(&mut self, branch: Index, fate: Fate, is_against: bool) {
+        if let Some(recorded) = self.branches.get_mut(usize::from(branch)) {
+            recorded.fate = fate;
+            recorded.is_against = is_against;
         }
     }
 

@@ -74,7 +74,7 @@ impl Known {
                 require(self.is_aborted(), "the transaction is not aborted")
             }
             Record::Rescheduled { branch, .. } => {
-                require(self.period(*branch).is_some(), "its branch does not wait")
+                require(self.wait_period(*branch).is_some(), "its branch does not wait")
             }
             Record::Failed { failure } => has(&failure.branch).and(planned),
             Record::Restarted { .. } => self.check_restarted(),
@@ -99,7 +99,7 @@ impl Known {
             (Some(Decision::Commit), Decision::Abort(_)) => false,
             // Only a recovered commit replaces an abort, and that always brings the votes.
             (Some(Decision::Abort(_)), Decision::Commit) => {
-                case.is_some() && self.takes_decision(decision)
+                case.is_some() && self.accepts_decision(decision)
             }
             _ => true,
         };

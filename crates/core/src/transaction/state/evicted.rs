@@ -7,7 +7,7 @@ use alloc::{boxed::Box, string::String, vec::Vec};
 use crate::{
     id::RequestId,
     transaction::{
-        AckWhen, Activity, Failure, Index, Known, Live, Progress, QueuedFor, Saved, Voting,
+        AckWhen, Activity, CallFailure, Index, Known, Live, Progress, QueuedFor, Saved, Voting,
     },
 };
 
@@ -15,13 +15,13 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evicted {
     /// Absent after the decision.
-    said: Option<Said>,
-    /// The number of branches, with those that [`Busy::progress`] omits.
+    caller_flags: Option<CallerFlags>,
+    /// The number of branches, with those that [`UnrecordedState::progress`] omits.
     branches: Index,
-    /// Takes the place of [`Busy::progress`], if that loses nothing.
+    /// Takes the place of [`UnrecordedState::progress`], if that loses nothing.
     inline: Option<InlineProgress>,
     /// Absent if the records say everything.
-    busy: Option<Box<Busy>>,
+    unrecorded: Option<Box<UnrecordedState>>,
 }
 
 /// The progress of a run in which only one branch has any, and no call of it has failed. Most runs
@@ -55,27 +55,27 @@ impl InlineProgress {
 
 /// Tries and callers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Busy {
+struct UnrecordedState {
     /// Trailing defaults are omitted.
     progress: Box<[Progress]>,
     waiters: Box<[(RequestId, AckWhen)]>,
-    rare: Option<Box<Rare>>,
+    rare: Option<Box<RareState>>,
 }
 
 /// What the caller of an undecided run has requested so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Said {
+struct CallerFlags {
     hold: bool,
     open: bool,
 }
 
 /// Data that few transactions have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Rare {
+struct RareState {
     adders: Box<[(RequestId, Index)]>,
     asks: u32,
     ask_answer: Option<String>,
-    unwritten_failures: Box<[Failure]>,
+    unwritten_failures: Box<[CallFailure]>,
 }
 
 impl Evicted {
@@ -91,44 +91,44 @@ impl Evicted {
         }
         let begun = progress.iter().rposition(|branch| *branch != Progress::default());
         let begun = begun.map_or(0, |last| last + 1);
-        let said = match voting {
+        let caller_flags = match voting {
             None => None,
             Some(voting) if voting.is_held() => return None,
             Some(voting) => {
-                let said = Said { hold: voting.hold, open: voting.open };
-                let is_recorded = said.voting(known).as_ref() == Some(voting);
-                is_recorded.then_some(Some(said))?
+                let caller_flags = CallerFlags { hold: voting.hold, open: voting.open };
+                let is_recorded = caller_flags.voting(known).as_ref() == Some(voting);
+                is_recorded.then_some(Some(caller_flags))?
             }
         };
-        let rare = Rare {
+        let rare = RareState {
             adders: adders.as_slice().into(),
             asks: *asks,
             ask_answer: ask_answer.clone(),
             unwritten_failures: unwritten_failures.as_slice().into(),
         };
         let inline = InlineProgress::of(&progress[..begun]);
-        let busy = Busy {
+        let unrecorded = UnrecordedState {
             progress: if inline.is_some() { Box::default() } else { progress[..begun].into() },
             waiters: waiters.as_slice().into(),
-            rare: (rare != Rare::default()).then(|| Box::new(rare)),
+            rare: (rare != RareState::default()).then(|| Box::new(rare)),
         };
-        let busy = (busy != Busy::default()).then(|| Box::new(busy));
-        Some(Self { said, branches: progress.len().try_into().ok()?, inline, busy })
+        let unrecorded = (unrecorded != UnrecordedState::default()).then(|| Box::new(unrecorded));
+        Some(Self { caller_flags, branches: progress.len().try_into().ok()?, inline, unrecorded })
     }
 
     pub(crate) fn restore(self, saved: &Saved) -> Live {
         let known = saved.known.as_ref();
-        let busy = self.busy.map(|busy| *busy).unwrap_or_default();
-        let rare = busy.rare.map(|rare| *rare).unwrap_or_default();
-        let mut progress = Vec::from(busy.progress);
+        let unrecorded = self.unrecorded.map(|unrecorded| *unrecorded).unwrap_or_default();
+        let rare = unrecorded.rare.map(|rare| *rare).unwrap_or_default();
+        let mut progress = Vec::from(unrecorded.progress);
         progress.resize(self.branches.into(), Progress::default());
         if let Some(inline) = self.inline {
             progress[usize::from(inline.branch)] = inline.restore();
         }
         Live {
-            voting: self.said.and_then(|said| said.voting(known?)),
+            voting: self.caller_flags.and_then(|caller_flags| caller_flags.voting(known?)),
             lead: None,
-            waiters: busy.waiters.into(),
+            waiters: unrecorded.waiters.into(),
             adders: rare.adders.into(),
             progress,
             asks: rare.asks,
@@ -138,10 +138,10 @@ impl Evicted {
     }
 }
 
-impl Said {
+impl CallerFlags {
     /// The run, restored from its records.
     fn voting(self, known: &Known) -> Option<Voting> {
-        let recorded = Voting::resumed(known, known.plan.as_ref()?);
+        let recorded = Voting::from_records(known, known.plan.as_ref()?);
         Some(Voting { hold: self.hold, open: self.open, ..recorded })
     }
 }

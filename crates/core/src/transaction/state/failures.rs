@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::RunId,
     plan::Verb,
-    transaction::{Index, Known, Live, NextTry, Record, transition::Step},
+    transaction::{Index, Known, Live, NextTry, Record, transition::Transition},
 };
 
 /// Up to this count, every failure of a call is recorded.
@@ -24,7 +24,7 @@ const NO_TEXT: &str = "the call failed without a message";
 
 /// The last failure of one call of a branch. The items of a branch share it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Failure {
+pub struct CallFailure {
     /// The branch.
     pub branch: Index,
     /// The purpose of the call.
@@ -47,13 +47,13 @@ pub struct Failure {
 
 /// The saved state that only a run with a failure or a restart has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Setbacks {
+pub(crate) struct FailuresAndRestart {
     /// In the order of their branches and verbs.
-    failures: Vec<Failure>,
+    failures: Vec<CallFailure>,
     pub(crate) next_try: Option<NextTry>,
 }
 
-impl Failure {
+impl CallFailure {
     fn call(&self) -> (Index, Verb) {
         (self.branch, self.verb)
     }
@@ -88,7 +88,7 @@ impl Known {
     pub const FAILED: &str = "!failed";
 
     /// The last failure of each call that has failed, in the order of their branches and verbs.
-    pub fn failures(&self, live: &Live) -> Vec<Failure> {
+    pub fn failures(&self, live: &Live) -> Vec<CallFailure> {
         let mut failures = self.recorded_failures().to_vec();
         for failure in &live.unwritten_failures {
             failure.clone().merge_into(&mut failures);
@@ -96,21 +96,23 @@ impl Known {
         failures
     }
 
-    pub(crate) fn recorded_failures(&self) -> &[Failure] {
-        self.setbacks.as_ref().map_or(&[], |setbacks| &setbacks.failures)
+    pub(crate) fn recorded_failures(&self) -> &[CallFailure] {
+        self.failures_and_restart
+            .as_ref()
+            .map_or(&[], |failures_and_restart| &failures_and_restart.failures)
     }
 
-    pub(crate) fn setbacks_mut(&mut self) -> &mut Setbacks {
-        Arc::make_mut(self.setbacks.get_or_insert_default())
+    pub(crate) fn failures_and_restart_mut(&mut self) -> &mut FailuresAndRestart {
+        Arc::make_mut(self.failures_and_restart.get_or_insert_default())
     }
 
-    pub(crate) fn apply_failure(&mut self, failure: &Failure) {
-        failure.clone().merge_into(&mut self.setbacks_mut().failures);
+    pub(crate) fn apply_failure(&mut self, failure: &CallFailure) {
+        failure.clone().merge_into(&mut self.failures_and_restart_mut().failures);
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn count_failure(&mut self, run: RunId, mut failure: Box<Failure>) {
+impl Transition<'_> {
+    pub(crate) fn on_attempt_failed(&mut self, run: RunId, mut failure: Box<CallFailure>) {
         let Some(known) = self.known.filter(|known| known.run == run && !known.finished) else {
             return;
         };

@@ -7,29 +7,29 @@ use crate::{
     plan::{Kind, Plan},
     rules::Rules,
     transaction::{Decision, Fate, Index, Items, Known, KnownBranch, Record, Voted, indices},
-    vote::Proof,
+    vote::{JsonText, Proof},
     work::Work,
 };
 
 /// The recorded course of a branch with rules, a pause, a late result, or an output besides its
 /// proof.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Course {
+pub struct BranchHistory {
     /// Whether nothing holds it back any more, so that it may have been called.
     pub(crate) is_reached: bool,
     pub(crate) skipped: Option<Skip>,
-    pub(crate) period: Option<Period>,
+    pub(crate) period: Option<WaitPeriod>,
     /// How many periods have begun. The timer of an earlier one must not end this one.
     pub(crate) round: u32,
     /// How many periods have timed out, since the decision or the last edit.
     pub(crate) timeouts: u32,
-    pub(crate) signal: Option<Proof>,
+    pub(crate) signal: Option<JsonText>,
     /// The replies to its do, and to its undo.
-    pub(crate) replies: [Replies; 2],
+    pub(crate) replies: [CallReplies; 2],
     /// Its output, if that is not its proof.
-    output: Option<Proof>,
+    output: Option<JsonText>,
     /// What is used of the response to its do or try.
-    pub(crate) response: Option<Proof>,
+    pub(crate) response: Option<JsonText>,
     /// Whether its service has begun the work, so that its result is polled.
     pub(crate) is_polled: bool,
     /// Whether no attempt before the polled one may have taken effect.
@@ -42,9 +42,12 @@ pub struct Course {
     pub(crate) late_attempts: Vec<String>,
 }
 
+/// The released name of [`BranchHistory`].
+pub type Course = BranchHistory;
+
 /// The time in which a branch waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Period {
+pub(crate) struct WaitPeriod {
     pub(crate) undo: bool,
     pub(crate) since_ms: u64,
     pub(crate) until_ms: Option<u64>,
@@ -52,7 +55,7 @@ pub(crate) struct Period {
 
 /// What is recorded of the replies to one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Replies {
+pub(crate) struct CallReplies {
     /// The refusal that counted, unless the call was accepted again since.
     pub(crate) refused: Option<String>,
     /// Whether one came too late. Only the first of these is recorded.
@@ -106,7 +109,7 @@ impl WaitsFor {
 }
 
 /// The output of a branch that is skipped, and of a wait that got no signal.
-pub(crate) fn null() -> Proof {
+pub(crate) fn null_output() -> JsonText {
     Proof("null".into())
 }
 
@@ -133,12 +136,12 @@ impl Known {
 
     /// Why a branch is skipped, if it is.
     pub fn skipped(&self, branch: Index) -> Option<Skip> {
-        self.course(branch)?.skipped
+        self.history(branch)?.skipped
     }
 
     /// What a branch waits for now. A branch that is stuck waits for an operator instead.
     pub fn waits(&self, branch: Index) -> Option<Wait<'_>> {
-        let Period { since_ms, until_ms, .. } = self.period(branch)?;
+        let WaitPeriod { since_ms, until_ms, .. } = self.wait_period(branch)?;
         let rules = self.rules(branch)?;
         let signal = rules.signal.as_deref();
         let what = match (signal, rules.reply_within_ms) {
@@ -160,8 +163,9 @@ impl Known {
     /// prepared, called, or due to be called.
     pub fn only_waits(&self) -> bool {
         let Some(plan) = self.plan.as_deref().filter(|plan| plan.has_rules()) else { return false };
-        let rests = |branch| self.waits(branch).is_some() || self.has_nothing_to_do(plan, branch);
-        self.waiting().next().is_some() && !self.is_stuck() && indices(self).all(rests)
+        let is_at_rest =
+            |branch| self.waits(branch).is_some() || self.has_nothing_to_do(plan, branch);
+        self.waiting().next().is_some() && !self.is_stuck() && indices(self).all(is_at_rest)
     }
 
     fn has_nothing_to_do(&self, plan: &Plan, branch: Index) -> bool {
@@ -176,7 +180,7 @@ impl Known {
                 let prepares = |at: &Index| plan.kind(*at) == Kind::Prepare;
                 let needs_commit = prepares(&branch) || planned.after.iter().any(prepares);
                 let is_open = plan.terms.open && !self.sealed;
-                !self.branches[usize::from(branch)].is_to_vote()
+                !self.branches[usize::from(branch)].lacks_result()
                     || is_behind
                     || (is_open && needs_commit)
             }
@@ -218,9 +222,9 @@ impl Known {
     }
 
     /// The output of a branch, if it has one.
-    pub fn output(&self, branch: Index) -> Option<&Proof> {
-        let told = self.branches.get(usize::from(branch))?;
-        let proof = Some(&told.proof).filter(|proof| !proof.0.is_empty());
+    pub fn output(&self, branch: Index) -> Option<&JsonText> {
+        let recorded = self.branches.get(usize::from(branch))?;
+        let proof = Some(&recorded.proof).filter(|proof| !proof.0.is_empty());
         self.output_or(branch, proof)
     }
 
@@ -231,7 +235,7 @@ impl Known {
         proof: Option<&'a Proof>,
     ) -> Option<&'a Proof> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
-        let recorded = self.course(branch).and_then(|course| course.output.as_ref());
+        let recorded = self.history(branch).and_then(|history| history.output.as_ref());
         // The proof of a database says where and when the branch ran.
         recorded.or(proof.filter(|_| !matches!(planned.work, Work::Sql(_))))
     }
@@ -240,72 +244,82 @@ impl Known {
         matches!(self.decision, Some(Decision::Abort(_)))
     }
 
-    pub(crate) fn course(&self, branch: Index) -> Option<&Course> {
+    pub(crate) fn history(&self, branch: Index) -> Option<&BranchHistory> {
         self.branches.get(usize::from(branch))?.course.as_deref()
     }
 
-    pub(crate) fn period(&self, branch: Index) -> Option<Period> {
-        self.course(branch)?.period
+    pub(crate) fn wait_period(&self, branch: Index) -> Option<WaitPeriod> {
+        self.history(branch)?.period
     }
 
     pub(crate) fn is_reached(&self, branch: Index) -> bool {
-        self.course(branch).is_some_and(|course| course.is_reached)
+        self.history(branch).is_some_and(|history| history.is_reached)
     }
 
     /// Whether a branch cannot have been called, because `Reached` would have come before.
-    pub(crate) fn is_held_back(&self, branch: Index) -> bool {
+    pub(crate) fn is_not_yet_reached(&self, branch: Index) -> bool {
         let is_gated = self.rules(branch).is_some_and(|it| it.is_checked() || it.no_return);
         is_gated && !self.is_reached(branch)
     }
 
     /// Applies what a record says about the course of a branch.
-    pub(crate) fn apply_to_course(&mut self, record: &Record) {
+    pub(crate) fn apply_to_history(&mut self, record: &Record) {
         match record {
-            Record::Reached { branch } => self.change(*branch, |course, fate| {
-                (course.is_reached, course.period, *fate) = (true, None, Fate::Open);
+            Record::Reached { branch } => self.change_history(*branch, |history, fate| {
+                history.is_reached = true;
+                history.period = None;
+                *fate = Fate::Open;
             }),
-            Record::Skipped { branch, cancelled: None } => self.skip(*branch, Skip::If),
-            Record::Skipped { branch, cancelled: Some(_) } => self.skip(*branch, Skip::Cancelled),
+            Record::Skipped { branch, cancelled: None } => self.apply_skip(*branch, Skip::If),
+            Record::Skipped { branch, cancelled: Some(_) } => {
+                self.apply_skip(*branch, Skip::Cancelled)
+            }
             Record::Refused { branch, code, message } => {
-                self.skip(*branch, Skip::Refused);
-                self.change(*branch, |course, _| {
-                    course.refusal = Some((code.clone(), message.clone()))
+                self.apply_skip(*branch, Skip::Refused);
+                self.change_history(*branch, |history, _| {
+                    history.refusal = Some((code.clone(), message.clone()))
                 });
             }
             Record::Rescheduled { branch, until_ms, .. } => {
-                self.change(*branch, |course, fate| course.reschedule(*until_ms, fate))
+                self.change_history(*branch, |history, fate| history.reschedule(*until_ms, fate))
             }
             Record::Waiting { branch, undo, since_ms, until_ms } => {
-                let period = Period { undo: *undo, since_ms: *since_ms, until_ms: *until_ms };
-                self.change(*branch, |course, fate| course.begin(period, fate));
+                let period = WaitPeriod { undo: *undo, since_ms: *since_ms, until_ms: *until_ms };
+                self.change_history(*branch, |history, fate| history.begin_wait(period, fate));
             }
             Record::TimedOut { branch } => {
                 // A wait that can neither abort nor continue still takes its signal.
                 let goes_on = self.is_wait(*branch);
-                self.change(*branch, |course, _| {
-                    course.timeouts = course.timeouts.saturating_add(1);
-                    course.period = course.period.filter(|_| goes_on);
+                self.change_history(*branch, |history, _| {
+                    history.timeouts = history.timeouts.saturating_add(1);
+                    history.period = history.period.filter(|_| goes_on);
                 });
             }
             Record::Signalled { branch, data } => {
-                self.change(*branch, |course, _| course.signal = Some(data.clone()));
+                self.change_history(*branch, |history, _| history.signal = Some(data.clone()));
             }
-            Record::Replied { branch, undo, refused, late } => self.change(*branch, |course, _| {
-                let replies = &mut course.replies[usize::from(*undo)];
-                match late {
-                    true => replies.has_late = true,
-                    false => (replies.refused, course.period) = (refused.clone(), None),
-                }
-            }),
+            Record::Replied { branch, undo, refused, late } => {
+                self.change_history(*branch, |history, _| {
+                    let replies = &mut history.replies[usize::from(*undo)];
+                    match late {
+                        true => replies.has_late = true,
+                        false => {
+                            replies.refused = refused.clone();
+                            history.period = None;
+                        }
+                    }
+                })
+            }
             Record::Returned { branch, output } => {
-                self.change(*branch, |course, _| course.output = Some(output.clone()));
+                self.change_history(*branch, |history, _| history.output = Some(output.clone()));
             }
             Record::Responded { branch, response } if !response.values.0.is_empty() => {
-                self.change(*branch, |course, fate| {
-                    course.response = Some(response.values.clone());
+                self.change_history(*branch, |history, fate| {
+                    history.response = Some(response.values.clone());
                     if response.begins_polling {
-                        (course.is_polled, *fate) = (true, Fate::Open);
-                        course.is_only_attempt = response.is_only_attempt;
+                        history.is_polled = true;
+                        *fate = Fate::Open;
+                        history.is_only_attempt = response.is_only_attempt;
                     }
                 });
             }
@@ -316,75 +330,85 @@ impl Known {
     /// The do of a step has changed, so it is sent again, unless only the undo is left.
     pub(crate) fn stop_polling(&mut self, branch: Index) {
         if self.decision.is_none() && self.polling(branch).is_some() {
-            self.change(branch, |course, _| course.is_polled = false);
+            self.change_history(branch, |history, _| history.is_polled = false);
         }
     }
 
     /// Ends the periods that a record ends which every plan may have.
-    pub(crate) fn end_periods(&mut self, record: &Record) {
-        for (at, told) in (0..).zip(&mut self.branches) {
-            let Some(course) = &mut told.course else { continue };
+    pub(crate) fn end_wait_periods(&mut self, record: &Record) {
+        for (at, recorded) in (0..).zip(&mut self.branches) {
+            let Some(history) = &mut recorded.course else { continue };
             match record {
                 Record::Decided { decision: Decision::Abort(_), .. } => {
-                    (course.period, course.timeouts) = (None, 0);
+                    history.period = None;
+                    history.timeouts = 0;
                 }
                 // A late result of the do says nothing about the undo.
                 Record::Done { branch, .. } if *branch == at => {
-                    course.period = course.period.filter(|period| period.undo);
+                    history.period = history.period.filter(|period| period.undo);
                 }
                 Record::Applied { branch, .. } | Record::Resolved { branch, .. }
                     if *branch == at =>
                 {
-                    course.period = None;
+                    history.period = None;
                 }
                 // A delivery that is not due keeps its time.
                 Record::Edited { branch, .. }
                     if *branch == at
                         && self.plan.as_ref().is_some_and(|plan| plan.kind(at) == Kind::Step) =>
                 {
-                    (course.period, course.timeouts) = (None, 0);
-                    course.replies.iter_mut().for_each(|replies| replies.refused = None);
+                    history.period = None;
+                    history.timeouts = 0;
+                    history.replies.iter_mut().for_each(|replies| replies.refused = None);
                 }
                 _ => {}
             }
         }
     }
 
-    fn skip(&mut self, branch: Index, why: Skip) {
-        self.change(branch, |course, fate| {
-            course.skipped = Some(why);
-            (course.period, course.output, *fate) = (None, Some(null()), Fate::Open);
+    fn apply_skip(&mut self, branch: Index, why: Skip) {
+        self.change_history(branch, |history, fate| {
+            history.skipped = Some(why);
+            history.period = None;
+            history.output = Some(null_output());
+            *fate = Fate::Open;
         });
-        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
-            told.vote = Voted::ReadOnly;
+        if let Some(recorded) = self.branches.get_mut(usize::from(branch)) {
+            recorded.vote = Voted::ReadOnly;
         }
     }
 
-    pub(crate) fn change(&mut self, branch: Index, change: impl FnOnce(&mut Course, &mut Fate)) {
-        if let Some(told) = self.branches.get_mut(usize::from(branch)) {
-            change(told.course.get_or_insert_with(Box::default), &mut told.fate);
+    pub(crate) fn change_history(
+        &mut self,
+        branch: Index,
+        change: impl FnOnce(&mut BranchHistory, &mut Fate),
+    ) {
+        if let Some(recorded) = self.branches.get_mut(usize::from(branch)) {
+            change(recorded.course.get_or_insert_with(Box::default), &mut recorded.fate);
         }
     }
 }
 
 impl KnownBranch {
     /// Before the decision: whether it is neither done nor skipped.
-    pub(crate) fn is_to_vote(&self) -> bool {
+    pub(crate) fn lacks_result(&self) -> bool {
         matches!(self.vote, Voted::No | Voted::Unknown)
     }
 }
 
-impl Course {
+impl BranchHistory {
     fn reschedule(&mut self, until_ms: u64, fate: &mut Fate) {
         let Some(period) = &mut self.period else { return };
-        (period.until_ms, self.round) = (Some(until_ms), self.round.wrapping_add(1));
+        period.until_ms = Some(until_ms);
+        self.round = self.round.wrapping_add(1);
         // A wait that was stuck after its timeout waits again.
         if self.signal.is_none() && self.replies.iter().all(|it| it.refused.is_none()) {
-            (self.timeouts, *fate) = (0, Fate::Open);
+            self.timeouts = 0;
+            *fate = Fate::Open;
         }
     }
 
-    fn begin(&mut self, period: Period, fate: &mut Fate) {
+    fn begin_wait(&mut self, period: WaitPeriod, fate: &mut Fate) {
         let refused = self.replies[usize::from(period.undo)].refused.take();
         // A service that has accepted a call before, and then failed, stays stuck until it
         // succeeds.
@@ -393,6 +417,7 @@ impl Course {
         }
         // A wait begins in spite of a kept signal only if that came too late.
         self.signal = None;
-        (self.period, self.round) = (Some(period), self.round.wrapping_add(1));
+        self.period = Some(period);
+        self.round = self.round.wrapping_add(1);
     }
 }

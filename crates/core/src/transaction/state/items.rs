@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 use crate::{
     limits::ITEM_LIST_BYTES_MAX,
     plan::Kind,
-    transaction::{Decision, Fate, Index, Known, Record, indices, state::history::null},
-    vote::Proof,
+    transaction::{Decision, Fate, Index, Known, Record, indices, state::history::null_output},
+    vote::{JsonText, Proof},
 };
 
 /// An item's place in its list, from 0.
 pub type ItemIndex = u16;
 
 /// The state is copied with every record, so the copies share it in pieces of this many items.
-const PIECE: usize = 32;
+const ITEMS_PER_CHUNK: usize = 32;
 
 /// The result of an item that a record tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -56,31 +56,34 @@ impl ItemState {
 /// The items of a branch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Items {
-    values: Arc<[Proof]>,
-    pieces: Vec<Arc<[ItemState]>>,
+    values: Arc<[JsonText]>,
+    chunks: Vec<Arc<[ItemState]>>,
     done: usize,
     unfinished: usize,
 }
 
 impl Items {
-    fn new(values: Arc<[Proof]>) -> Self {
-        let pieces = values.chunks(PIECE).map(|it| vec![ItemState::default(); it.len()].into());
-        Self { pieces: pieces.collect(), done: 0, unfinished: values.len(), values }
+    fn new(values: Arc<[JsonText]>) -> Self {
+        let chunks =
+            values.chunks(ITEMS_PER_CHUNK).map(|it| vec![ItemState::default(); it.len()].into());
+        Self { chunks: chunks.collect(), done: 0, unfinished: values.len(), values }
     }
 
     /// Each item as JSON.
-    pub fn values(&self) -> &[Proof] {
+    pub fn values(&self) -> &[JsonText] {
         &self.values
     }
 
     /// The state of an item.
     pub fn state(&self, item: ItemIndex) -> Option<&ItemState> {
-        self.pieces.get(usize::from(item) / PIECE)?.get(usize::from(item) % PIECE)
+        self.chunks
+            .get(usize::from(item) / ITEMS_PER_CHUNK)?
+            .get(usize::from(item) % ITEMS_PER_CHUNK)
     }
 
     /// The states of all items, in their order.
     pub fn states(&self) -> impl Iterator<Item = (ItemIndex, &ItemState)> {
-        (0..).zip(self.pieces.iter().flat_map(|piece| piece.iter()))
+        (0..).zip(self.chunks.iter().flat_map(|chunk| chunk.iter()))
     }
 
     /// How many have been done, also if they are undone since.
@@ -94,18 +97,20 @@ impl Items {
 
     /// The list of all outputs, once all items are done. It is empty, as an output that never came,
     /// if it would be too long.
-    pub(crate) fn outputs(&self) -> Option<Proof> {
+    pub(crate) fn outputs(&self) -> Option<JsonText> {
         if self.done < self.values.len() {
             return None;
         }
         let outputs: Vec<_> = self.states().filter_map(|(_, it)| it.output.as_deref()).collect();
         let list: String = ["[", &outputs.join(","), "]"].concat();
-        Some(if list.len() <= ITEM_LIST_BYTES_MAX { Proof(list) } else { Proof::default() })
+        Some(if list.len() <= ITEM_LIST_BYTES_MAX { Proof(list) } else { JsonText::default() })
     }
 
-    fn end(&mut self, item: ItemIndex, end: ItemEnd, output: &Proof) {
-        let Some(piece) = self.pieces.get_mut(usize::from(item) / PIECE) else { return };
-        let Some(state) = Arc::make_mut(piece).get_mut(usize::from(item) % PIECE) else { return };
+    fn end(&mut self, item: ItemIndex, end: ItemEnd, output: &JsonText) {
+        let Some(chunk) = self.chunks.get_mut(usize::from(item) / ITEMS_PER_CHUNK) else { return };
+        let Some(state) = Arc::make_mut(chunk).get_mut(usize::from(item) % ITEMS_PER_CHUNK) else {
+            return;
+        };
         if !state.is_unfinished() {
             return;
         }
@@ -113,8 +118,11 @@ impl Items {
             self.unfinished -= 1;
         } else if state.output.is_none() {
             self.done += 1;
-            state.output =
-                Some(if output.0.is_empty() { null().0.into() } else { output.0.as_str().into() });
+            state.output = Some(if output.0.is_empty() {
+                null_output().0.into()
+            } else {
+                output.0.as_str().into()
+            });
         }
         state.end = Some(end);
     }
@@ -125,11 +133,12 @@ impl Items {
         if self.done == self.values.len() {
             return;
         }
-        for state in self.pieces.iter_mut().flat_map(|piece| Arc::make_mut(piece).iter_mut()) {
+        for state in self.chunks.iter_mut().flat_map(|chunk| Arc::make_mut(chunk).iter_mut()) {
             if state.output.is_none() && state.end != Some(ItemEnd::Applied) {
                 self.unfinished += usize::from(!state.is_unfinished());
                 self.done += 1;
-                *state = ItemState { end: Some(ItemEnd::Done), output: Some(null().0.into()) };
+                *state =
+                    ItemState { end: Some(ItemEnd::Done), output: Some(null_output().0.into()) };
             }
         }
     }
@@ -143,14 +152,14 @@ impl Items {
     fn end_unbegun(&mut self, at_once: u16) {
         let open = self.states().filter(|(_, state)| state.end.is_none());
         let unbegun: Vec<_> = open.skip(at_once.into()).map(|(item, _)| item).collect();
-        unbegun.into_iter().for_each(|item| self.end(item, ItemEnd::NotDone, &Proof::default()));
+        unbegun.into_iter().for_each(|item| self.end(item, ItemEnd::NotDone, &JsonText::default()));
     }
 }
 
 impl Known {
     /// The items of a branch, once its list is recorded.
     pub fn items(&self, branch: Index) -> Option<&Items> {
-        self.course(branch)?.items.as_ref()
+        self.history(branch)?.items.as_ref()
     }
 
     pub(crate) fn items_at_once(&self, branch: Index) -> u16 {
@@ -161,19 +170,19 @@ impl Known {
 
     pub(crate) fn apply_to_items(&mut self, record: &Record) {
         match record {
-            Record::Listed { branch, items } => self.change(*branch, |course, fate| {
-                course.items = Some(Items::new(Arc::clone(items)));
+            Record::Listed { branch, items } => self.change_history(*branch, |history, fate| {
+                history.items = Some(Items::new(Arc::clone(items)));
                 end_stuck(fate);
             }),
             Record::ItemEnded { branch, item, end, output, .. } => {
-                self.change(*branch, |course, fate| {
-                    course.items.iter_mut().for_each(|items| items.end(*item, *end, output));
+                self.change_history(*branch, |history, fate| {
+                    history.items.iter_mut().for_each(|items| items.end(*item, *end, output));
                     // If another item needs an operator too, its next answer says so.
                     end_stuck(fate);
                 });
             }
             Record::Done { branch, .. } => self.change_items(*branch, Items::end_all_as_done),
-            Record::Decided { decision, .. } if self.takes_decision(decision) => {
+            Record::Decided { decision, .. } if self.accepts_decision(decision) => {
                 for branch in indices(self) {
                     let at_once = self.items_at_once(branch);
                     if *decision != Decision::Commit {
@@ -189,7 +198,7 @@ impl Known {
 
     fn change_items(&mut self, branch: Index, change: impl FnOnce(&mut Items)) {
         if self.items(branch).is_some() {
-            self.change(branch, |course, _| course.items.as_mut().map_or((), change));
+            self.change_history(branch, |history, _| history.items.as_mut().map_or((), change));
         }
     }
 }

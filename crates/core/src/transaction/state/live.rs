@@ -6,7 +6,8 @@ use crate::{
     id::RequestId,
     protocol::{member_poll::MemberPoll, paxos::Leader},
     transaction::{
-        AckWhen, Failure, Index, ItemCalls, QueuedFor, Reason, Tried, Voting, retries::How,
+        AckWhen, CallFailure, Index, ItemCalls, QueuedFor, Reason, Tried, Voting,
+        retries::FailureKind,
     },
     vote::{Reply, RetryAfter},
 };
@@ -31,13 +32,13 @@ pub struct Live {
     pub ask_answer: Option<String>,
     /// The failures that are newer than their calls' last records, as they will be recorded. Read
     /// them with [`Known::failures`].
-    pub unwritten_failures: Vec<Failure>,
+    pub unwritten_failures: Vec<CallFailure>,
 }
 
 impl Live {
     /// The current activity of a branch.
     pub fn activity(&self, branch: Index) -> Activity {
-        self.progress.get(usize::from(branch)).map_or(Activity::Idle, |one| one.activity)
+        self.progress.get(usize::from(branch)).map_or(Activity::Idle, |entry| entry.activity)
     }
 }
 
@@ -131,7 +132,9 @@ impl Progress {
 
     /// Starts counting tries and time again.
     pub(crate) fn reset_tries(&mut self) {
-        (self.tries, self.unsent, self.spent_ms) = (0, 0, 0);
+        self.tries = 0;
+        self.unsent = 0;
+        self.spent_ms = 0;
     }
 
     /// Ends a wait. Any other activity continues.
@@ -145,31 +148,36 @@ impl Progress {
     /// Notes what follows from the answer to a do or try: whether it may have taken effect, and
     /// whether it may still do so later. A final answer covers everything that the service was
     /// working on.
-    pub(crate) fn heard(&mut self, reply: &Reply) {
+    pub(crate) fn note_response(&mut self, reply: &Reply) {
         match reply {
             Reply::Done(_) | Reply::Refused(_) => self.is_worked_on = false,
-            Reply::Broken(_) => (self.may_be_done, self.is_worked_on) = (true, false),
+            Reply::Broken(_) => {
+                self.may_be_done = true;
+                self.is_worked_on = false;
+            }
             Reply::InProgress(_)
             | Reply::RetryAfter(RetryAfter { may_be_done: false, is_worked_on: true, .. }) => {
-                (self.may_be_done, self.is_worked_on) = (true, true);
+                self.may_be_done = true;
+                self.is_worked_on = true;
             }
             Reply::RetryAfter(RetryAfter { may_be_done: true, .. }) | Reply::Unknown(_) => {
-                self.may_arrive()
+                self.mark_may_arrive()
             }
             Reply::RetryAfter(_) | Reply::Unsent(_) => {}
         }
     }
 
     /// A do or try may have been sent, and its result is not known.
-    pub(crate) fn may_arrive(&mut self) {
-        (self.may_be_done, self.may_be_late) = (true, true);
+    pub(crate) fn mark_may_arrive(&mut self) {
+        self.may_be_done = true;
+        self.may_be_late = true;
     }
 
     /// Counts a failed call.
-    pub(crate) fn count(&mut self, how: How) {
-        let tries = match how {
-            How::Unsent => &mut self.unsent,
-            How::Unknown | How::Broken => &mut self.tries,
+    pub(crate) fn count_failure(&mut self, kind: FailureKind) {
+        let tries = match kind {
+            FailureKind::Unsent => &mut self.unsent,
+            FailureKind::Unknown | FailureKind::Broken => &mut self.tries,
         };
         *tries = tries.saturating_add(1);
     }

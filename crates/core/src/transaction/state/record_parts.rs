@@ -33,7 +33,12 @@ pub struct Reason {
 
 impl Reason {
     /// A reason given by the coordinator itself.
-    pub(crate) fn own(branch: Option<String>, code: &str, message: String, cause: Cause) -> Self {
+    pub(crate) fn from_coordinator(
+        branch: Option<String>,
+        code: &str,
+        message: String,
+        cause: Cause,
+    ) -> Self {
         Self { branch, refusal: Refusal { code: code.into(), message, cause } }
     }
 }

@@ -11,10 +11,10 @@ use crate::{
     rules::Rules,
     tagged::records,
     transaction::{
-        Branch, Case, Decision, Failure, Index, ItemEnd, ItemIndex, NextTry, Response, Tried,
+        Branch, CallFailure, Case, Decision, Index, ItemEnd, ItemIndex, NextTry, Response, Tried,
         state::record_parts::is_empty,
     },
-    vote::Proof,
+    vote::JsonText,
     work::Work,
 };
 
@@ -100,7 +100,7 @@ records! {
             branch: Index,
             /// Its output.
             #[serde(default, skip_serializing_if = "is_empty")]
-            output: Proof,
+            output: JsonText,
             /// The reason, and who gave the command, if an operator declared this.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             declared: Option<String>,
@@ -208,7 +208,7 @@ records! {
             /// The wait.
             branch: Index,
             /// The signal's data, as JSON.
-            data: Proof,
+            data: JsonText,
         },
         /// A service replied. `Done`, `Applied`, `Decided` or `Stuck` say what follows from that.
         Replied {
@@ -229,7 +229,7 @@ records! {
             /// The branch.
             branch: Index,
             /// The output.
-            output: Proof,
+            output: JsonText,
         },
         /// A service's response has matched a rule, or is needed later.
         Responded {
@@ -243,7 +243,7 @@ records! {
             /// The branch.
             branch: Index,
             /// Each item as JSON.
-            items: Arc<[Proof]>,
+            items: Arc<[JsonText]>,
         },
         /// An item of a branch has come to a result.
         ItemEnded {
@@ -255,7 +255,7 @@ records! {
             end: ItemEnd,
             /// The output, if it is done.
             #[serde(default, skip_serializing_if = "is_empty")]
-            output: Proof,
+            output: JsonText,
             /// The reason, and who gave the command, if an operator declared this.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             declared: Option<String>,
@@ -301,7 +301,7 @@ records! {
         /// An attempt of a call has failed. Not every attempt has a record.
         Failed {
             /// The failure, which replaces the earlier one of its call.
-            failure: Box<Failure>,
+            failure: Box<CallFailure>,
         },
         /// An operator has restarted the aborted run. The next try begins only after this record.
         Restarted {

@@ -10,7 +10,8 @@ use crate::{
         paxos::{Acceptor, Ballot},
     },
     transaction::{
-        Case, CaseBranch, Course, Decision, Index, Items, Voted, state::failures::Setbacks,
+        BranchHistory, Case, CaseBranch, Decision, Index, Items, Voted,
+        state::failures::FailuresAndRestart,
     },
     vote::Proof,
     work::{Sql, Work},
@@ -51,7 +52,7 @@ pub struct Known {
     /// Paxos: the highest ballot that this node used as leader.
     pub claimed: Ballot,
     /// Shared, because many steps copy the whole state.
-    pub(crate) setbacks: Option<Arc<Setbacks>>,
+    pub(crate) failures_and_restart: Option<Arc<FailuresAndRestart>>,
 }
 
 /// A branch, as known from the log.
@@ -76,7 +77,7 @@ pub struct KnownBranch {
     /// How it ended, as far as is known.
     pub fate: Fate,
     /// What is recorded because of its rules, and its output if that is not its proof.
-    pub course: Option<Box<Course>>,
+    pub course: Option<Box<BranchHistory>>,
 }
 
 /// How a branch ended, as far as the log shows.
@@ -107,14 +108,17 @@ pub enum Fate {
 
 impl KnownBranch {
     pub(crate) fn new(name: String, resource: String, vote: Voted, proof: Proof) -> Self {
-        let (sql, fate, course) = (None, Fate::Open, None);
+        let sql = None;
+        let fate = Fate::Open;
+        let course = None;
         Self { name, resource, vote, proof, sql, is_against: false, is_tried: false, fate, course }
     }
 }
 
 impl From<&CaseBranch> for KnownBranch {
     fn from(branch: &CaseBranch) -> Self {
-        let (name, resource) = (branch.name.clone(), branch.resource.clone());
+        let name = branch.name.clone();
+        let resource = branch.resource.clone();
         let known = Self::new(name, resource, branch.vote, branch.proof.clone());
         Self { sql: branch.sql.clone(), ..known }
     }
@@ -134,7 +138,7 @@ impl Known {
             sealed: false,
             acceptor: Acceptor::default(),
             claimed: Ballot::default(),
-            setbacks: None,
+            failures_and_restart: None,
         }
     }
 
@@ -181,18 +185,18 @@ impl Known {
     /// be resolved, even if it had nothing to undo.
     pub fn concerns(&self, branch: Index) -> bool {
         self.is_affected(branch) && self.items(branch).is_none_or(Items::has_unfinished)
-            || self.branches.get(usize::from(branch)).is_some_and(|told| told.is_against)
+            || self.branches.get(usize::from(branch)).is_some_and(|recorded| recorded.is_against)
     }
 
     /// As [`Known::concerns`], also if none of its items has anything left to do.
     pub(crate) fn is_affected(&self, branch: Index) -> bool {
         let aborts = matches!(self.decision, Some(Decision::Abort(_)));
-        let Some(told) = self.branches.get(usize::from(branch)) else { return false };
+        let Some(recorded) = self.branches.get(usize::from(branch)) else { return false };
         match self.kind(branch) {
-            Kind::Prepare => told.vote.is_in_doubt(),
+            Kind::Prepare => recorded.vote.is_in_doubt(),
             Kind::Step => {
                 let has_undo = self.plan.as_ref().is_some_and(|plan| plan.has_undo(branch));
-                aborts && has_undo && told.vote.is_in_doubt()
+                aborts && has_undo && recorded.vote.is_in_doubt()
             }
             Kind::Deliver => {
                 self.decision.is_some()
@@ -240,18 +244,18 @@ impl Known {
     /// Whether a branch still needs the decision. It does not after it was found or declared
     /// finished.
     pub fn is_pending(&self, branch: Index) -> bool {
-        let fate = self.branches.get(usize::from(branch)).map(|told| &told.fate);
-        let is_told = |fate: &Fate| match fate {
+        let fate = self.branches.get(usize::from(branch)).map(|recorded| &recorded.fate);
+        let needs_decision = |fate: &Fate| match fate {
             Fate::Open | Fate::Stuck(_) | Fate::Rerun(_) => true,
             Fate::Resolved { open, .. } => *open,
             Fate::Applied | Fate::Heuristic(_) => false,
         };
-        fate.is_some_and(is_told) && self.concerns(branch)
+        fate.is_some_and(needs_decision) && self.concerns(branch)
     }
 
     /// Whether a branch must commit, by the decision or by an operator's declaration.
-    pub(crate) fn commits(&self, branch: Index) -> bool {
-        match self.branches.get(usize::from(branch)).map(|told| &told.fate) {
+    pub(crate) fn must_commit(&self, branch: Index) -> bool {
+        match self.branches.get(usize::from(branch)).map(|recorded| &recorded.fate) {
             Some(Fate::Resolved { committed, .. }) => *committed,
             _ => !matches!(self.decision, Some(Decision::Abort(_))),
         }
@@ -260,14 +264,15 @@ impl Known {
     /// The statements of a branch that its database may have lost. Such a branch waits for an
     /// operator. `None` for a session branch: only its application knew them.
     pub fn lost_work(&self, branch: Index) -> Option<Arc<Sql>> {
-        let told = self.branches.get(usize::from(branch)).filter(|_| !self.is_session(branch))?;
+        let recorded =
+            self.branches.get(usize::from(branch)).filter(|_| !self.is_session(branch))?;
         let planned = || match &self.plan.as_ref()?.branches.get(usize::from(branch))?.work {
             Work::Sql(sql) => Some(Arc::new(sql.clone())),
             Work::Keys(_) | Work::Calls(_) | Work::Events(_) => None,
         };
-        let is_lost = matches!(told.fate, Fate::Heuristic(_) | Fate::Stuck(_) | Fate::Rerun(_));
+        let is_lost = matches!(recorded.fate, Fate::Heuristic(_) | Fate::Stuck(_) | Fate::Rerun(_));
         let commits = self.decision == Some(Decision::Commit);
-        told.sql.clone().or_else(planned).filter(|_| is_lost && commits)
+        recorded.sql.clone().or_else(planned).filter(|_| is_lost && commits)
     }
 
     /// Whether a branch is known to have ended otherwise than was decided.
@@ -298,9 +303,9 @@ impl Known {
         let branches = self.branches.iter().filter(move |branch| needs(&branch.fate));
         let plan = self.plan.as_ref().filter(|_| self.ask_stuck.is_some());
         let asked = plan.filter(|_| self.decision.is_none()).and_then(|p| p.terms.ask.as_ref());
-        let there = branches.map(|branch| branch.resource.as_str());
-        let there = there.chain(asked.map(|ask| ask.resource.as_str()));
-        there.filter(|_| !self.finished)
+        let resources = branches.map(|branch| branch.resource.as_str());
+        let resources = resources.chain(asked.map(|ask| ask.resource.as_str()));
+        resources.filter(|_| !self.finished)
     }
 
     /// The state's name: what it waits for, or how it ended.

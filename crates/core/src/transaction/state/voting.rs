@@ -8,7 +8,7 @@ use crate::{
     plan::{CallContext, Kind, Plan, Planned},
     protocol::{Algorithm, Protocol},
     transaction::{
-        Again, Begin, Branch, Case, CaseBranch, Decision, Index, Known, Progress, Voted,
+        Begin, Branch, Case, CaseBranch, ConflictRetry, Decision, Index, Known, Progress, Voted,
     },
     vote::{Proof, Vote},
     work::Work,
@@ -35,7 +35,7 @@ pub struct Voting {
     /// Whether branches may be added. No branch prepares before that ends.
     pub open: bool,
     /// The state that is needed to run it again, if that is allowed.
-    pub again: Option<Again>,
+    pub again: Option<ConflictRetry>,
     /// The branches, and their votes so far.
     pub branches: Vec<Voter>,
 }
@@ -67,7 +67,8 @@ impl Voting {
         let protocol = begin.protocol.clone().filter(Protocol::outlives_coordinator);
         let plan = begin.terms.as_ref().map(|terms| {
             let branches = begin.branches.iter().map(|branch| branch.planned.clone());
-            let (terms, branches) = (terms.clone(), branches.collect());
+            let terms = terms.clone();
+            let branches = branches.collect();
             Arc::new(Plan { terms, branches, calls_after_sync: true })
         });
         let alone = begin.branches.len() == 1 && begin.one_phase && !begin.hold;
@@ -77,7 +78,7 @@ impl Voting {
             // Members that take over do not wait for the caller's `:commit`.
             hold: begin.hold && protocol.is_none(),
             one_phase: alone && protocol.is_none() && plan.is_none(),
-            again: Again::new(begin, protocol.as_ref()),
+            again: ConflictRetry::new(begin, protocol.as_ref()),
             protocol,
             open: plan.as_ref().is_some_and(|plan| plan.terms.open),
             plan,
@@ -86,7 +87,7 @@ impl Voting {
     }
 
     /// A run with a plan after a restart. Steps that are recorded as done have voted yes.
-    pub(crate) fn resumed(known: &Known, plan: &Arc<Plan>) -> Self {
+    pub(crate) fn from_records(known: &Known, plan: &Arc<Plan>) -> Self {
         let vote = |branch: Index, vote: Voted, proof: &Proof| match (plan.kind(branch), vote) {
             (Kind::Deliver, _) => Some(Vote::ReadOnly),
             (Kind::Step, Voted::Yes) => Some(Vote::Yes(proof.clone())),
@@ -160,7 +161,7 @@ impl Voting {
 
     /// Whether a step can start only after the caller's `:commit`, because it comes after a branch
     /// that prepares.
-    pub(crate) fn waits_for_word(&self, branch: Index) -> bool {
+    pub(crate) fn waits_for_commit_command(&self, branch: Index) -> bool {
         let plan = self.plan.as_ref().filter(|_| self.open);
         let planned = plan.and_then(|plan| plan.branches.get(usize::from(branch)));
         let prepares = |before: &Index| self.kind(*before) == Kind::Prepare;
@@ -177,7 +178,7 @@ impl Voting {
         let mut missing = before.iter().filter(|at| !is_over(at));
         let is_due = match (missing.next(), missing.next()) {
             (None, _) => true,
-            (Some(one), None) => self.may_have_begun_early(planned, *one),
+            (Some(only), None) => self.may_have_begun_early(planned, *only),
             _ => false,
         };
         !waits && self.vote(branch).is_none() && is_due
@@ -201,9 +202,9 @@ impl Voting {
     }
 
     /// Branches that were started and have not answered.
-    pub(crate) fn late(&self, progress: &[Progress]) -> impl Iterator<Item = Index> {
+    pub(crate) fn unanswered_branches(&self, progress: &[Progress]) -> impl Iterator<Item = Index> {
         let is_asked =
-            |at: usize| self.is_at_once() || progress.get(at).is_some_and(|one| one.is_begun);
+            |at: usize| self.is_at_once() || progress.get(at).is_some_and(|entry| entry.is_begun);
         (0..)
             .zip(&self.branches)
             .filter(move |(at, voter)| voter.vote.is_none() && is_asked(usize::from(*at)))
@@ -211,22 +212,23 @@ impl Voting {
     }
 
     /// The text about these branches: their resources and last answers.
-    pub(crate) fn waited_for(&self, late: &[Index], progress: &[Progress]) -> String {
+    pub(crate) fn describe_unanswered(&self, late: &[Index], progress: &[Progress]) -> String {
         let each_max = WAITED_BYTES_MAX / late.len().max(1);
-        let one = |at: &Index| {
+        let describe = |at: &Index| {
             let Voter { name, resource, .. } = &self.branches[usize::from(*at)];
-            let answer = progress.get(usize::from(*at)).and_then(|one| one.last_answer.as_deref());
+            let answer =
+                progress.get(usize::from(*at)).and_then(|entry| entry.last_answer.as_deref());
             let answer = answer.unwrap_or("no answer yet");
             format!("{name} at {resource}: {}", &answer[..answer.floor_char_boundary(each_max)])
         };
-        let each: Vec<_> = late.iter().map(one).collect();
+        let each: Vec<_> = late.iter().map(describe).collect();
         let mut text = format!("it waited for {}", each.join(", and for "));
         text.truncate(text.floor_char_boundary(WAITED_BYTES_MAX));
         text
     }
 
     /// The data that a branch's call may use now.
-    pub(crate) fn context(
+    pub(crate) fn call_context(
         &self,
         known: Option<&Known>,
         plan: &Arc<Plan>,
@@ -254,8 +256,8 @@ impl Voting {
     /// The branch data for a decision taken now. A branch that has not voted may still prepare, or
     /// may be done, unless it was never started.
     pub(crate) fn case(&self, progress: &[Progress]) -> Case {
-        let may_be = |at: usize| {
-            let is_or_may_be = |one: &Progress| one.activity.is_called() || one.may_be_done;
+        let may_have_effect = |at: usize| {
+            let is_or_may_be = |entry: &Progress| entry.activity.is_called() || entry.may_be_done;
             self.is_at_once() || progress.get(at).is_some_and(is_or_may_be)
         };
         let branches = self.branches.iter().enumerate().map(|(at, voter)| {
@@ -272,12 +274,13 @@ impl Voting {
                 Some(Vote::ReadOnly) => (Voted::ReadOnly, Proof::default()),
                 Some(Vote::No(_)) => (Voted::No, Proof::default()),
                 Some(Vote::Lost(_)) => (Voted::Unknown, Proof::default()),
-                None if may_be(at) => (Voted::Unknown, Proof::default()),
+                None if may_have_effect(at) => (Voted::Unknown, Proof::default()),
                 None => (Voted::No, Proof::default()),
             };
-            let is_told = is_step && vote == Voted::Yes;
-            let tried = progress.get(at).filter(|_| !is_told).and_then(|one| one.tried);
-            let (name, resource) = (name.clone(), resource.clone());
+            let is_recorded = is_step && vote == Voted::Yes;
+            let tried = progress.get(at).filter(|_| !is_recorded).and_then(|entry| entry.tried);
+            let name = name.clone();
+            let resource = resource.clone();
             CaseBranch { name, resource, vote, proof, sql: None, tried }
         });
         Case { run: self.run, fingerprint: self.fingerprint.clone(), branches: branches.collect() }
@@ -286,7 +289,7 @@ impl Voting {
     /// The same for a commit, with the statements of branches that databases may lose.
     pub(crate) fn case_to_commit(self, progress: &[Progress]) -> Case {
         let mut case = self.case(progress);
-        let works = self.again.into_iter().flat_map(Again::into_works);
+        let works = self.again.into_iter().flat_map(ConflictRetry::into_works);
         for (branch, work) in case.branches.iter_mut().zip(works) {
             if let (Voted::Yes, Work::Sql(sql)) = (branch.vote, work) {
                 branch.sql = Some(Arc::new(sql));

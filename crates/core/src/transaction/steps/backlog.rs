@@ -10,7 +10,8 @@ use crate::{
     id::RunId,
     plan::Kind,
     transaction::{
-        Activity, Decision, Fate, Index, Known, Live, Progress, Voted, indices, transition::Step,
+        Activity, Decision, Fate, Index, Known, Live, Progress, Voted, indices,
+        transition::Transition,
     },
     vote::Reply,
 };
@@ -66,9 +67,9 @@ impl Known {
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// The driver has not made the call of a branch, and will ask for it again.
-    pub(crate) fn call_queued(&mut self, run: RunId, branch: Index, reason: QueuedFor) {
+    pub(crate) fn on_call_queued(&mut self, run: RunId, branch: Index, reason: QueuedFor) {
         let Some(known) = self.known.filter(|known| known.run == run && !known.finished) else {
             return;
         };
@@ -77,9 +78,9 @@ impl Step<'_> {
             return;
         }
         if activity == Activity::Doing && known.decision.is_some() {
-            return self.answered(run, branch, Reply::Unsent(String::new()), 0);
+            return self.on_do_response(run, branch, Reply::Unsent(String::new()), 0);
         }
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         if activity == Activity::Applying && !known.is_pending(branch) {
             // An operator has resolved the branch meanwhile.
             progress.activity = Activity::Idle;

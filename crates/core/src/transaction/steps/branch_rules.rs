@@ -22,64 +22,64 @@ use crate::{
     plan::Kind,
     rules::{Rules, Time, Verdict},
     transaction::{
-        Effect, Fate, Index, Known, Progress, Record, Timer, finish, indices, retries::Failed,
-        state::history::null, steps::signals::signal_output, transition::Step,
+        Effect, Fate, Index, Known, Progress, Record, Timer, finish, indices, retries::FailedCall,
+        state::history::null_output, steps::signals::signal_output, transition::Transition,
     },
     vote::{Cause, Refusal, Vote},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// The turn of a branch has come. True if its rules keep it from being called now.
-    pub(crate) fn holds_back(&mut self, known: &Known, branch: Index) -> bool {
-        if known.period(branch).is_some() {
+    pub(crate) fn defer_for_rules(&mut self, known: &Known, branch: Index) -> bool {
+        if known.wait_period(branch).is_some() {
             return true;
         }
-        if !known.is_held_back(branch) {
+        if !known.is_not_yet_reached(branch) {
             return false;
         }
         // The point of no return must not be reached after the deadline, so it needs the time.
         match known.rules(branch).is_some_and(Rules::is_checked) || known.deadline_ms().is_some() {
-            true => self.check(known, branch),
-            false => self.reach(branch),
+            true => self.request_rule_check(known, branch),
+            false => self.record_reached(branch),
         }
         true
     }
 
-    pub(crate) fn check(&mut self, known: &Known, branch: Index) {
+    pub(crate) fn request_rule_check(&mut self, known: &Known, branch: Index) {
         let Some(plan) = &known.plan else { return };
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         if core::mem::replace(&mut progress.is_checked, true) {
             return;
         }
         progress.end_wait();
         let context = match &self.live.voting {
-            Some(voting) => voting.context(Some(known), plan, branch, 1),
-            None => finish::context(known, plan, branch, 1),
+            Some(voting) => voting.call_context(Some(known), plan, branch, 1),
+            None => finish::call_context(known, plan, branch, 1),
         };
         self.out.effect(Effect::Check { run: known.run, branch, context });
     }
 
     /// Records that a branch may be called, and calls it.
-    fn reach(&mut self, branch: Index) {
+    fn record_reached(&mut self, branch: Index) {
         if let Some(known) = self.known.filter(|known| known.kind(branch) == Kind::Deliver) {
             // The live state sees all its calls.
-            self.progress(known, branch).is_begun = true;
+            self.progress_mut(known, branch).is_begun = true;
         }
-        self.promise(Record::Reached { branch }, |step| {
-            step.take_turns();
-            step.tell_all();
+        self.force_then(Record::Reached { branch }, |transition| {
+            transition.start_ready_branches();
+            transition.send_decision_to_all();
         });
     }
 
     /// The driver has checked the rules of a branch.
-    pub(crate) fn checked(&mut self, run: RunId, branch: Index, verdict: Verdict) {
+    pub(crate) fn on_rule_verdict(&mut self, run: RunId, branch: Index, verdict: Verdict) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
         let is_before_commit = self.is_checked_before_commit(branch);
         let progress = self.live.progress.get_mut(usize::from(branch));
         let Some(progress) = progress.filter(|progress| progress.is_checked) else { return };
         if is_before_commit {
             progress.is_checked = false;
-            return self.checked_before_commit(known, branch, verdict);
+            return self.handle_commit_check(known, branch, verdict);
         }
         *progress = Progress::default();
         // An operator may have resolved a delivery in the meantime.
@@ -90,30 +90,50 @@ impl Step<'_> {
             // The timer `Deadline` is late, and will abort the run.
             Verdict::Go { now_ms, .. } | Verdict::GoWithItems { now_ms, .. }
                 if known.is_overdue(now_ms) => {}
-            Verdict::Go { now_ms, until_ms } => self.go(known, branch, now_ms, until_ms),
+            Verdict::Go { now_ms, until_ms } => {
+                self.proceed_after_check(known, branch, now_ms, until_ms)
+            }
             Verdict::GoWithItems { now_ms, until_ms, items } => {
-                self.promise(Record::Listed { branch, items }, |step| match step.known {
-                    // A delivery without items.
-                    Some(known) if known.decision.is_some() && !known.concerns(branch) => {
-                        step.announce(known)
+                self.force_then(Record::Listed { branch, items }, |transition| {
+                    match transition.known {
+                        // A delivery without items.
+                        Some(known) if known.decision.is_some() && !known.concerns(branch) => {
+                            transition.carry_out_decision(known)
+                        }
+                        Some(known) => {
+                            transition.proceed_after_check(known, branch, now_ms, until_ms)
+                        }
+                        None => {}
                     }
-                    Some(known) => step.go(known, branch, now_ms, until_ms),
-                    None => {}
                 });
             }
-            Verdict::Skip => self.skip(branch, None),
+            Verdict::Skip => self.skip_branch(branch, None),
             Verdict::Refuse(refusal) if known.decision.is_some() => {
-                self.try_later(known, branch, Failed::broken(unmet(&refusal)));
+                self.retry_required_call(
+                    known,
+                    branch,
+                    FailedCall::broken(describe_refusal(&refusal)),
+                );
             }
             Verdict::Refuse(refusal) if known.is_past_no_return() => {
-                self.progress(known, branch).is_begun = true;
-                self.try_later(known, branch, Failed::broken(unmet(&refusal)));
+                self.progress_mut(known, branch).is_begun = true;
+                self.retry_required_call(
+                    known,
+                    branch,
+                    FailedCall::broken(describe_refusal(&refusal)),
+                );
             }
-            Verdict::Refuse(refusal) => self.voted(run, branch, Vote::No(refusal)),
+            Verdict::Refuse(refusal) => self.count_vote(run, branch, Vote::No(refusal)),
         }
     }
 
-    fn go(&mut self, known: &Known, branch: Index, now_ms: u64, until_ms: Option<u64>) {
+    fn proceed_after_check(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        now_ms: u64,
+        until_ms: Option<u64>,
+    ) {
         let Some(rules) = known.rules(branch) else { return };
         let is_over = until_ms.is_some_and(|until_ms| until_ms <= now_ms);
         let until_ms = rules.time.as_ref().map(|time| match time {
@@ -121,34 +141,34 @@ impl Step<'_> {
             Time::Until(_) => until_ms.unwrap_or(u64::MAX),
         });
         if let Some(data) = known.signal_data(branch).filter(|_| !is_over) {
-            self.done(known.run, branch, signal_output(data), None);
+            self.complete_step(known.run, branch, signal_output(data), None);
         } else if until_ms.is_some() || rules.signal.is_some() {
-            self.begin_period(branch, false, now_ms, until_ms);
+            self.begin_wait(branch, false, now_ms, until_ms);
         } else if rules.wait {
-            self.done(known.run, branch, null(), None);
+            self.complete_step(known.run, branch, null_output(), None);
         } else {
-            self.reach(branch);
+            self.record_reached(branch);
         }
     }
 
     /// Records that a branch is never called, and goes on without it.
-    pub(crate) fn skip(&mut self, branch: Index, cancelled: Option<String>) {
+    pub(crate) fn skip_branch(&mut self, branch: Index, cancelled: Option<String>) {
         let progress = self.live.progress.get_mut(usize::from(branch)).map(core::mem::take);
-        self.promise(Record::Skipped { branch, cancelled }, |step| {
-            let Some(known) = step.known else { return };
+        self.force_then(Record::Skipped { branch, cancelled }, |transition| {
+            let Some(known) = transition.known else { return };
             if known.decision.is_some() {
-                return step.announce(known);
+                return transition.carry_out_decision(known);
             }
             if progress.is_some_and(|it| it.is_checked) && known.kind(branch) == Kind::Deliver {
                 // The commit has waited for its check.
-                return step.commit_after_checks();
+                return transition.commit_after_checks();
             }
-            step.answer_adders(branch, &null());
-            step.voted(known.run, branch, Vote::ReadOnly);
+            transition.answer_adders(branch, &null_output());
+            transition.count_vote(known.run, branch, Vote::ReadOnly);
         });
     }
 
-    pub(crate) fn begin_period(
+    pub(crate) fn begin_wait(
         &mut self,
         branch: Index,
         undo: bool,
@@ -156,96 +176,101 @@ impl Step<'_> {
         until_ms: Option<u64>,
     ) {
         let record = Record::Waiting { branch, undo, since_ms, until_ms };
-        self.promise(record, |step| step.arm_period(branch));
+        self.force_then(record, |transition| transition.arm_wait_timer(branch));
     }
 
-    pub(crate) fn arm_period(&mut self, branch: Index) {
+    pub(crate) fn arm_wait_timer(&mut self, branch: Index) {
         let Some(known) = self.known else { return };
-        let Some(course) = known.course(branch) else { return };
-        if let Some(at_ms) = course.period.and_then(|period| period.until_ms) {
-            let timer = Timer::Due(known.run, branch, course.round);
+        let Some(history) = known.history(branch) else { return };
+        if let Some(at_ms) = history.period.and_then(|period| period.until_ms) {
+            let timer = Timer::Due(known.run, branch, history.round);
             self.out.effect(Effect::ArmAt { timer, at_ms });
         }
     }
 
     /// After a restart: arms the timers of the branches that wait.
-    pub(crate) fn arm_periods(&mut self, known: &Known) {
-        indices(known).for_each(|branch| self.arm_period(branch));
+    pub(crate) fn arm_wait_timers(&mut self, known: &Known) {
+        indices(known).for_each(|branch| self.arm_wait_timer(branch));
     }
 
     /// The time of a period has come.
-    pub(crate) fn due(&mut self, run: RunId, branch: Index, round: u32) {
-        let Some(known) = self.ruled().filter(|known| known.run == run) else { return };
-        let course = known.course(branch).filter(|course| course.round == round);
-        let period = course.and_then(|course| course.period);
+    pub(crate) fn on_wait_timer(&mut self, run: RunId, branch: Index, round: u32) {
+        let Some(known) = self.run_with_rules().filter(|known| known.run == run) else { return };
+        let history = known.history(branch).filter(|history| history.round == round);
+        let period = history.and_then(|history| history.period);
         let Some(period) = period.filter(|period| period.until_ms.is_some()) else { return };
         let Some(rules) = known.rules(branch) else { return };
         match (known.kind(branch), rules.wait) {
-            (Kind::Deliver | Kind::Prepare, _) => self.reach(branch),
-            (Kind::Step, false) => self.reply_timed_out(branch, period.undo),
+            (Kind::Deliver | Kind::Prepare, _) => self.record_reached(branch),
+            (Kind::Step, false) => self.handle_reply_timeout(branch, period.undo),
             (Kind::Step, true) if rules.signal.is_some() => {
-                self.signal_timed_out(known, branch, rules);
+                self.handle_signal_timeout(known, branch, rules);
             }
-            (Kind::Step, true) => self.done(run, branch, null(), None),
+            (Kind::Step, true) => self.complete_step(run, branch, null_output(), None),
         }
     }
 
-    fn signal_timed_out(&mut self, known: &Known, branch: Index, rules: &Rules) {
+    fn handle_signal_timeout(&mut self, known: &Known, branch: Index, rules: &Rules) {
         if matches!(known.branches[usize::from(branch)].fate, Fate::Stuck(_)) {
             return;
         }
         // Its sender was not answered if only this record has reached the log.
         if let Some(data) = known.signal_data(branch) {
-            return self.done(known.run, branch, signal_output(data), None);
+            return self.complete_step(known.run, branch, signal_output(data), None);
         }
         let signal = rules.signal_names().join("` or `");
         let message = format!("the signal `{signal}` did not come in time");
-        self.promise(Record::TimedOut { branch }, |step| {
+        self.force_then(Record::TimedOut { branch }, |transition| {
             if rules.continues {
-                step.done(known.run, branch, null(), None);
+                transition.complete_step(known.run, branch, null_output(), None);
             } else if known.is_past_no_return() {
-                step.out.note(Record::Stuck { branch, detail: message });
-                step.tell_stuck();
+                transition.out.note(Record::Stuck { branch, detail: message });
+                transition.answer_callers_stuck();
             } else {
-                let (code, cause) = ("wait_timeout".into(), Cause::Business);
-                step.voted(known.run, branch, Vote::No(Refusal { code, message, cause }));
+                let code = "wait_timeout".into();
+                let cause = Cause::Business;
+                transition.count_vote(
+                    known.run,
+                    branch,
+                    Vote::No(Refusal { code, message, cause }),
+                );
             }
         });
     }
 
     /// Ends the period or the run, whichever time is over first, and continues with the state after
     /// that. So it does not matter how late a timer fires, as it does after the node was down.
-    pub(crate) fn after_timeout(
+    pub(crate) fn apply_timeouts_then(
         &mut self,
         branch: Index,
         now_ms: u64,
-        then: impl FnOnce(&mut Step<'_>, &Known),
+        then: impl FnOnce(&mut Transition<'_>, &Known),
     ) {
         let Some(known) = self.known else { return };
-        let until_ms = known.period(branch).and_then(|period| period.until_ms);
+        let until_ms = known.wait_period(branch).and_then(|period| period.until_ms);
         let is_over = |at_ms: u64| at_ms <= now_ms && !known.is_overdue(at_ms);
         let before = self.out.records().len();
-        match known.course(branch).filter(|_| until_ms.is_some_and(is_over)) {
-            Some(course) => self.due(known.run, branch, course.round),
-            None if known.is_overdue(now_ms) => self.deadline_over(known.run),
+        match known.history(branch).filter(|_| until_ms.is_some_and(is_over)) {
+            Some(history) => self.on_wait_timer(known.run, branch, history.round),
+            None if known.is_overdue(now_ms) => self.on_deadline(known.run),
             None => return then(self, known),
         }
-        let after = known.after(&self.out.records()[before..]);
-        then(&mut Step { known: Some(&after), live: self.live, out: self.out }, &after);
+        let after = known.after_records(&self.out.records()[before..]);
+        then(&mut Transition { known: Some(&after), live: self.live, out: self.out }, &after);
     }
 }
 
 /// The text about the branches that wait, for the reason of an abort; `None` if none does.
-pub(crate) fn waited_for(known: &Known) -> Option<String> {
+pub(crate) fn describe_waits(known: &Known) -> Option<String> {
     // More of them might not fit into a reason.
-    let each = known.waiting().take(5).map(|(branch, wait)| {
+    let descriptions = known.waiting().take(5).map(|(branch, wait)| {
         let name = &known.branches[usize::from(branch)].name;
         format!("the {} of {name}", wait.what.name())
     });
-    let each: Vec<_> = each.collect();
-    (!each.is_empty()).then(|| format!("it waited for {}", each.join(", and for ")))
+    let descriptions: Vec<_> = descriptions.collect();
+    (!descriptions.is_empty()).then(|| format!("it waited for {}", descriptions.join(", and for ")))
 }
 
-fn unmet(refusal: &Refusal) -> String {
+fn describe_refusal(refusal: &Refusal) -> String {
     format!("{}: {}", refusal.code, refusal.message)
 }

@@ -6,15 +6,15 @@ use crate::{
     id::RunId,
     transaction::{
         Activity, Fate, Index, Known, Progress, Record, Tried,
-        retries::{Failed, How},
-        transition::Step,
+        retries::{FailedCall, FailureKind},
+        transition::Transition,
     },
-    vote::{Cause, Proof, Refusal, Reply, Vote},
+    vote::{Cause, JsonText, Refusal, Reply, Vote},
 };
 
-impl Step<'_> {
+impl Transition<'_> {
     /// A service answered the do of a step, or the try of a reservation.
-    pub(crate) fn answered(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
+    pub(crate) fn on_do_response(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
         let Some(progress) = self.live.progress.get_mut(usize::from(branch)) else { return };
         if progress.activity != Activity::Doing {
             return;
@@ -26,7 +26,7 @@ impl Step<'_> {
             return;
         }
         progress.activity = Activity::Idle;
-        progress.heard(&reply);
+        progress.note_response(&reply);
         let is_certain = |known: &Known| {
             known.items(branch).is_none() && known.is_refusal_certain(branch, progress)
         };
@@ -37,134 +37,144 @@ impl Step<'_> {
             progress.tried = Some(Tried::again(progress.tried, took_ms));
         }
         match known.filter(|_| !is_voting) {
-            Some(known) => self.late_do_answered(known, branch, reply),
+            Some(known) => self.handle_do_after_abort(known, branch, reply),
             None => {
                 progress.spent_ms = progress.spent_ms.saturating_add(took_ms);
-                self.do_answered(run, branch, reply);
+                self.handle_do_before_decision(run, branch, reply);
             }
         }
     }
 
-    fn do_answered(&mut self, run: RunId, branch: Index, reply: Reply) {
+    fn handle_do_before_decision(&mut self, run: RunId, branch: Index, reply: Reply) {
         if let Reply::Refused(refusal) = &reply
-            && self.falls_back(branch, refusal)
+            && self.try_fall_back(branch, refusal)
         {
             return;
         }
-        if let Some(known) = self.past_no_return() {
-            return self.answered_past(known, branch, reply);
+        if let Some(known) = self.run_past_no_return() {
+            return self.handle_do_past_no_return(known, branch, reply);
         }
-        let reserves = self.plan().is_some_and(|(_, plan)| plan.reserves(branch));
+        let reserves = self.undecided_plan().is_some_and(|(_, plan)| plan.reserves(branch));
         match reply {
-            Reply::Done(output) if reserves => self.voted(run, branch, Vote::Yes(output)),
-            Reply::Done(output) => self.done(run, branch, output, None),
-            Reply::Refused(refusal) => self.refused(run, branch, refusal),
+            Reply::Done(output) if reserves => self.count_vote(run, branch, Vote::Yes(output)),
+            Reply::Done(output) => self.complete_step(run, branch, output, None),
+            Reply::Refused(refusal) => self.vote_after_refusal(run, branch, refusal),
             Reply::InProgress(after_ms) => {
                 if self.known.is_some_and(|known| known.polling(branch).is_some()) {
                     // Failures that are spread over a long job must not add up.
                     let progress = &mut self.live.progress[usize::from(branch)];
-                    (progress.tries, progress.unsent) = (0, 0);
+                    progress.tries = 0;
+                    progress.unsent = 0;
                 }
-                self.do_later(run, branch, (after_ms, after_ms), "in progress".into());
+                self.schedule_do_retry(run, branch, after_ms, after_ms, "in progress".into());
             }
-            Reply::Unsent(detail) => self.do_again(run, branch, Failed::unsent(detail)),
-            Reply::RetryAfter(later) => self.do_again(run, branch, later.into()),
-            Reply::Unknown(detail) => self.do_again(run, branch, Failed::unknown(detail)),
+            Reply::Unsent(detail) => {
+                self.handle_do_failure(run, branch, FailedCall::unsent(detail))
+            }
+            Reply::RetryAfter(later) => self.handle_do_failure(run, branch, later.into()),
+            Reply::Unknown(detail) => {
+                self.handle_do_failure(run, branch, FailedCall::unknown(detail))
+            }
             // Others hold locks while it prepares, so it does not wait for an operator.
             Reply::Broken(message) if reserves => {
-                let (code, cause) = ("service_broken".into(), Cause::Request);
-                self.voted(run, branch, Vote::Lost(Refusal { code, message, cause }));
+                let code = "service_broken".into();
+                let cause = Cause::Request;
+                self.count_vote(run, branch, Vote::Lost(Refusal { code, message, cause }));
             }
-            Reply::Broken(detail) => self.do_again(run, branch, Failed::broken(detail)),
+            Reply::Broken(detail) => {
+                self.handle_do_failure(run, branch, FailedCall::broken(detail))
+            }
         }
     }
 
     /// The service refused this call. But an earlier call without an answer may have succeeded: a
     /// service that refuses a known key may have done what first came with it.
-    pub(crate) fn refused(&mut self, run: RunId, branch: Index, refusal: Refusal) {
+    pub(crate) fn vote_after_refusal(&mut self, run: RunId, branch: Index, refusal: Refusal) {
         match self.live.progress[usize::from(branch)].may_be_done {
-            true => self.voted(run, branch, Vote::Lost(refusal)),
-            false => self.voted(run, branch, Vote::No(refusal)),
+            true => self.count_vote(run, branch, Vote::Lost(refusal)),
+            false => self.count_vote(run, branch, Vote::No(refusal)),
         }
     }
 
     /// The step is done. This is recorded before any effect that depends on it leaves.
-    pub(crate) fn done(
+    pub(crate) fn complete_step(
         &mut self,
         run: RunId,
         branch: Index,
-        output: Proof,
+        output: JsonText,
         declared: Option<String>,
     ) {
         let called = self.live.progress.get(usize::from(branch)).filter(|_| declared.is_none());
         let tried = called.and_then(|progress| progress.tried);
         let record = Record::Done { branch, output: output.clone(), declared, tried };
-        if let Some(known) = self.ruled() {
+        if let Some(known) = self.run_with_rules() {
             // Nothing reads it any more, and the run may wait for a year.
-            *self.progress(known, branch) = Progress::default();
+            *self.progress_mut(known, branch) = Progress::default();
         } else if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
             progress.queued = None;
         }
-        self.promise(record, |step| {
-            step.answer_adders(branch, &output);
-            step.voted(run, branch, Vote::Yes(output));
+        self.force_then(record, |transition| {
+            transition.answer_adders(branch, &output);
+            transition.count_vote(run, branch, Vote::Yes(output));
         });
     }
 
-    fn do_again(&mut self, run: RunId, branch: Index, failed: Failed) {
-        let Some((_, plan)) = self.plan() else { return };
-        let (Failed { detail, how, after_ms }, patience) = (failed, self.patience(&plan, branch));
+    fn handle_do_failure(&mut self, run: RunId, branch: Index, failed: FailedCall) {
+        let Some((_, plan)) = self.undecided_plan() else { return };
+        let FailedCall { detail, kind, after_ms } = failed;
+        let patience = self.retry_limits(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
-        progress.count(how);
-        if how == How::Broken {
+        progress.count_failure(kind);
+        if kind == FailureKind::Broken {
             let wait_ms = patience.cap_ms;
-            return self.do_stuck(run, branch, wait_ms, detail);
+            return self.mark_do_stuck(run, branch, wait_ms, detail);
         }
         if patience.is_over(progress.tries, progress.spent_ms) {
-            return self.lose_patience(run, branch, &detail);
+            return self.handle_exhausted_retries(run, branch, &detail);
         }
         let wait_ms = patience.wait_ms(progress.calls());
-        self.do_later(run, branch, (wait_ms, after_ms), detail);
+        self.schedule_do_retry(run, branch, wait_ms, after_ms, detail);
     }
 
     /// The step waits for an operator, or for the transaction's deadline.
-    fn do_stuck(&mut self, run: RunId, branch: Index, wait_ms: u64, detail: String) {
+    fn mark_do_stuck(&mut self, run: RunId, branch: Index, wait_ms: u64, detail: String) {
         self.live.progress[usize::from(branch)].last_answer = Some(detail.as_str().into());
         let is_new = self
             .known
             .is_some_and(|known| matches!(known.branches[usize::from(branch)].fate, Fate::Open));
         if is_new {
             self.out.note(Record::Stuck { branch, detail });
-            self.tell_stuck();
+            self.answer_callers_stuck();
         }
-        self.wait(run, branch, wait_ms);
+        self.schedule_retry(run, branch, wait_ms);
     }
 
     /// Retries after `wait_ms`, but not before the `least_ms` that the service asked for. Gives up
     /// if the time limit is reached first.
-    fn do_later(
+    fn schedule_do_retry(
         &mut self,
         run: RunId,
         branch: Index,
-        (wait_ms, least_ms): (u64, u64),
+        wait_ms: u64,
+        least_ms: u64,
         detail: String,
     ) {
-        let Some((_, plan)) = self.plan() else { return };
-        let patience = self.patience(&plan, branch);
+        let Some((_, plan)) = self.undecided_plan() else { return };
+        let patience = self.retry_limits(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.last_answer = Some(detail.as_str().into());
         let Some(wait_ms) = patience.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
-            return self.lose_patience(run, branch, &detail);
+            return self.handle_exhausted_retries(run, branch, &detail);
         };
         progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
-        self.wait(run, branch, wait_ms);
+        self.schedule_retry(run, branch, wait_ms);
     }
 
-    fn lose_patience(&mut self, run: RunId, branch: Index, detail: &str) {
-        if self.pauses(branch, detail) {
+    fn handle_exhausted_retries(&mut self, run: RunId, branch: Index, detail: &str) {
+        if self.try_pause(branch, detail) {
             return;
         }
-        let plan = self.plan().map(|(_, plan)| plan);
+        let plan = self.undecided_plan().map(|(_, plan)| plan);
         let reserves = plan.as_ref().is_some_and(|plan| plan.reserves(branch));
         let has_undo = plan.is_some_and(|plan| plan.has_undo(branch));
         let stays = match self.live.progress[usize::from(branch)].may_be_done && !has_undo {
@@ -174,11 +184,11 @@ impl Step<'_> {
         let message = format!("it was tried for long enough{stays}; its last answer: {detail}");
         let code = if reserves { "vote_timeout" } else { "step_timeout" };
         let refusal = Refusal { code: code.into(), message, cause: Cause::Passing };
-        self.refused(run, branch, refusal);
+        self.vote_after_refusal(run, branch, refusal);
     }
 
     /// The run was aborted during this call. The answer shows what there is to undo.
-    fn late_do_answered(&mut self, known: &Known, branch: Index, reply: Reply) {
+    fn handle_do_after_abort(&mut self, known: &Known, branch: Index, reply: Reply) {
         let progress = &mut self.live.progress[usize::from(branch)];
         // The tries of the undo are counted from the beginning.
         let tried = progress.tried.take();
@@ -189,12 +199,13 @@ impl Step<'_> {
             self.out.force(done.clone());
             let mut after = known.clone();
             after.apply(&done);
-            return Step { known: Some(&after), live: self.live, out: self.out }.tell_all();
+            return Transition { known: Some(&after), live: self.live, out: self.out }
+                .send_decision_to_all();
         }
         if !may_be_done && known.is_pending(branch) {
-            return self.applied(known, branch, None);
+            return self.mark_applied(known, branch, None);
         }
-        self.tell_all();
-        self.finish_if_all_told(known);
+        self.send_decision_to_all();
+        self.finish_if_all_applied(known);
     }
 }

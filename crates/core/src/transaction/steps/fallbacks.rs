@@ -7,22 +7,24 @@
 use alloc::string::String;
 
 use crate::{
-    transaction::{Index, Known, Progress, Record, state::history::null, transition::Step},
+    transaction::{
+        Index, Known, Progress, Record, state::history::null_output, transition::Transition,
+    },
     vote::{Cause, Refusal, Vote},
 };
 
 impl Known {
     /// The code and the message of the refusal after which the run went on without a branch.
     pub fn refusal(&self, branch: Index) -> Option<(&str, &str)> {
-        let (code, message) = self.course(branch)?.refusal.as_ref()?;
+        let (code, message) = self.history(branch)?.refusal.as_ref()?;
         Some((code, message))
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Goes on without a branch that its service has refused, if its rules say so. Returns whether
     /// it did.
-    pub(crate) fn falls_back(&mut self, branch: Index, refusal: &Refusal) -> bool {
+    pub(crate) fn try_fall_back(&mut self, branch: Index, refusal: &Refusal) -> bool {
         let rules = self.known.and_then(|known| known.rules(branch));
         let is_certain = !self.live.progress[usize::from(branch)].may_be_done;
         // A call that could not be made is a mistake of the definition, and no answer.
@@ -30,22 +32,22 @@ impl Step<'_> {
             && is_certain
             && refusal.cause == Cause::Business;
         if goes_on {
-            self.go_on_without(branch, refusal.code.clone(), refusal.message.clone());
+            self.continue_without_branch(branch, refusal.code.clone(), refusal.message.clone());
         }
         goes_on
     }
 
     /// The refusal is durable before the fallback is called.
-    pub(crate) fn go_on_without(&mut self, branch: Index, code: String, message: String) {
+    pub(crate) fn continue_without_branch(&mut self, branch: Index, code: String, message: String) {
         self.live.progress[usize::from(branch)] = Progress::default();
-        self.promise(Record::Refused { branch, code, message }, |step| {
-            let Some(known) = step.known else { return };
+        self.force_then(Record::Refused { branch, code, message }, |transition| {
+            let Some(known) = transition.known else { return };
             if known.rules(branch).is_some_and(|rules| rules.no_return) {
                 // The run can abort again, and its deadline may have been ignored meanwhile.
-                step.arm_deadline();
+                transition.arm_deadline();
             }
-            step.answer_adders(branch, &null());
-            step.voted(known.run, branch, Vote::ReadOnly);
+            transition.answer_adders(branch, &null_output());
+            transition.count_vote(known.run, branch, Vote::ReadOnly);
         });
     }
 }

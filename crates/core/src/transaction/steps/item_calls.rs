@@ -21,10 +21,10 @@ use crate::{
     transaction::{
         Activity, Effect, Index, ItemEnd, ItemIndex, Items, Known, Progress, Record, finish,
         indices,
-        retries::{Failed, How, refused},
-        transition::Step,
+        retries::{FailedCall, FailureKind, refusal_as_failure},
+        transition::Transition,
     },
-    vote::{Ack, Proof, Reply, Vote},
+    vote::{Ack, JsonText, Proof, Reply, Vote},
 };
 
 /// The item of a call.
@@ -34,9 +34,9 @@ pub struct Item {
     /// Its place in the list.
     pub index: ItemIndex,
     /// Its JSON.
-    pub value: Proof,
+    pub value: JsonText,
     /// The output of its do or try, if that is known.
-    pub output: Option<Proof>,
+    pub output: Option<JsonText>,
 }
 
 /// The live state of a branch's items.
@@ -51,7 +51,7 @@ pub struct ItemCalls {
     pub(crate) applies_decision: bool,
     /// After an abort: the items of which no do or try can still arrive.
     settled: BTreeSet<ItemIndex>,
-    worst: Option<Failure>,
+    worst: Option<ItemFailure>,
     /// The time of the branch when the last round ended, so that its wait counts for the items.
     spent_ms: u64,
     /// The items that were refused in the last round.
@@ -61,7 +61,7 @@ pub struct ItemCalls {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Failure {
+struct ItemFailure {
     /// The highest becomes the answer of the branch.
     rank: (u8, u32),
     /// Whether no further item is called in this round.
@@ -77,17 +77,17 @@ impl ItemCalls {
         self.open.iter().map(|(item, progress)| (*item, progress))
     }
 
-    pub(crate) fn with(&self, activity: Activity) -> impl Iterator<Item = ItemIndex> {
+    pub(crate) fn in_activity(&self, activity: Activity) -> impl Iterator<Item = ItemIndex> {
         self.open().filter(move |(_, it)| it.activity == activity).map(|(item, _)| item)
     }
 
     /// The item to call now. Undos and cancels go from the last to the first.
     fn next(&mut self, items: &Items, verb: Verb, at_once: u16) -> Option<ItemIndex> {
         let is_halted = self.worst.as_ref().is_some_and(|failure| failure.halts);
-        if is_halted || self.with(Activity::Doing).count() >= usize::from(at_once) {
+        if is_halted || self.in_activity(Activity::Doing).count() >= usize::from(at_once) {
             return None;
         }
-        if let Some(item) = self.with(Activity::Idle).next() {
+        if let Some(item) = self.in_activity(Activity::Idle).next() {
             return Some(item);
         }
         let count = items.values().len();
@@ -102,7 +102,7 @@ impl ItemCalls {
                 let progress = self.open.entry(item).or_default();
                 if let Some(left) = self.inherited.checked_sub(1) {
                     self.inherited = left;
-                    progress.may_arrive();
+                    progress.mark_may_arrive();
                 }
                 return Some(item);
             }
@@ -111,7 +111,7 @@ impl ItemCalls {
     }
 
     /// Counts a failed call. `persistence` is given if the call must succeed.
-    fn fail(
+    fn count_item_failure(
         &mut self,
         item: ItemIndex,
         mut reply: Reply,
@@ -120,9 +120,10 @@ impl ItemCalls {
     ) {
         let Some(progress) = self.open.get_mut(&item) else { return };
         let counts = (progress.tries, progress.unsent, progress.spent_ms);
-        let (how, answer) = how_it_failed(&reply, persistence.is_some());
-        how.into_iter().for_each(|how| progress.count(how));
-        (progress.activity, progress.last_answer) = (Activity::Waiting, Some(answer.into()));
+        let (kind, answer) = classify_failure(&reply, persistence.is_some());
+        kind.into_iter().for_each(|kind| progress.count_failure(kind));
+        progress.activity = Activity::Waiting;
+        progress.last_answer = Some(answer.into());
         match &mut reply {
             Reply::Broken(detail) | Reply::Unknown(detail) | Reply::Unsent(detail) => {
                 *detail += &format!(" (item {item})");
@@ -133,7 +134,7 @@ impl ItemCalls {
             Reply::Done(_) | Reply::InProgress(_) => {}
         }
         // The last try still halts the round, so that the branch is recorded as stuck at once.
-        let is_stuck = how == Some(How::Broken) || self.stuck.contains(&item);
+        let is_stuck = kind == Some(FailureKind::Broken) || self.stuck.contains(&item);
         if is_stuck || persistence.is_some_and(|it| it.is_over(progress.tries, progress.spent_ms)) {
             self.stuck.insert(item);
         }
@@ -144,7 +145,7 @@ impl ItemCalls {
             Reply::Broken(_) => 2,
             _ => 1,
         };
-        let failure = Failure { rank: (level, progress.tries), halts, reply, counts };
+        let failure = ItemFailure { rank: (level, progress.tries), halts, reply, counts };
         if self.worst.as_ref().is_none_or(|worst| failure.rank > worst.rank) {
             self.worst = Some(failure);
         }
@@ -157,37 +158,37 @@ impl ItemCalls {
 }
 
 /// How a failed call counts, as for a branch without items, and the text of its answer.
-fn how_it_failed(reply: &Reply, must_succeed: bool) -> (Option<How>, String) {
+fn classify_failure(reply: &Reply, must_succeed: bool) -> (Option<FailureKind>, String) {
     let failed = match reply.clone() {
         Reply::Done(_) | Reply::InProgress(_) => return (None, "in progress".into()),
-        Reply::Refused(refusal) => refused(&refusal.message),
-        Reply::Broken(detail) => Failed::broken(detail),
-        Reply::Unknown(detail) => Failed::unknown(detail),
-        Reply::Unsent(detail) => Failed::unsent(detail),
-        Reply::RetryAfter(later) if must_succeed => Failed::unknown(later.detail),
+        Reply::Refused(refusal) => refusal_as_failure(&refusal.message),
+        Reply::Broken(detail) => FailedCall::broken(detail),
+        Reply::Unknown(detail) => FailedCall::unknown(detail),
+        Reply::Unsent(detail) => FailedCall::unsent(detail),
+        Reply::RetryAfter(later) if must_succeed => FailedCall::unknown(later.detail),
         Reply::RetryAfter(later) => later.into(),
     };
-    (Some(failed.how), failed.detail)
+    (Some(failed.kind), failed.detail)
 }
 
 impl Known {
     /// The retries of a branch's calls, if they must succeed now.
-    fn persistence(&self, branch: Index) -> Option<&Patience> {
+    fn required_call_limits(&self, branch: Index) -> Option<&Patience> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
         (self.decision.is_some() || self.is_past_no_return()).then_some(&planned.persistence)
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     pub(crate) fn item_calls(&mut self, known: &Known, branch: Index) -> &mut ItemCalls {
-        self.progress(known, branch).items.get_or_insert_default()
+        self.progress_mut(known, branch).items.get_or_insert_default()
     }
 
     /// Begins a round of a branch that has an item to call.
     pub(crate) fn begin_round(&mut self, known: &Known, branch: Index) {
-        let progress = self.progress(known, branch);
-        let (is_reset, spent_ms) =
-            (progress.calls() == 0 && progress.spent_ms == 0, progress.spent_ms);
+        let progress = self.progress_mut(known, branch);
+        let is_reset = progress.calls() == 0 && progress.spent_ms == 0;
+        let spent_ms = progress.spent_ms;
         let inherited = if progress.may_be_done { known.items_at_once(branch) } else { 0 };
         let calls = progress
             .items
@@ -199,8 +200,8 @@ impl Step<'_> {
         }
         let waited_ms = spent_ms.saturating_sub(calls.spent_ms);
         for item in calls.open.values_mut() {
-            (item.activity, item.spent_ms) =
-                (Activity::Idle, item.spent_ms.saturating_add(waited_ms));
+            item.activity = Activity::Idle;
+            item.spent_ms = item.spent_ms.saturating_add(waited_ms);
             if is_reset {
                 item.reset_tries();
             }
@@ -214,7 +215,7 @@ impl Step<'_> {
         let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
         let verb = match (&known.decision, self.item_calls(known, branch).applies_decision) {
             (None, _) => Some(if plan.reserves(branch) { Verb::Try } else { Verb::Do }),
-            (Some(_), true) => finish::verb(known, branch),
+            (Some(_), true) => finish::verb_after_decision(known, branch),
             // The run was aborted during this round.
             (Some(_), false) => None,
         };
@@ -222,14 +223,14 @@ impl Step<'_> {
         while let Some(verb) = verb
             && let Some(item) = self.item_calls(known, branch).next(items, verb, at_once)
         {
-            self.call_item(known, (branch, item), verb);
+            self.call_item(known, branch, item, verb);
         }
-        if self.item_calls(known, branch).with(Activity::Doing).next().is_none() {
+        if self.item_calls(known, branch).in_activity(Activity::Doing).next().is_none() {
             self.end_round(known, branch, items);
         }
     }
 
-    fn call_item(&mut self, known: &Known, (branch, index): (Index, ItemIndex), verb: Verb) {
+    fn call_item(&mut self, known: &Known, branch: Index, index: ItemIndex, verb: Verb) {
         let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
         let Some(state) = items.state(index) else { return };
         let calls = self.item_calls(known, branch);
@@ -242,13 +243,13 @@ impl Step<'_> {
             Some(_) => attempt > 1,
             None => progress.may_be_late && !progress.is_worked_on,
         };
-        let within_ms = match known.persistence(branch) {
+        let within_ms = match known.required_call_limits(branch) {
             Some(persistence) => persistence.call_ms,
             None => plan.patience(branch).call_within_ms(progress.spent_ms),
         };
         let mut context = match &self.live.voting {
-            Some(voting) => voting.context(Some(known), plan, branch, attempt),
-            None => finish::context(known, plan, branch, attempt),
+            Some(voting) => voting.call_context(Some(known), plan, branch, attempt),
+            None => finish::call_context(known, plan, branch, attempt),
         };
         // In its own calls, the name of the branch stands for the output of the item.
         context.outputs.retain(|(used, _)| *used != branch);
@@ -265,10 +266,11 @@ impl Step<'_> {
     }
 
     /// A service answered the call for an item.
-    pub(crate) fn item_answered(
+    pub(crate) fn on_item_response(
         &mut self,
         run: RunId,
-        (branch, item): (Index, ItemIndex),
+        branch: Index,
+        item: ItemIndex,
         reply: Reply,
         took_ms: u64,
     ) {
@@ -287,7 +289,7 @@ impl Step<'_> {
         else {
             return;
         };
-        progress.heard(&reply);
+        progress.note_response(&reply);
         progress.spent_ms = progress.spent_ms.saturating_add(took_ms);
         progress.has_new_rules = whole.has_new_rules;
         let is_refused = matches!(reply, Reply::Refused(_));
@@ -295,74 +297,88 @@ impl Step<'_> {
         let is_over = known.is_aborted() && !calls.applies_decision && !progress.may_be_done;
         let has_arrived = !matches!(reply, Reply::Unsent(_));
         let end = match reply {
-            Reply::Done(_) if calls.applies_decision => Some((ItemEnd::Applied, Proof::default())),
+            Reply::Done(_) if calls.applies_decision => {
+                Some((ItemEnd::Applied, JsonText::default()))
+            }
             Reply::Done(output) => Some((ItemEnd::Done, output)),
-            _ if is_over && is_refused => Some((ItemEnd::Refused, Proof::default())),
-            _ if is_over => Some((ItemEnd::NotDone, Proof::default())),
+            _ if is_over && is_refused => Some((ItemEnd::Refused, JsonText::default())),
+            _ if is_over => Some((ItemEnd::NotDone, JsonText::default())),
             failure => {
                 let is_delivery = known.kind(branch) == Kind::Deliver;
-                calls.fail(item, failure, known.persistence(branch), is_delivery);
+                calls.count_item_failure(
+                    item,
+                    failure,
+                    known.required_call_limits(branch),
+                    is_delivery,
+                );
                 None
             }
         };
         whole.may_be_done |= calls.applies_decision && has_arrived;
-        let Some((end, output)) = end else { return self.after_item(known, branch) };
+        let Some((end, output)) = end else { return self.continue_round(known, branch) };
         calls.close(item);
-        self.promise(Record::ItemEnded { branch, item, end, output, declared: None }, |step| {
-            step.known.into_iter().for_each(|known| step.after_item(known, branch));
-        });
+        self.force_then(
+            Record::ItemEnded { branch, item, end, output, declared: None },
+            |transition| {
+                transition
+                    .known
+                    .into_iter()
+                    .for_each(|known| transition.continue_round(known, branch));
+            },
+        );
     }
 
-    fn after_item(&mut self, known: &Known, branch: Index) {
-        self.note_if_any_may_be_done(known, branch);
+    fn continue_round(&mut self, known: &Known, branch: Index) {
+        self.update_may_be_done_from_items(known, branch);
         self.call_next_items(known, branch);
     }
 
     /// The branch must be undone if any of its items must.
-    pub(crate) fn note_if_any_may_be_done(&mut self, known: &Known, branch: Index) {
+    pub(crate) fn update_may_be_done_from_items(&mut self, known: &Known, branch: Index) {
         let calls = self.item_calls(known, branch);
         if !calls.applies_decision {
             let may_be_done = calls.open.values().any(|item| item.may_be_done);
             let is_done = known.items(branch).is_some_and(|items| items.done() > 0);
-            self.progress(known, branch).may_be_done = may_be_done || is_done;
+            self.progress_mut(known, branch).may_be_done = may_be_done || is_done;
         }
     }
 
     fn end_round(&mut self, known: &Known, branch: Index, items: &Items) {
-        let (run, calls) = (known.run, self.item_calls(known, branch));
+        let run = known.run;
+        let calls = self.item_calls(known, branch);
         let applies_decision = calls.applies_decision;
-        let Some(Failure { reply, counts, .. }) = calls.worst.take() else {
+        let Some(ItemFailure { reply, counts, .. }) = calls.worst.take() else {
             if applies_decision {
-                return self.applied(known, branch, None);
+                return self.mark_applied(known, branch, None);
             }
             return match items.outputs() {
-                Some(outputs) => self.answered(run, branch, Reply::Done(outputs), 0),
+                Some(outputs) => self.on_do_response(run, branch, Reply::Done(outputs), 0),
                 // The run was aborted. This answer changes nothing but that the round is over.
-                None => self.answered(run, branch, Reply::Unsent(String::new()), 0),
+                None => self.on_do_response(run, branch, Reply::Unsent(String::new()), 0),
             };
         };
         calls.spent_ms = counts.2;
         // After an abort, the tries of the undo are counted from the beginning.
         if applies_decision || known.decision.is_none() {
-            let progress = self.progress(known, branch);
+            let progress = self.progress_mut(known, branch);
             (progress.tries, progress.unsent, progress.spent_ms) = counts;
         }
         match applies_decision {
-            true => self.acked(run, branch, Ack::from(reply), 0),
-            false => self.answered(run, branch, reply, 0),
+            true => self.on_decision_ack(run, branch, Ack::from(reply), 0),
+            false => self.on_do_response(run, branch, reply, 0),
         }
     }
 
     /// All items of a step or reservation are recorded as done.
-    pub(crate) fn all_items_done(&mut self, run: RunId, branch: Index, outputs: Proof) {
+    pub(crate) fn all_items_done(&mut self, run: RunId, branch: Index, outputs: JsonText) {
         match self.known.is_some_and(|known| known.kind(branch) == Kind::Step) {
-            true => self.done(run, branch, outputs, None),
-            false => self.voted(run, branch, Vote::Yes(outputs)),
+            true => self.complete_step(run, branch, outputs, None),
+            false => self.count_vote(run, branch, Vote::Yes(outputs)),
         }
     }
 
     /// With an abort: records which of the items that may have begun are certainly not done.
-    pub(crate) fn end_items_not_done(&mut self, decided: &mut Known) {
+    pub(crate) fn record_items_not_done(&mut self, decided: &mut Known) {
         for branch in indices(decided).filter(|_| decided.is_aborted()).collect::<Vec<_>>() {
             let calls = self
                 .live
@@ -383,7 +399,7 @@ impl Step<'_> {
                     branch,
                     item,
                     end,
-                    output: Proof::default(),
+                    output: JsonText::default(),
                     declared: None,
                 };
                 decided.apply(&record);

@@ -14,23 +14,23 @@ use crate::{
     retry,
     transaction::{
         Activity, Answer, Decision, Fate, Index, Known, Late, Progress, Receipt, Record, Voted,
-        retries::Failed, transition::Step,
+        retries::FailedCall, transition::Transition,
     },
-    vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
+    vote::{Ack, Cause, JsonText, Refusal, Reply, Vote},
 };
 
 const NO_REPLY: &str = "it accepted the call, and did not reply in time";
 
 /// After this many accepted calls, no timer repeats a call whose reply has failed. Each costs two
 /// records, and a transaction's stream must stay short.
-const ROUNDS_MAX: u32 = 100;
+const ACCEPTED_CALLS_MAX: u32 = 100;
 
 /// The output of a step that is done, or the reason of a refusal.
-type Outcome = Result<Proof, String>;
+type ReplyResult = Result<JsonText, String>;
 
-impl Step<'_> {
+impl Transition<'_> {
     /// A service accepted a do or an undo.
-    pub(crate) fn accepted(&mut self, run: RunId, branch: Index, undo: bool, now_ms: u64) {
+    pub(crate) fn on_call_accepted(&mut self, run: RunId, branch: Index, undo: bool, now_ms: u64) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
         let within_ms = known.rules(branch).and_then(|rules| rules.reply_within_ms);
         let is_awaited = match (undo, self.live.activity(branch)) {
@@ -40,105 +40,114 @@ impl Step<'_> {
         };
         let Some(within_ms) = within_ms.filter(|_| is_awaited) else {
             return match undo {
-                false => self.answered(run, branch, Reply::InProgress(retry::CAP_MS), 0),
-                true => self.acked(run, branch, Ack::InProgress(retry::CAP_MS), 0),
+                false => self.on_do_response(run, branch, Reply::InProgress(retry::CAP_MS), 0),
+                true => self.on_decision_ack(run, branch, Ack::InProgress(retry::CAP_MS), 0),
             };
         };
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         // For the undo: whether the do may still come.
         let may_be_late = undo && (progress.may_be_late || progress.is_worked_on);
         *progress =
             Progress { may_be_late, repeats_undo: progress.repeats_undo, ..Progress::default() };
-        self.begin_period(branch, undo, now_ms, Some(now_ms.saturating_add(within_ms)));
+        self.begin_wait(branch, undo, now_ms, Some(now_ms.saturating_add(within_ms)));
     }
 
     /// Notes of a do that was accepted what the live state knows of any other.
-    pub(crate) fn stop_awaiting(&mut self, known: &Known, branch: Index) {
-        if known.period(branch).is_some_and(|period| !period.undo) && known.is_replying(branch) {
-            let progress = self.progress(known, branch);
+    pub(crate) fn restore_progress_of_accepted_do(&mut self, known: &Known, branch: Index) {
+        if known.wait_period(branch).is_some_and(|period| !period.undo)
+            && known.may_reply_later(branch)
+        {
+            let progress = self.progress_mut(known, branch);
             progress.is_begun = true;
-            progress.may_arrive();
+            progress.mark_may_arrive();
         }
     }
 
-    pub(crate) fn reply_timed_out(&mut self, branch: Index, undo: bool) {
+    pub(crate) fn handle_reply_timeout(&mut self, branch: Index, undo: bool) {
         let Some(known) = self.known else { return };
-        self.stop_awaiting(known, branch);
+        self.restore_progress_of_accepted_do(known, branch);
         // The log counts these tries, because a run that waits keeps no live state.
-        let before = known.course(branch).map_or(0, |course| course.timeouts);
-        self.progress(known, branch).tries = before;
-        self.promise(Record::TimedOut { branch }, |step| {
-            let Some(known) = step.known else { return };
+        let before = known.history(branch).map_or(0, |history| history.timeouts);
+        self.progress_mut(known, branch).tries = before;
+        self.force_then(Record::TimedOut { branch }, |transition| {
+            let Some(known) = transition.known else { return };
             if undo || known.is_past_no_return() {
-                return step.call_again(known, branch, Failed::unknown(NO_REPLY.into()));
+                return transition.retry_accepted_call(
+                    known,
+                    branch,
+                    FailedCall::unknown(NO_REPLY.into()),
+                );
             }
-            if step.pauses(branch, NO_REPLY) {
+            if transition.try_pause(branch, NO_REPLY) {
                 return;
             }
-            let (code, cause) = ("reply_timeout".into(), Cause::Passing);
+            let code = "reply_timeout".into();
+            let cause = Cause::Passing;
             let refusal = Refusal { code, message: NO_REPLY.into(), cause };
-            step.voted(known.run, branch, Vote::Lost(refusal));
+            transition.count_vote(known.run, branch, Vote::Lost(refusal));
         });
     }
 
     /// Retries a call whose reply has failed, or leaves that to an operator.
-    pub(crate) fn call_again(&mut self, known: &Known, branch: Index, failed: Failed) {
-        if known.course(branch).is_none_or(|course| course.round < ROUNDS_MAX) {
-            return self.try_later(known, branch, failed);
+    pub(crate) fn retry_accepted_call(&mut self, known: &Known, branch: Index, failed: FailedCall) {
+        if known.history(branch).is_none_or(|history| history.round < ACCEPTED_CALLS_MAX) {
+            return self.retry_required_call(known, branch, failed);
         }
-        self.progress(known, branch).activity = Activity::Waiting;
-        self.be_stuck(known, branch, failed.detail);
+        self.progress_mut(known, branch).activity = Activity::Waiting;
+        self.mark_stuck(known, branch, failed.detail);
     }
 
     /// A service tells the result of a do or an undo.
-    pub(crate) fn replied(
+    pub(crate) fn reply_command(
         &mut self,
         request: RequestId,
-        (branch, undo): (Index, bool),
-        outcome: Outcome,
+        branch: Index,
+        undo: bool,
+        outcome: ReplyResult,
         now_ms: u64,
     ) {
-        if !self.known.is_some_and(|known| known.is_replying(branch)) {
+        if !self.known.is_some_and(|known| known.may_reply_later(branch)) {
             let why = "the branch has no `reply_within_ms`, so it takes no reply";
-            return self.reply(request, Answer::WrongState(why));
+            return self.answer(request, Answer::WrongState(why));
         }
-        self.after_timeout(branch, now_ms, |step, known| {
+        self.apply_timeouts_then(branch, now_ms, |transition, known| {
             let answer = match undo {
-                false => step.do_replied(known, branch, outcome),
-                true => step.undo_replied(known, branch, outcome),
+                false => transition.handle_do_reply(known, branch, outcome),
+                true => transition.handle_undo_reply(known, branch, outcome),
             };
-            step.reply(request, answer);
+            transition.answer(request, answer);
         });
     }
 
-    fn do_replied(&mut self, known: &Known, branch: Index, outcome: Outcome) -> Answer {
-        let told = &known.branches[usize::from(branch)];
-        let replies = known.course(branch).map(|course| &course.replies[0]);
+    fn handle_do_reply(&mut self, known: &Known, branch: Index, outcome: ReplyResult) -> Answer {
+        let recorded = &known.branches[usize::from(branch)];
+        let replies = known.history(branch).map(|history| &history.replies[0]);
         let refused = replies.and_then(|replies| replies.refused.as_ref());
-        if known.decision.is_none() && told.is_to_vote() {
-            return self.open_do_replied(known, branch, outcome, refused);
+        if known.decision.is_none() && recorded.lacks_result() {
+            return self.handle_awaited_do_reply(known, branch, outcome, refused);
         }
         // The output of a late reply is recorded too, but that reply has not counted.
         let is_late = replies.is_some_and(|replies| replies.has_late) && known.is_aborted();
         let differs = match (&outcome, refused) {
-            (Ok(output), _) if told.vote == Voted::Yes && !is_late => *output != told.proof,
-            (Err(_), None) if told.vote == Voted::Yes && !is_late => true,
+            (Ok(output), _) if recorded.vote == Voted::Yes && !is_late => *output != recorded.proof,
+            (Err(_), None) if recorded.vote == Voted::Yes && !is_late => true,
             (_, Some(first)) => outcome.as_ref().err() != Some(first),
-            (_, None) => return self.late_do_replied(known, branch, outcome),
+            (_, None) => return self.handle_late_do_reply(known, branch, outcome),
         };
         known.receipt(branch, Receipt::Repeated { differs })
     }
 
     /// The step has no result yet. `refused` is an earlier reply that could not end it.
-    fn open_do_replied(
+    fn handle_awaited_do_reply(
         &mut self,
         known: &Known,
         branch: Index,
-        outcome: Outcome,
+        outcome: ReplyResult,
         refused: Option<&String>,
     ) -> Answer {
-        let is_begun = self.progress(known, branch).is_begun || known.period(branch).is_some();
-        if !is_begun || known.is_held_back(branch) {
+        let is_begun =
+            self.progress_mut(known, branch).is_begun || known.wait_period(branch).is_some();
+        if !is_begun || known.is_not_yet_reached(branch) {
             return Answer::WrongState("the step's turn has not come");
         }
         let is_certain = known.calls(branch).is_some_and(|calls| calls.act.key == 0);
@@ -151,85 +160,109 @@ impl Step<'_> {
         if let (Err(reason), Some(first), false) = (&outcome, refused, aborts) {
             return known.receipt(branch, Receipt::Repeated { differs: reason != first });
         }
-        self.stop_awaiting(known, branch);
-        let progress = self.progress(known, branch);
+        self.restore_progress_of_accepted_do(known, branch);
+        let progress = self.progress_mut(known, branch);
         progress.may_be_done = true;
         if outcome.is_ok() || aborts {
             // The call's own answer can add nothing.
             progress.activity = Activity::Idle;
         }
         let refused = outcome.as_ref().err().cloned();
-        self.promise(Record::Replied { branch, undo: false, refused, late: false }, |step| {
-            let Some(known) = step.known else { return };
-            match outcome {
-                Ok(output) => step.done(known.run, branch, output, None),
-                Err(message) if falls_back => {
-                    step.go_on_without(branch, "service_refused".into(), message)
+        self.force_then(
+            Record::Replied { branch, undo: false, refused, late: false },
+            |transition| {
+                let Some(known) = transition.known else { return };
+                match outcome {
+                    Ok(output) => transition.complete_step(known.run, branch, output, None),
+                    Err(message) if falls_back => transition.continue_without_branch(
+                        branch,
+                        "service_refused".into(),
+                        message,
+                    ),
+                    Err(message) if aborts => {
+                        let code = "service_refused".into();
+                        let cause = Cause::Business;
+                        let vote = if is_certain { Vote::No } else { Vote::Lost };
+                        transition.count_vote(
+                            known.run,
+                            branch,
+                            vote(Refusal { code, message, cause }),
+                        );
+                    }
+                    Err(message) => {
+                        transition.handle_refusal_without_abort(known, branch, &message)
+                    }
                 }
-                Err(message) if aborts => {
-                    let (code, cause) = ("service_refused".into(), Cause::Business);
-                    let vote = if is_certain { Vote::No } else { Vote::Lost };
-                    step.voted(known.run, branch, vote(Refusal { code, message, cause }));
-                }
-                Err(message) => step.refused_in_vain(known, branch, &message),
-            }
-        });
+            },
+        );
         known.receipt(branch, Receipt::Taken)
     }
 
     /// The reply changes no outcome, but the undo may need its output.
-    fn late_do_replied(&mut self, known: &Known, branch: Index, outcome: Outcome) -> Answer {
-        let told = &known.branches[usize::from(branch)];
+    fn handle_late_do_reply(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        outcome: ReplyResult,
+    ) -> Answer {
+        let recorded = &known.branches[usize::from(branch)];
         let may_be_done =
-            told.vote == Voted::Unknown && matches!(told.fate, Fate::Open | Fate::Stuck(_));
-        self.record_late(known, branch, false, &outcome);
+            recorded.vote == Voted::Unknown && matches!(recorded.fate, Fate::Open | Fate::Stuck(_));
+        self.record_late_reply(known, branch, false, &outcome);
         if let (Ok(output), true) = (outcome, may_be_done) {
             if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
                 progress.may_be_done = true;
             }
             self.out.force(Record::Done { branch, output, declared: None, tried: None });
-            if let Fate::Stuck(detail) = &told.fate {
+            if let Fate::Stuck(detail) = &recorded.fate {
                 // Only the next try shows whether the output has helped.
                 self.out.force(Record::Stuck { branch, detail: detail.clone() });
             }
         }
-        Answer::TooLate(known.why_late(branch))
+        Answer::TooLate(known.lateness_reason(branch))
     }
 
-    fn undo_replied(&mut self, known: &Known, branch: Index, outcome: Outcome) -> Answer {
+    fn handle_undo_reply(&mut self, known: &Known, branch: Index, outcome: ReplyResult) -> Answer {
         let fate = &known.branches[usize::from(branch)].fate;
         if *fate == Fate::Applied {
             return known.receipt(branch, Receipt::Repeated { differs: outcome.is_err() });
         }
         if matches!(fate, Fate::Resolved { .. }) {
-            self.record_late(known, branch, true, &outcome);
+            self.record_late_reply(known, branch, true, &outcome);
             return Answer::TooLate(Late::Over);
         }
         let is_asked = matches!(known.decision, Some(Decision::Abort(_)))
             && known.is_pending(branch)
-            && self.is_turn_to_tell(known, branch)
+            && self.is_turn_for_decision(known, branch)
             && self.live.activity(branch) != Activity::Doing;
         if !is_asked {
             return Answer::WrongState("the step's undo was not called");
         }
         let refused = outcome.err();
-        let first = known.course(branch).and_then(|course| course.replies[1].refused.as_ref());
+        let first = known.history(branch).and_then(|history| history.replies[1].refused.as_ref());
         if let (Some(reason), Some(first)) = (&refused, first) {
             return known.receipt(branch, Receipt::Repeated { differs: reason != first });
         }
         let record = Record::Replied { branch, undo: true, refused: refused.clone(), late: false };
-        self.promise(record, |step| {
-            let Some(known) = step.known else { return };
+        self.force_then(record, |transition| {
+            let Some(known) = transition.known else { return };
             match refused {
-                None => step.applied(known, branch, None),
-                Some(message) => step.refused_in_vain(known, branch, &message),
+                None => transition.mark_applied(known, branch, None),
+                Some(message) => transition.handle_refusal_without_abort(known, branch, &message),
             }
         });
         known.receipt(branch, Receipt::Taken)
     }
 
-    fn record_late(&mut self, known: &Known, branch: Index, undo: bool, outcome: &Outcome) {
-        if !known.course(branch).is_some_and(|course| course.replies[usize::from(undo)].has_late) {
+    fn record_late_reply(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        undo: bool,
+        outcome: &ReplyResult,
+    ) {
+        if !known.history(branch).is_some_and(|history| history.replies[usize::from(undo)].has_late)
+        {
             let refused = outcome.as_ref().err().cloned();
             self.out.force(Record::Replied { branch, undo, refused, late: true });
         }
@@ -239,11 +272,11 @@ impl Step<'_> {
 impl Known {
     /// The reason of the reply that has refused a step's do or undo.
     pub fn refusal_in_reply(&self, branch: Index, undo: bool) -> Option<&str> {
-        self.course(branch)?.replies[usize::from(undo)].refused.as_deref()
+        self.history(branch)?.replies[usize::from(undo)].refused.as_deref()
     }
 
     /// Whether a branch is a step whose service may reply later.
-    pub(crate) fn is_replying(&self, branch: Index) -> bool {
+    pub(crate) fn may_reply_later(&self, branch: Index) -> bool {
         self.rules(branch).is_some_and(|rules| rules.reply_within_ms.is_some())
     }
 }

@@ -8,14 +8,15 @@
 use crate::{
     transaction::{
         Index, Known,
-        retries::{Failed, How, refused},
-        transition::Step,
+        retries::{FailedCall, FailureKind, refusal_as_failure},
+        transition::Transition,
     },
     vote::{Refusal, Reply, Vote},
 };
 
 /// Why a command is refused that would abort the run.
-pub(crate) const PAST: &str = "it is past its point of no return, and can only go forward";
+pub(crate) const PAST_NO_RETURN: &str =
+    "it is past its point of no return, and can only go forward";
 
 impl Known {
     /// Whether the run aborts if a step is certainly not done.
@@ -25,36 +26,43 @@ impl Known {
     }
 }
 
-impl<'a> Step<'a> {
+impl<'a> Transition<'a> {
     /// The run, if it is undecided and past its point of no return.
-    pub(crate) fn past_no_return(&self) -> Option<&'a Known> {
-        self.ruled().filter(|known| known.decision.is_none() && known.is_past_no_return())
+    pub(crate) fn run_past_no_return(&self) -> Option<&'a Known> {
+        self.run_with_rules().filter(|known| known.decision.is_none() && known.is_past_no_return())
     }
 
     /// A service answered the do of a step past the point of no return.
-    pub(crate) fn answered_past(&mut self, known: &Known, branch: Index, reply: Reply) {
-        let progress = self.progress(known, branch);
+    pub(crate) fn handle_do_past_no_return(&mut self, known: &Known, branch: Index, reply: Reply) {
+        let progress = self.progress_mut(known, branch);
         let failed = match reply {
-            Reply::Done(output) => return self.done(known.run, branch, output, None),
+            Reply::Done(output) => return self.complete_step(known.run, branch, output, None),
             Reply::Refused(refusal) if !progress.may_be_done && known.can_abort_for(branch) => {
-                return self.voted(known.run, branch, Vote::No(refusal));
+                return self.count_vote(known.run, branch, Vote::No(refusal));
             }
-            Reply::InProgress(after_ms) => return self.ask_again(known, branch, after_ms),
-            Reply::Refused(Refusal { message, .. }) => refused(&message),
-            Reply::Unsent(detail) => Failed::unsent(detail),
-            Reply::RetryAfter(later) => Failed { how: How::Unknown, ..later.into() },
-            Reply::Unknown(detail) => Failed::unknown(detail),
-            Reply::Broken(detail) => Failed::broken(detail),
+            Reply::InProgress(after_ms) => {
+                return self.poll_call_in_progress(known, branch, after_ms);
+            }
+            Reply::Refused(Refusal { message, .. }) => refusal_as_failure(&message),
+            Reply::Unsent(detail) => FailedCall::unsent(detail),
+            Reply::RetryAfter(later) => FailedCall { kind: FailureKind::Unknown, ..later.into() },
+            Reply::Unknown(detail) => FailedCall::unknown(detail),
+            Reply::Broken(detail) => FailedCall::broken(detail),
         };
-        self.try_later(known, branch, failed);
+        self.retry_required_call(known, branch, failed);
     }
 
     /// A refusal that cannot end the branch. A call that is under way is still awaited.
-    pub(crate) fn refused_in_vain(&mut self, known: &Known, branch: Index, message: &str) {
-        let failed = refused(message);
+    pub(crate) fn handle_refusal_without_abort(
+        &mut self,
+        known: &Known,
+        branch: Index,
+        message: &str,
+    ) {
+        let failed = refusal_as_failure(message);
         if !self.live.activity(branch).is_called() {
-            return self.call_again(known, branch, failed);
+            return self.retry_accepted_call(known, branch, failed);
         }
-        self.be_stuck(known, branch, failed.detail);
+        self.mark_stuck(known, branch, failed.detail);
     }
 }

@@ -7,13 +7,13 @@
 
 use crate::{
     plan::Kind,
-    transaction::{Activity, Fate, Index, Known, Live, Record, indices, transition::Step},
+    transaction::{Activity, Fate, Index, Known, Live, Record, indices, transition::Transition},
 };
 
 impl Known {
     /// Whether a step has used up its retries, and is not called until an operator resumes it.
     pub fn is_paused(&self, branch: Index) -> bool {
-        self.course(branch).is_some_and(|course| course.is_paused)
+        self.history(branch).is_some_and(|history| history.is_paused)
     }
 
     pub(crate) fn pausing_steps(&self) -> &[Index] {
@@ -33,8 +33,8 @@ impl Known {
 
     pub(crate) fn apply_to_pauses(&mut self, record: &Record) {
         match record {
-            Record::Paused { branch, detail } => self.change(*branch, |course, fate| {
-                course.is_paused = true;
+            Record::Paused { branch, detail } => self.change_history(*branch, |history, fate| {
+                history.is_paused = true;
                 *fate = Fate::Stuck(detail.clone());
             }),
             Record::Resumed { branch }
@@ -49,40 +49,40 @@ impl Known {
 
     fn end_pause(&mut self, branch: Index) {
         if self.is_paused(branch) {
-            self.change(branch, |course, fate| {
-                course.is_paused = false;
-                course.timeouts = 0;
+            self.change_history(branch, |history, fate| {
+                history.is_paused = false;
+                history.timeouts = 0;
                 *fate = Fate::Open;
             });
         }
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Pauses a step that has used up its retries, if its plan says so. Returns whether it did.
-    pub(crate) fn pauses(&mut self, branch: Index, detail: &str) -> bool {
+    pub(crate) fn try_pause(&mut self, branch: Index, detail: &str) -> bool {
         let Some(known) = self.known.filter(|known| known.may_pause(self.live, branch)) else {
             return false;
         };
         self.out.force(Record::Paused { branch, detail: detail.into() });
         self.wait_for_operator(known, branch, detail);
         self.forget_recorded_progress(known);
-        self.tell_stuck();
+        self.answer_callers_stuck();
         true
     }
 
     /// After a restart: paused steps stay paused. No record says whether their calls had arrived.
-    pub(crate) fn keep_pauses(&mut self, known: &Known) {
+    pub(crate) fn restore_pauses(&mut self, known: &Known) {
         for &branch in known.pausing_steps().iter().filter(|at| known.is_paused(**at)) {
             if let Fate::Stuck(detail) = &known.branches[usize::from(branch)].fate {
                 self.wait_for_operator(known, branch, detail);
-                self.progress(known, branch).may_arrive();
+                self.progress_mut(known, branch).mark_may_arrive();
             }
         }
     }
 
     fn wait_for_operator(&mut self, known: &Known, branch: Index, detail: &str) {
-        let progress = self.progress(known, branch);
+        let progress = self.progress_mut(known, branch);
         progress.is_begun = true;
         progress.activity = Activity::Waiting;
         progress.last_answer = Some(detail.into());

@@ -17,9 +17,9 @@ use crate::{
     plan::Poll,
     transaction::{
         Decision, Fate, Index, ItemEnd, Known, Progress, Record, state::record_parts::is_empty,
-        transition::Step,
+        transition::Transition,
     },
-    vote::Proof,
+    vote::JsonText,
 };
 
 /// A response of a service.
@@ -33,7 +33,7 @@ pub struct Response {
     pub rule: Option<String>,
     /// Of a do or try: what templates and conditions use of it, as JSON; empty for nothing.
     #[serde(default, skip_serializing_if = "is_empty")]
-    pub values: Proof,
+    pub values: JsonText,
     /// Whether the result of the step is polled from here on.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub begins_polling: bool,
@@ -44,13 +44,13 @@ pub struct Response {
 
 impl Known {
     /// The [values](Response::values) of the response to a branch's do or try.
-    pub fn response(&self, branch: Index) -> Option<&Proof> {
-        self.course(branch)?.response.as_ref()
+    pub fn response(&self, branch: Index) -> Option<&JsonText> {
+        self.history(branch)?.response.as_ref()
     }
 
     /// How a step is polled, if its service has begun the work.
     pub fn polling(&self, branch: Index) -> Option<&Poll> {
-        self.course(branch).filter(|course| course.is_polled)?;
+        self.history(branch).filter(|history| history.is_polled)?;
         self.calls(branch)?.poll.as_deref()
     }
 
@@ -80,7 +80,7 @@ impl Known {
     }
 
     fn polls_only_attempt(&self, branch: Index) -> bool {
-        self.course(branch).is_some_and(|course| course.is_polled && course.is_only_attempt)
+        self.history(branch).is_some_and(|history| history.is_polled && history.is_only_attempt)
     }
 
     /// If a job's refusal aborts the run, the undo is for an earlier attempt, whose response never
@@ -94,14 +94,22 @@ impl Known {
             && self.polling(branch).is_some()
             && !self.polls_only_attempt(branch)
         {
-            self.change(branch, |course, _| (course.is_polled, course.response) = (false, None));
+            self.change_history(branch, |history, _| {
+                history.is_polled = false;
+                history.response = None;
+            });
         }
     }
 }
 
-impl Step<'_> {
+impl Transition<'_> {
     /// Records the response to the call that is under way.
-    pub(crate) fn responded(&mut self, run: RunId, branch: Index, mut response: Response) {
+    pub(crate) fn on_response_details(
+        &mut self,
+        run: RunId,
+        branch: Index,
+        mut response: Response,
+    ) {
         let known = self.known.filter(|known| known.run == run && !known.finished);
         if known.is_none() || !self.live.activity(branch).is_called() {
             return;

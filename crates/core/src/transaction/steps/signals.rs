@@ -7,8 +7,10 @@ use alloc::{format, string::String, vec::Vec};
 use crate::{
     id::RequestId,
     rules::Rules,
-    transaction::{Answer, Decision, Index, Known, Record, state::history::null, transition::Step},
-    vote::Proof,
+    transaction::{
+        Answer, Decision, Index, Known, Record, state::history::null_output, transition::Transition,
+    },
+    vote::{JsonText, Proof},
 };
 
 /// What became of a signal, a reply or a cancel.
@@ -41,32 +43,32 @@ pub enum Late {
 }
 
 /// The output of a wait that got these data. It is never null, which stands for a timeout.
-pub(crate) fn signal_output(data: &Proof) -> Proof {
-    if *data == null() { Proof("{}".into()) } else { data.clone() }
+pub(crate) fn signal_output(data: &JsonText) -> JsonText {
+    if *data == null_output() { Proof("{}".into()) } else { data.clone() }
 }
 
 /// How the output of a wait with several signals begins. Their names need no escapes.
-fn named(signal: &str) -> String {
+fn signal_prefix(signal: &str) -> String {
     format!(r#"{{"signal":"{signal}","data":"#)
 }
 
 impl Known {
     /// The data of the signal that a wait has taken or kept; `null` if it had none.
-    pub fn signal_data(&self, branch: Index) -> Option<&Proof> {
-        self.course(branch)?.signal.as_ref()
+    pub fn signal_data(&self, branch: Index) -> Option<&JsonText> {
+        self.history(branch)?.signal.as_ref()
     }
 
     /// What a wait records of a signal: its data, and its name if the wait has several.
-    pub fn signal_value(&self, branch: Index, name: &str, data: &Proof) -> Proof {
+    pub fn signal_value(&self, branch: Index, name: &str, data: &JsonText) -> JsonText {
         match self.rules(branch).is_some_and(|rules| !rules.signals.is_empty()) {
-            true => Proof(format!("{}{}}}", named(name), data.0)),
+            true => Proof(format!("{}{}}}", signal_prefix(name), data.0)),
             false => data.clone(),
         }
     }
 
-    fn is_signal(&self, branch: Index, name: &str, value: &Proof) -> bool {
+    fn is_value_of_signal(&self, branch: Index, name: &str, value: &JsonText) -> bool {
         self.rules(branch).is_none_or(|it| it.signals.is_empty())
-            || value.0.starts_with(&named(name))
+            || value.0.starts_with(&signal_prefix(name))
     }
 
     /// Whether a wait keeps a signal that the `earlier` wait does not take. A signal of both that
@@ -75,11 +77,11 @@ impl Known {
         let names = |at| self.rules(at).map_or(&[][..], Rules::signal_names);
         let mut shared = names(branch).iter().filter(|name| names(earlier).contains(name));
         self.signal_data(branch)
-            .is_some_and(|kept| !shared.any(|name| self.is_signal(branch, name, kept)))
+            .is_some_and(|kept| !shared.any(|name| self.is_value_of_signal(branch, name, kept)))
     }
 
     /// Why a branch that waits no more is over.
-    pub(crate) fn why_late(&self, branch: Index) -> Late {
+    pub(crate) fn lateness_reason(&self, branch: Index) -> Late {
         let name = &self.branches[usize::from(branch)].name;
         match &self.decision {
             _ if self.skipped(branch).is_some() => Late::Skipped,
@@ -90,7 +92,7 @@ impl Known {
                     false => Late::Aborted,
                 }
             }
-            _ if self.course(branch).is_some_and(|course| course.timeouts > 0) => Late::TimedOut,
+            _ if self.history(branch).is_some_and(|history| history.timeouts > 0) => Late::TimedOut,
             _ => Late::Over,
         }
     }
@@ -100,10 +102,16 @@ impl Known {
     }
 }
 
-impl Step<'_> {
-    pub(crate) fn signal(&mut self, request: RequestId, name: &str, data: Proof, now_ms: u64) {
+impl Transition<'_> {
+    pub(crate) fn signal_command(
+        &mut self,
+        request: RequestId,
+        name: &str,
+        data: JsonText,
+        now_ms: u64,
+    ) {
         if self.known.is_none() && self.live.voting.is_none() {
-            return self.reply(request, Answer::NoSuchTransaction);
+            return self.answer(request, Answer::NoSuchTransaction);
         }
         let signals = || self.known.and_then(|known| known.plan.as_ref()).map(|it| it.signals());
         let mut waits: Vec<_> =
@@ -114,76 +122,87 @@ impl Step<'_> {
             for (_, name) in signals().into_iter().flatten() {
                 names.extend((!names.iter().any(|it| it == name)).then(|| name.into()));
             }
-            return self.reply(request, Answer::UnknownSignal(names));
+            return self.answer(request, Answer::UnknownSignal(names));
         };
         waits.sort_by_key(|at| plan.branches[usize::from(*at)].after.len());
         waits.dedup();
-        let data = if data.0.is_empty() { null() } else { data };
-        self.signal_first_of(&waits, request, (name, &data), now_ms);
+        let data = if data.0.is_empty() { null_output() } else { data };
+        self.route_signal(&waits, request, name, &data, now_ms);
     }
 
     /// Gives a signal to the first of its waits that has not ended otherwise. The later ones keep
     /// it, too: a repeated signal cannot be told from a new one, so each name counts once in a run.
-    fn signal_first_of(
+    fn route_signal(
         &mut self,
         waits: &[Index],
         request: RequestId,
-        (name, data): (&str, &Proof),
+        name: &str,
+        data: &JsonText,
         now_ms: u64,
     ) {
         let [branch, later @ ..] = waits else { return };
-        self.after_timeout(*branch, now_ms, |step, known| {
-            let (told, first) = (&known.branches[usize::from(*branch)], known.signal_data(*branch));
-            let has_other = first.is_some_and(|first| !known.is_signal(*branch, name, first));
-            let has_counted = first.is_some_and(|first| signal_output(first) == told.proof);
-            if !later.is_empty() && (has_other || !told.is_to_vote() && !has_counted) {
-                return step.signal_first_of(later, request, (name, data), now_ms);
+        self.apply_timeouts_then(*branch, now_ms, |transition, known| {
+            let recorded = &known.branches[usize::from(*branch)];
+            let first = known.signal_data(*branch);
+            let has_other =
+                first.is_some_and(|first| !known.is_value_of_signal(*branch, name, first));
+            let has_counted = first.is_some_and(|first| signal_output(first) == recorded.proof);
+            if !later.is_empty() && (has_other || !recorded.lacks_result() && !has_counted) {
+                return transition.route_signal(later, request, name, data, now_ms);
             }
             if has_other {
-                return step.reply(request, Answer::TooLate(known.why_late(*branch)));
+                return transition.answer(request, Answer::TooLate(known.lateness_reason(*branch)));
             }
-            let is_new = first.is_none() && known.decision.is_none() && told.is_to_vote();
+            let is_new = first.is_none() && known.decision.is_none() && recorded.lacks_result();
             let keeps = |at: &&Index| is_new && !known.keeps_signal_apart_from(**at, *branch);
             let keep = |at: &Index| Record::Signalled {
                 branch: *at,
                 data: known.signal_value(*at, name, data),
             };
             let kept: Vec<_> = later.iter().filter(keeps).map(keep).collect();
-            kept.iter().for_each(|record| step.out.force(record.clone()));
-            let (after, data) = (known.after(&kept), known.signal_value(*branch, name, data));
-            Step { known: Some(&after), live: step.live, out: step.out }
-                .signalled(&after, request, *branch, data);
+            kept.iter().for_each(|record| transition.out.force(record.clone()));
+            let after = known.after_records(&kept);
+            let data = known.signal_value(*branch, name, data);
+            Transition { known: Some(&after), live: transition.live, out: transition.out }
+                .give_signal_to_wait(&after, request, *branch, data);
         });
     }
 
-    fn signalled(&mut self, known: &Known, request: RequestId, branch: Index, data: Proof) {
-        let told = &known.branches[usize::from(branch)];
+    fn give_signal_to_wait(
+        &mut self,
+        known: &Known,
+        request: RequestId,
+        branch: Index,
+        data: JsonText,
+    ) {
+        let recorded = &known.branches[usize::from(branch)];
         let first = known.signal_data(branch);
-        let repeated = |first: &Proof| Receipt::Repeated {
+        let repeated = |first: &JsonText| Receipt::Repeated {
             differs: signal_output(first) != signal_output(&data),
         };
-        if known.decision.is_some() || !told.is_to_vote() {
+        if known.decision.is_some() || !recorded.lacks_result() {
             // A signal that was kept for a wait that never came has not counted.
-            let has_counted = |first: &&Proof| signal_output(first) == signal_output(&told.proof);
+            let has_counted =
+                |first: &&JsonText| signal_output(first) == signal_output(&recorded.proof);
             let answer = match first.filter(has_counted) {
                 Some(first) => known.receipt(branch, repeated(first)),
-                None => Answer::TooLate(known.why_late(branch)),
+                None => Answer::TooLate(known.lateness_reason(branch)),
             };
-            return self.reply(request, answer);
+            return self.answer(request, answer);
         }
-        let waits = known.period(branch).is_some();
+        let waits = known.wait_period(branch).is_some();
         if let Some(first) = first {
-            self.reply(request, known.receipt(branch, repeated(first)));
+            self.answer(request, known.receipt(branch, repeated(first)));
             if waits {
-                self.done(known.run, branch, signal_output(first), None);
+                self.complete_step(known.run, branch, signal_output(first), None);
             }
             return;
         }
         let status = if waits { Receipt::Taken } else { Receipt::Kept };
-        self.promise(Record::Signalled { branch, data: data.clone() }, |step| {
-            step.reply(request, known.receipt(branch, status));
+        self.force_then(Record::Signalled { branch, data: data.clone() }, |transition| {
+            transition.answer(request, known.receipt(branch, status));
             if waits {
-                step.done(known.run, branch, signal_output(&data), None);
+                transition.complete_step(known.run, branch, signal_output(&data), None);
             }
         });
     }

@@ -55,7 +55,7 @@ pub enum NotDone {
 }
 
 /// Refusals of databases and shards that were never reached.
-const NEVER_THERE: [&str; 3] = ["unreachable", "resource_down", "unknown_resource"];
+const UNREACHED_CODES: [&str; 3] = ["unreachable", "resource_down", "unknown_resource"];
 
 impl NotDone {
     /// `aborted` is why the transaction was aborted, `is_called` says that the branch belongs to a
@@ -73,7 +73,7 @@ impl NotDone {
             {
                 Self::NotCalled
             }
-            Some(code) if NEVER_THERE.contains(&code) => Self::NotReached,
+            Some(code) if UNREACHED_CODES.contains(&code) => Self::NotReached,
             Some(code) if is_called || code == "missing_output" => Self::NotCalled,
             Some(_) => Self::Refused,
             None if is_tried => Self::NotReached,
@@ -107,7 +107,7 @@ impl Known {
             _ if self.skipped(at) == Some(Skip::Refused) => BranchState::NotDone(NotDone::Refused),
             _ if self.skipped(at).is_some() => BranchState::NotDone(NotDone::NotBegun),
             _ if self.waits(at).is_some() => BranchState::Waiting,
-            (Fate::Stuck(_), _) if self.period(at).is_some() => BranchState::Stuck,
+            (Fate::Stuck(_), _) if self.wait_period(at).is_some() => BranchState::Stuck,
             (_, Some(voting)) => voting.branch_state(live, at, is_stuck),
             (_, None) => self.decided_state(live, at, is_stuck),
         }
@@ -169,9 +169,9 @@ impl Voting {
     /// The state before the decision, of a run that the log knows.
     fn branch_state(&self, live: &Live, at: Index, is_stuck: bool) -> BranchState {
         let progress = live.progress.get(usize::from(at));
-        let is_begun = progress.is_some_and(|one| one.is_begun);
+        let is_begun = progress.is_some_and(|entry| entry.is_begun);
         // An older node may have called it before its turn, see `Plan::calls_after_sync`.
-        let may_be_done = progress.is_some_and(|one| one.may_be_done);
+        let may_be_done = progress.is_some_and(|entry| entry.may_be_done);
         match (self.kind(at), self.vote(at)) {
             (Kind::Deliver, _) => BranchState::Waiting,
             (Kind::Step, Some(Vote::Yes(_))) => BranchState::Done,
@@ -190,7 +190,7 @@ impl Live {
 
     /// Whether a branch was called since the decision.
     fn has_called(&self, at: Index) -> bool {
-        let has = |one: &Progress| one.activity != Activity::Idle || one.calls() > 0;
+        let has = |entry: &Progress| entry.activity != Activity::Idle || entry.calls() > 0;
         self.progress.get(usize::from(at)).is_some_and(has)
     }
 }

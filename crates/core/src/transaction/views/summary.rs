@@ -28,8 +28,8 @@ impl Saved {
         let Some(known) = &self.known else { return Summary::default() };
         let mut label = Known::mark(known.run);
         let mut add = |mark: &str, name: &str| {
-            let there = |word: &str| word.strip_prefix(mark) == Some(name);
-            if !label.split(' ').any(there) {
+            let is_present = |word: &str| word.strip_prefix(mark) == Some(name);
+            if !label.split(' ').any(is_present) {
                 label.push(' ');
                 label.push_str(mark);
                 label.push_str(name);

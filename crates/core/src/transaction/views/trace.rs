@@ -8,7 +8,7 @@ use crate::{
     rules::{Rules, Time, Verdict},
     transaction::{
         Answer, Branch, Case, Command, Decision, Effect, Input, Late, Reason, Receipt, Record,
-        Timer, Tried, Voted, views::trace_history::write_course,
+        Timer, Tried, Voted, views::trace_history::write_history_record,
     },
     vote::{Ack, Reply, RetryAfter, Vote},
 };
@@ -98,7 +98,7 @@ impl Display for Input {
                 Ok(())
             }
             Self::Leased(it) => {
-                let outcome = end(it.decision == Decision::Commit);
+                let outcome = outcome_name(it.decision == Decision::Commit);
                 write!(f, "leased r{} {} {outcome}", it.request.0, it.case.run)
             }
             Self::Voted { run, branch, vote, .. } => write!(f, "voted {run} #{branch} {vote}"),
@@ -114,7 +114,7 @@ impl Display for Input {
                 write!(f, "{command} r{} {reason}", request.0)
             }
             Self::Seen { run, branch, committed, detail } => {
-                write!(f, "seen {run} #{branch} {} {detail}", end(*committed))
+                write!(f, "seen {run} #{branch} {} {detail}", outcome_name(*committed))
             }
             Self::Received { message } => write!(f, "received {message}"),
             Self::AddWith { request, branch, rules } => {
@@ -124,7 +124,7 @@ impl Display for Input {
                 write!(f, "checked {run} #{branch} {verdict}")
             }
             Self::Accepted { run, branch, undo, now_ms } => {
-                write!(f, "accepted {run} #{branch}{} at {now_ms}", word(*undo, " undo"))
+                write!(f, "accepted {run} #{branch}{} at {now_ms}", text_if(*undo, " undo"))
             }
             Self::Responded { run, branch, response } => {
                 write!(f, "responded {run} #{branch} {}", response.status)
@@ -159,38 +159,43 @@ impl Display for Command {
             Self::Retry { fresh_key: true, .. } => f.write_str(" with a fresh key"),
             Self::Resolve { committed, anyway, .. } => {
                 let anyway = if *anyway { " anyway" } else { "" };
-                write!(f, " {}{anyway}", end(*committed))
+                write!(f, " {}{anyway}", outcome_name(*committed))
             }
             Self::Signal { name, data, .. } => write!(f, " {name} {}", data.0),
             Self::Reply { undo, result, .. } => match result {
-                Ok(output) => write!(f, "{} done {}", word(*undo, " undo"), output.0),
-                Err(reason) => write!(f, "{} refused {reason}", word(*undo, " undo")),
+                Ok(output) => write!(f, "{} done {}", text_if(*undo, " undo"), output.0),
+                Err(reason) => write!(f, "{} refused {reason}", text_if(*undo, " undo")),
             },
             _ => Ok(()),
         }
     }
 }
 
-pub(crate) fn word(is_so: bool, word: &str) -> &str {
+pub(crate) fn text_if(is_so: bool, word: &str) -> &str {
     if is_so { word } else { "" }
 }
 
 /// Each rule after a space: ` wait signal paid in 500`.
 impl Display for Rules {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(word(self.wait, " wait"))?;
+        f.write_str(text_if(self.wait, " wait"))?;
         self.only_if.iter().try_for_each(|that| write!(f, " if {that}"))?;
         self.require.iter().try_for_each(|require| write!(f, " require {}", require.that))?;
         self.signal_names().iter().try_for_each(|signal| write!(f, " signal {signal}"))?;
         self.for_each.iter().try_for_each(|each| write!(f, " each of {}", each.list))?;
-        f.write_str(word(self.continues_on_refusal, " continues-on-refusal"))?;
-        f.write_str(word(self.on_abort, " on-abort"))?;
+        f.write_str(text_if(self.continues_on_refusal, " continues-on-refusal"))?;
+        f.write_str(text_if(self.on_abort, " on-abort"))?;
         self.time.iter().try_for_each(|time| match time {
             Time::AfterMs(after_ms) => write!(f, " in {after_ms}"),
             Time::Until(until) => write!(f, " until {until}"),
         })?;
         self.reply_within_ms.iter().try_for_each(|within| write!(f, " replies in {within}"))?;
-        write!(f, "{}{}", word(self.continues, " continues"), word(self.no_return, " no-return"))
+        write!(
+            f,
+            "{}{}",
+            text_if(self.continues, " continues"),
+            text_if(self.no_return, " no-return")
+        )
     }
 }
 
@@ -213,7 +218,7 @@ impl Display for Receipt {
         match self {
             Self::Taken => f.write_str("taken"),
             Self::Kept => f.write_str("kept"),
-            Self::Repeated { differs } => write!(f, "repeated{}", word(*differs, ", differs")),
+            Self::Repeated { differs } => write!(f, "repeated{}", text_if(*differs, ", differs")),
         }
     }
 }
@@ -231,7 +236,7 @@ impl Display for Late {
 }
 
 /// How a branch ended.
-pub(crate) fn end(committed: bool) -> &'static str {
+pub(crate) fn outcome_name(committed: bool) -> &'static str {
     if committed { "committed" } else { "aborted" }
 }
 
@@ -272,7 +277,7 @@ impl Display for Plan {
         for (at, planned) in (0..).zip(&self.branches) {
             let comma = if at == 0 { "" } else { ", " };
             write!(f, "{comma}{planned}")?;
-            f.write_str(word(self.terms.pausing_steps.contains(&at), " pauses"))?;
+            f.write_str(text_if(self.terms.pausing_steps.contains(&at), " pauses"))?;
             self.rules(at).iter().try_for_each(|rules| write!(f, "{rules}"))?;
         }
         f.write_str(")")
@@ -334,10 +339,10 @@ impl Display for Record {
             Self::Stuck { branch, detail } => write!(f, "Stuck #{branch} {detail}"),
             Self::Resolved { branch, committed, open, reason } => {
                 let open = if *open { " (open)" } else { "" };
-                write!(f, "Resolved #{branch} {}{open} {reason}", end(*committed))
+                write!(f, "Resolved #{branch} {}{open} {reason}", outcome_name(*committed))
             }
             Self::Found { branch, committed, detail } => {
-                write!(f, "Found #{branch} {} {detail}", end(*committed))
+                write!(f, "Found #{branch} {} {detail}", outcome_name(*committed))
             }
             Self::Rerun { branch, reason } => write!(f, "Rerun #{branch} {reason}"),
             Self::Begun { case, protocol, plan } => {
@@ -370,7 +375,7 @@ impl Display for Record {
             Self::Promised { ballot } => write!(f, "Promised {ballot}"),
             Self::Accepted { proposal } => write!(f, "Accepted {proposal}"),
             Self::Finished => f.write_str("Finished"),
-            of_rules => write_course(of_rules, f),
+            of_rules => write_history_record(of_rules, f),
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use core::fmt::{self, Display, Formatter};
 
-use crate::transaction::{Failure, Record, views::trace::word};
+use crate::transaction::{CallFailure, Record, views::trace::text_if};
 
 /// `#0 undo 7 times, at 500 in refund on worker-1: KeyError`, without the stack.
-impl Display for Failure {
+impl Display for CallFailure {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "#{} {} {} times, at {}", self.branch, self.verb.name(), self.count, self.at_ms)?;
         self.function.iter().try_for_each(|function| write!(f, " in {function}"))?;
@@ -14,7 +14,7 @@ impl Display for Failure {
     }
 }
 
-pub(crate) fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
+pub(crate) fn write_history_record(record: &Record, f: &mut Formatter<'_>) -> fmt::Result {
     match record {
         Record::AddedWith { branch, rules } => write!(f, "Added {branch}{rules}"),
         Record::Reached { branch } => write!(f, "Reached #{branch}"),
@@ -23,13 +23,13 @@ pub(crate) fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Resul
             cancelled.iter().try_for_each(|reason| write!(f, " cancelled: {reason}"))
         }
         Record::Waiting { branch, undo, since_ms, until_ms } => {
-            write!(f, "Waiting #{branch}{} since {since_ms}", word(*undo, " undo"))?;
+            write!(f, "Waiting #{branch}{} since {since_ms}", text_if(*undo, " undo"))?;
             until_ms.iter().try_for_each(|until_ms| write!(f, " until {until_ms}"))
         }
         Record::TimedOut { branch } => write!(f, "TimedOut #{branch}"),
         Record::Signalled { branch, data } => write!(f, "Signalled #{branch} {}", data.0),
         Record::Replied { branch, undo, refused, late } => {
-            write!(f, "Replied #{branch}{}{}", word(*undo, " undo"), word(*late, " late"))?;
+            write!(f, "Replied #{branch}{}{}", text_if(*undo, " undo"), text_if(*late, " late"))?;
             refused.iter().try_for_each(|reason| write!(f, " refused: {reason}"))
         }
         Record::Returned { branch, output } => write!(f, "Returned #{branch} {}", output.0),
@@ -42,7 +42,7 @@ pub(crate) fn write_course(record: &Record, f: &mut Formatter<'_>) -> fmt::Resul
             write!(
                 f,
                 "Item #{branch}.{item} {end:?}{}{}",
-                word(!output.0.is_empty(), " "),
+                text_if(!output.0.is_empty(), " "),
                 output.0
             )?;
             declared.iter().try_for_each(|reason| write!(f, " declared: {reason}"))
