@@ -1,63 +1,70 @@
-//! A transaction at its coordinator: two-phase commit with presumed abort, and two commit protocols
-//! that survive the loss of the coordinator.
+//! A transaction at its coordinator: two-phase commit with presumed abort, extended by the steps of
+//! sagas and by two commit protocols that survive the loss of the coordinator.
+//!
+//! # States
+//!
+//! Names with a capital are records in the log; the others are states.
 //!
 //! ```text
-//!            all yes                 sync                     all acknowledged
-//! preparing ─────────▶ Decided(commit) ─▶ committing ───────────────────▶ Finished
-//!     │ no, lost, timeout, caller                │ found rolled back
-//!     ▼                                          ▼
-//! Decided(abort) ─▶ aborting ─▶ Finished       mixed: waits for an operator
+//!            request
+//!               │ Begun, if it has a plan
+//!               ▼
+//!            running     steps are done (Done), and branches prepare and vote
+//!               │
+//!     ┌─────────┴───────────────────┐
+//!     │ all vote yes                │ a vote no, a timeout, the caller's abort
+//!     │ Decided(commit)             │ Decided(abort)
+//!     ▼                             ▼
+//! committing                     aborting
+//!     │ branches commit,            │ branches roll back,
+//!     │ deliveries are made         │ steps are undone, the last one first
+//!     │ Finished                    │ Finished
+//!     ▼                             ▼
+//! committed                      aborted
+//!
+//! any state after Decided ── Heuristic or Found ──▶ mixed, which needs an operator
 //! ```
 //!
-//! A database may lose a committed branch in a fail-over or a restore. When that is found, `Found`
-//! opens the transaction again, as mixed, and `Rerun` runs the lost branch once more.
+//! In plain two-phase commit nothing is recorded before the decision, so a crash means abort, by
+//! presumption (R*, section 3.1). A single branch or a commit protocol may decide in the
+//! coordinator's place; the run is `deciding` meanwhile. The rules follow Mohan, Lindsay and
+//! Obermarck 1986 ("R*"), and Gray and Lamport 2006.
 //!
-//! With a [commit protocol](crate::protocol) several processes take part in the decision:
+//! # Where to read
 //!
-//! ```text
-//! paxos        Begun ─▶ preparing ── all yes ──▶ Accepted (as acceptor 0) ─┬─ F + 1 ─▶ Decided
-//!                           └─ lost, timeout, restart ─▶ Claimed (leader) ─┘
-//! three-phase  preparing ── all yes ─▶ PreCommitted ── acknowledged, or dead ─▶ Decided(commit)
-//!                                           └─ restart: asks the members ─────▶ Decided(either)
-//! ```
+//! `Transaction::step` below passes each input to its handler. For plain two-phase commit, read
+//! `begin.rs`, `decide/votes.rs`, `decide.rs` and `finish.rs`. Each phase's file begins with what
+//! the phase does, what it records, and what must hold.
 //!
-//! With a [plan](crate::plan), steps are done before the decision, and deliveries after it:
+//! | module | subject |
+//! |---|---|
+//! | `begin` | phase 1: a request begins a run, and branches are added to it |
+//! | `steps` | phase 2: the steps of a plan, with their conditions, waits and items |
+//! | `decide` | phase 3: votes, the decision, Paxos commit and three-phase commit |
+//! | `finish` | phase 4: the branches apply the decision |
+//! | `recover` | continuing after a crash, or after a loss of data |
+//! | `commands` | commit, abort, and the commands of operators |
+//! | `state` | the records, the saved state and the live state |
+//! | `views` | what lists, operators and traces show |
+//! | `inputs`, `effects` | the interface to the driver |
+//! | `transition`, `callers`, `retries` | helpers that all phases share |
 //!
-//! ```text
-//! Begun ─▶ running ── each step: Done, then the next ── prepare ─▶ Decided(commit) ─▶ deliver
-//!             └─ refused, no tries left, deadline, caller ─▶ Decided(abort) ─▶ undo, last first
-//! ```
+//! # Terms
 //!
-//! A branch with [rules](crate::rules) may be skipped or wait (`turns`, `signals`), get its result
-//! later (`replies`), be called for each of its items (`item_calls`), have a fallback (`refusals`),
-//! or bar the way back (`no_return`). A call may be queued (`backlog`), a step may wait for an
-//! operator (`pause`), and a worker's attempt may end after its undo (`late`). The last failure of
-//! each call is kept (`failures`), and an aborted saga may get another try (`restart`).
-//!
-//! Rules, with their sources (Mohan, Lindsay, Obermarck 1986, "R*"; Gray and Lamport 2006):
-//!
-//! * Nothing is recorded before the branches prepare. A crash then means abort, by presumption (R*,
-//!   section 3.1).
-//! * `Decided` is forced. Its sync is the commit point: no `Commit` leaves before it (R*, 2).
-//! * An abort is recorded too, and before a caller gets that answer: the answer for a gid never
-//!   changes. R* does not record it, but it has no callers that ask twice.
-//! * An inquiry is answered "abort" only when commit is impossible: never while votes are awaited.
-//! * The decision is sent to every branch that may be prepared, until each is *proved* finished.
-//!   Only then `Finished` is recorded. It is lazy, since losing it only means sending the decision
-//!   again (R*, 3.1: the end record need not be forced).
-//! * Read-only branches drop out (R*, 3.2). A read-only transaction is recorded all the same, so
-//!   that its gid keeps its answer.
-//! * A transaction of one branch that can prove its outcome commits in one phase. `Delegated` is
-//!   forced first, so that after a crash the branch is asked for its outcome, and never run again.
-//! * A branch that its application prepares may be prepared as soon as it is added: see `session`.
-//! * A run under a leased name may be decided before the node hears of it: see `leased`.
-//! * Other services may add branches with a ticket: see `joins`.
-//! * After a collision with others (a deadlock, a lock wait) the run is rolled back, and the
-//!   transaction runs again under another run id, as long as nothing is recorded: see `again`.
-//! * A run with a commit protocol is never delegated, held or read-only. Its coordinator aborts it
-//!   alone only when no member can have committed it: after a vote no, or, in three-phase commit,
-//!   before `PreCommitted`. Paxos commit with F = 0 is two-phase commit: no other process can
-//!   decide, and none of this applies.
+//! * The *gid* names a transaction. A *run* is one execution of it, with an id that is never
+//!   reused.
+//! * A *branch* is the work at one resource. It prepares and votes, or is a *step* (done before the
+//!   decision, and undone after an abort), or a *delivery* (made after the decision). A
+//!   *reservation* is a branch that prepares at a service.
+//! * A [*plan*](crate::plan) orders the branches of a run that is more than a set of plain
+//!   prepares.
+//! * The *driver* runs the machine: it writes the records, carries out the effects, and supplies
+//!   the inputs.
+//! * A record is *forced* if effects wait for its sync, and *lazy* otherwise; see
+//!   [`machine`](crate::machine).
+//! * A branch is *stuck* if it needs an operator. A run is *mixed* if a branch has ended against
+//!   the decision.
+//! * [`Known`] is the saved state of a run, and [`Live`] the state that a crash loses.
 
 mod begin;
 mod callers;
@@ -106,7 +113,7 @@ use alloc::vec::Vec;
 use self::transition::Transition;
 use crate::machine::{Machine, Misfit, Output, Summary};
 
-/// The machine. One for each gid.
+/// The state machine of a transaction. The driver keeps one state for each gid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transaction;
 
@@ -233,16 +240,18 @@ impl Machine for Transaction {
         saved.known.as_ref()?.queued()
     }
 
-    /// None: a transaction's stream is short.
+    /// There are no snapshots, because a transaction's stream is short.
     fn snapshot(_: &Saved) -> Option<Record> {
         None
     }
 }
 
+/// Converts a position in a list of branches.
 fn index(branch: usize) -> Index {
     Index::try_from(branch).expect("at most BRANCHES_MAX branches, checked by the caller")
 }
 
+/// The indices of all branches.
 fn indices(known: &Known) -> impl Iterator<Item = Index> + use<> {
     (0..known.branches.len()).map(index)
 }

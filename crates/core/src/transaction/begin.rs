@@ -1,4 +1,18 @@
-//! The beginning of a run.
+//! Phase 1: a caller's request begins a run, or attaches to the run that its gid already has.
+//!
+//! A transaction whose branches all prepare asks them for their votes at once, and records nothing:
+//! a crash then means abort, by presumption. `Begun` is forced first if a crash of this node does
+//! not end the run: with a plan, and with Paxos commit.
+//!
+//! What must hold:
+//!
+//! * A gid that has a record or an undecided run never begins another run. A repeated request gets
+//!   the outcome of the first one.
+//! * A request with the same gid and other content changes nothing.
+//!
+//! [`open`] adds branches to a run that has begun, [`sessions`] and [`joins`] have the rules for
+//! branches of applications and of other services, and [`leased`] handles runs of which the node
+//! hears only at their end.
 
 pub(super) mod joins;
 pub(super) mod leased;
@@ -13,6 +27,8 @@ use crate::{
 };
 
 impl Transition<'_> {
+    /// Starts a run if the gid is new. Otherwise the fingerprints show whether the request is a
+    /// repetition.
     pub(crate) fn on_begin(&mut self, begin: Begin) {
         let before = self.known.map(|known| &known.fingerprint);
         let before = before.or(self.live.voting.as_ref().map(|voting| &voting.fingerprint));
@@ -32,6 +48,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Starts the first run of a gid: by its plan, or by asking its branches to prepare.
     fn start_run(&mut self, begin: Begin) {
         let voting = Voting::new(&begin);
         if voting.plan.is_some() {
@@ -61,6 +78,7 @@ impl Transition<'_> {
         self.arm_timer(Timer::Votes(begin.run), begin.timeout_ms);
     }
 
+    /// Forces the plan before the first call leaves, and starts the branches that come first.
     pub(crate) fn start_plan(&mut self, voting: Voting, request: RequestId, ack: AckWhen) {
         let case = voting.case(&[]);
         let begun = Record::Begun { case, protocol: None, plan: voting.plan.clone() };

@@ -1,4 +1,9 @@
-//! TODO
+//! Decides when the callers that wait for a transaction are answered.
+//!
+//! A caller waits in `Live::waiters` for the outcome, or in `Live::adders` for the output of a step
+//! that it has added. Nobody is kept waiting for an operator, a signal or a distant time: the
+//! caller is told of that state instead. Nothing is recorded about callers; after a crash they
+//! repeat their requests.
 
 use alloc::vec::Vec;
 
@@ -18,7 +23,8 @@ pub const WAITERS_MAX: usize = 256;
 pub const WAITS_BRIEFLY_MS: u64 = 5_000;
 
 impl Transition<'_> {
-    /// Answers the caller if its answer is known; otherwise the caller waits.
+    /// Answers the caller if the transaction has come as far as `ack` demands, or is stuck.
+    /// Otherwise the caller waits.
     pub(crate) fn answer_or_wait(&mut self, request: RequestId, ack: AckWhen) {
         let answer = match self.known {
             Some(known) if known.is_mixed() => Some(Answer::Mixed),
@@ -44,7 +50,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Answers the callers that added a step.
+    /// Gives a step's output to the callers that added the step.
     pub(crate) fn answer_adders(&mut self, branch: Index, output: &JsonText) {
         let adders = core::mem::take(&mut self.live.adders);
         let (mine, others): (Vec<_>, Vec<_>) =
@@ -55,7 +61,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Answers the waiting callers: it is not known how long an operator takes.
+    /// Tells all waiting callers that the run is stuck, because an operator may take any time.
     pub(crate) fn answer_callers_stuck(&mut self) {
         let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
         let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
@@ -64,8 +70,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Answers the callers of a run that has nothing to do for long. `known` is the state after
-    /// this step.
+    /// Answers the callers of a run that waits only for signals and distant times. `known` is the
+    /// saved state after this step's records.
     pub(crate) fn answer_callers_of_long_wait(&mut self, known: &Known) {
         if !waits_for_long(known, self.live) {
             return;

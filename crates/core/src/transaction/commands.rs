@@ -1,4 +1,23 @@
 //! Commands of callers and operators to a transaction that has begun.
+//!
+//! This file finds the branch that a command names, passes the command to its handler, and handles
+//! `:commit` and `:abort` itself.
+//!
+//! What must hold:
+//!
+//! * Every command is answered once. One that is not possible in the present state is refused with
+//!   a reason.
+//! * A command that changes the plan or declares an outcome is forced, with its reason and author,
+//!   before it is answered.
+//!
+//! | command | handler |
+//! |---|---|
+//! | retry, edit | [`retry_and_edit`], [`edit_rules`] |
+//! | resolve | [`resolve`], [`resolve_items`] |
+//! | cancel, reschedule | [`cancel`], [`reschedule`] |
+//! | restart | [`restart_saga`] |
+//! | rerun | `recover/lost_branches.rs` |
+//! | signal, reply | `steps/signals.rs`, `steps/later_replies.rs` |
 
 pub(super) mod cancel;
 pub(super) mod edit_rules;
@@ -41,7 +60,7 @@ pub enum Command {
     },
     /// Replace the calls of a branch, and retry it.
     Edit {
-        /// The branch.
+        /// The name of the branch.
         branch: String,
         /// Its new calls.
         work: Work,
@@ -50,7 +69,7 @@ pub enum Command {
     },
     /// Declare a branch finished.
     Resolve {
-        /// The branch.
+        /// The name of the branch.
         branch: String,
         /// Whether the branch was seen committed at the participant.
         committed: bool,
@@ -181,6 +200,7 @@ impl Transition<'_> {
         }
     }
 
+    /// The index of the branch with this name, or the answer that refuses the command.
     fn branch_named(&self, name: &str) -> Result<Index, Answer> {
         let Some(known) = self.known else {
             return Err(match &self.live.voting {
@@ -195,6 +215,8 @@ impl Transition<'_> {
         at.map(index).ok_or(Answer::NoSuchBranch)
     }
 
+    /// Releases a held run or seals an open one, so that it commits if all branches vote yes. For a
+    /// decided run it only reports the outcome.
     fn commit_command(&mut self, request: RequestId, commit: &CommitRequest) {
         match &mut self.live.voting {
             Some(voting) if !voting.may_be_committed_by(commit) => {
@@ -223,6 +245,8 @@ impl Transition<'_> {
         }
     }
 
+    /// Aborts an undecided run if that is still possible. For a decided run it only reports the
+    /// outcome.
     fn abort_command(&mut self, request: RequestId, reason: String, cause: Cause) {
         if self.run_past_no_return().is_some() {
             return self.answer(request, Answer::WrongState(PAST_NO_RETURN));

@@ -1,4 +1,36 @@
-//! Takes the decision: records it, answers the callers, and sends it to the branches.
+//! Phase 3: the votes are counted, and the transaction is decided.
+//!
+//! This file writes the record `Decided`, answers the waiting callers, and hands over to
+//! [`finish`](super::finish).
+//!
+//! What must hold:
+//!
+//! * `Decided` is forced. Its sync is the commit point: no `Commit` leaves before it (R*, section
+//!   2).
+//! * An abort is recorded too, and before a caller gets that answer, so the answer for a gid never
+//!   changes. R* does not record it, but it has no callers that ask twice.
+//! * Read-only branches drop out (R*, 3.2). A read-only transaction is recorded all the same, so
+//!   that its gid keeps its answer.
+//! * A transaction of one branch that can prove its outcome commits in one phase. `Delegated` is
+//!   forced first, so that after a crash the branch is asked for its outcome, and never run again.
+//! * A run with a commit protocol is never delegated, held or read-only. Its coordinator aborts it
+//!   alone only when no member can have committed it: after a vote no, or, in three-phase commit,
+//!   before `PreCommitted`. Paxos commit with F = 0 is two-phase commit: no other process can
+//!   decide, and none of this applies.
+//!
+//! [`votes`] counts the votes, [`commit_checks`] comes last before a commit, [`deadline`] ends a
+//! plan that takes too long, and [`conflict_retry`] replaces the abort after a deadlock by another
+//! run.
+//!
+//! With a [commit protocol](crate::protocol), other processes take part in the decision. [`peers`]
+//! passes their messages to [`paxos`] or [`three_phase`]:
+//!
+//! ```text
+//! paxos        Begun ─▶ preparing ── all yes ──▶ Accepted (as acceptor 0) ─┬─ F + 1 ─▶ Decided
+//!                           └─ lost, timeout, restart ─▶ Claimed (leader) ─┘
+//! three-phase  preparing ── all yes ─▶ PreCommitted ── acknowledged, or dead ─▶ Decided(commit)
+//!                                           └─ restart: asks the members ─────▶ Decided(either)
+//! ```
 
 pub(super) mod commit_checks;
 pub(super) mod conflict_retry;
@@ -14,14 +46,15 @@ use crate::transaction::{
 };
 
 impl Transition<'_> {
-    /// Records the decision of a run that waits for votes or has begun, answers its callers, and
-    /// sends it to the branches.
+    /// Forces the decision of an undecided run, answers its callers, and sends it to the branches.
     pub(crate) fn decide(&mut self, decision: Decision) {
         let record = self.end_voting(decision);
         self.out.force(record.clone());
         self.carry_out_new_decision(&record);
     }
 
+    /// Drops the live state of the vote, and returns the record `Decided`, which the caller must
+    /// write.
     pub(crate) fn end_voting(&mut self, decision: Decision) -> Record {
         self.live.lead = None;
         if let Some(known) = self.run_with_rules() {
@@ -32,6 +65,7 @@ impl Transition<'_> {
         Record::Decided { decision, case }
     }
 
+    /// Ends the steps and carries out the decision in a record `Decided` that was just written.
     pub(crate) fn carry_out_new_decision(&mut self, record: &Record) {
         let mut after = Saved { known: self.known.cloned() };
         after.apply(record);
@@ -64,7 +98,8 @@ impl Transition<'_> {
         after.finish_if_all_applied(decided);
     }
 
-    /// Aborts an undecided run: at once, unless others may have committed it already.
+    /// Aborts an undecided run. Past the point of no return it does nothing, and with Paxos commit
+    /// it only proposes the abort, because the acceptors may have chosen commit.
     pub(crate) fn abort_if_possible(&mut self, reason: Reason) {
         if self.run_past_no_return().is_some() {
             return;
@@ -76,8 +111,8 @@ impl Transition<'_> {
         }
     }
 
-    /// The run is decided: tries are counted from the beginning, and callers that added a step are
-    /// answered.
+    /// The run is decided, so tries are counted from the beginning. After an abort, calls that have
+    /// not left are recalled, and the callers that added a step are answered.
     pub(crate) fn end_step_phase(&mut self, decided: &Known) {
         if decided.plan.is_none() {
             return;
@@ -99,14 +134,15 @@ impl Transition<'_> {
         }
     }
 
-    /// The only branch has answered how it ended: that is the decision.
+    /// Records a decision that was made outside this node: by the only branch in a one-phase
+    /// commit, or as an operator has declared it.
     pub(crate) fn record_delegated_outcome(&mut self, known: &Known, decision: Decision) {
         self.out.force(Record::Decided { decision: decision.clone(), case: None });
         let decided = Known { decision: Some(decision), ..known.clone() };
         self.carry_out_decision(&decided);
     }
 
-    /// Announces the state after `record`, which is about to be applied.
+    /// As [`Transition::carry_out_decision`], for the state after a record that was just written.
     pub(crate) fn carry_out_decision_after(&mut self, known: &Known, record: &Record) {
         let mut after = known.clone();
         after.apply(record);

@@ -1,4 +1,8 @@
-//! Effects of the transaction machine, and its answers to callers.
+//! The effects that the machine requests from its driver, and its answers to callers.
+//!
+//! The machine does no I/O itself. An effect leaves only after the forced records of its step are
+//! durable. A crash may lose it or cause it to be repeated, and its result comes back as an
+//! [`Input`](super::Input).
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
@@ -20,9 +24,9 @@ pub enum Effect {
     /// Let a branch do its work and vote. For a [session](Work::session): check that it is
     /// prepared.
     Prepare {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its resource.
         resource: String,
@@ -39,9 +43,9 @@ pub enum Effect {
     },
     /// Commit a branch.
     Commit {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its resource.
         resource: String,
@@ -53,9 +57,9 @@ pub enum Effect {
     /// Roll back a branch, after stopping its work if that is still running. A
     /// [session](crate::transaction::Known::is_session) must also be barred from preparing later.
     Abort {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its resource.
         resource: String,
@@ -65,9 +69,9 @@ pub enum Effect {
     /// Run a committed branch again that was lost by its database, under its own id, and commit it.
     /// The answer is `Acked`, with `Heuristic` if this can never succeed.
     Rerun {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its resource.
         resource: String,
@@ -81,9 +85,9 @@ pub enum Effect {
     /// Call a service. A do or try is answered with `Answered`, all other calls with `Acked`.
     /// A call that cannot be made now may be answered with `Queued`.
     Call {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The service.
         resource: String,
@@ -97,7 +101,7 @@ pub enum Effect {
     /// Give an ordered delivery its place in its queue, unless it has one. Its `Call` follows when
     /// the transaction's databases have committed. There is no answer.
     KeepPlace {
-        /// The run.
+        /// The id of the run.
         run: RunId,
         /// The delivery.
         branch: Index,
@@ -109,12 +113,12 @@ pub enum Effect {
     /// The run is aborted: calls of its steps and reservations that have not left yet need not
     /// leave. They are answered with `Unsent`.
     Recall {
-        /// The run.
+        /// The id of the run.
         run: RunId,
     },
     /// Ask whether the caller's local transaction committed; answered with `AskedBack`.
     Ask {
-        /// The run.
+        /// The id of the run.
         run: RunId,
         /// The service. The plan contains the call.
         resource: String,
@@ -155,15 +159,15 @@ pub enum Effect {
     /// No more effects follow for this run: it is finished, or never began because its gid was
     /// known already.
     Close {
-        /// The run.
+        /// The id of the run.
         run: RunId,
     },
     /// Alert an operator: a branch has ended otherwise than was decided or declared. Its run may
     /// have been closed, and is open again.
     Alarm {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// What was found.
         detail: String,
@@ -178,9 +182,9 @@ pub enum Effect {
     /// The turn of a branch with conditions or a time has come: evaluate its
     /// [rules](crate::plan::Plan::rules), and answer with `Checked`.
     Check {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The data that its rules may use.
         context: CallContext,
@@ -188,9 +192,9 @@ pub enum Effect {
     /// As `Call`, for one item of a branch, which has an idempotency key of its own. It is answered
     /// with `ItemAnswered`.
     CallItem {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The item.
         item: Item,

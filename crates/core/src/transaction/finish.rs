@@ -1,4 +1,22 @@
-//! After the decision: sends it to the branches until each is proved finished.
+//! Phase 4: the decision is sent to the branches until each is proved finished.
+//!
+//! A branch that prepared is committed or rolled back, a reservation is confirmed or cancelled,
+//! steps are undone from the last to the first, and deliveries are made. The phase records
+//! `Applied` for the branches of a plan, `Stuck` or `Heuristic` for a branch that needs an
+//! operator, and at last `Finished`.
+//!
+//! What must hold:
+//!
+//! * The decision is sent to every branch that may be prepared or done, until that branch is
+//!   *proved* finished or an operator declares it so. No failure ends the
+//!   [retries](super::retries).
+//! * Only then `Finished` is recorded. It is lazy, since losing it only means sending the decision
+//!   again (R*, section 3.1: the end record need not be forced).
+//! * An [`inquiry`] is answered "abort" only when commit is impossible: never while votes are
+//!   awaited.
+//!
+//! [`ordered_queues`] derives the deliveries' positions in their queues, and [`late_results`]
+//! handles a worker's attempt that ends after its undo.
 
 pub(super) mod inquiry;
 pub(super) mod late_results;
@@ -34,6 +52,7 @@ impl Known {
         })
     }
 
+    /// Whether a branch has applied the decision, is declared finished, or has nothing to do.
     pub(crate) fn has_applied_decision(&self, live: &Live, branch: Index) -> bool {
         let fate = &self.branches[usize::from(branch)].fate;
         live.activity(branch) == Activity::Finished
@@ -58,6 +77,8 @@ impl<'a> Transition<'a> {
         }
     }
 
+    /// Sends a branch its commit, rollback, undo, confirm, cancel or delivery, if its turn has come
+    /// and it is idle.
     pub(crate) fn send_decision(&mut self, known: &Known, branch: Index) {
         let is_turn = known.is_pending(branch) && self.is_turn_for_decision(known, branch);
         let progress = self.progress_mut(known, branch);
@@ -138,6 +159,8 @@ impl<'a> Transition<'a> {
         }
     }
 
+    /// Handles a branch's response to the decision. In a one-phase commit, that response is the
+    /// decision.
     pub(crate) fn on_decision_ack(&mut self, run: RunId, branch: Index, ack: Ack, took_ms: u64) {
         let Some(known) = self.finishing_run(run) else { return };
         let Some(recorded) = known.branches.get(usize::from(branch)) else { return };
@@ -232,7 +255,7 @@ impl<'a> Transition<'a> {
         self.carry_out_decision_after(known, &record);
     }
 
-    /// The run, if the decision is being sent to its branches.
+    /// The saved state, if it belongs to this run and the decision is being sent to its branches.
     pub(crate) fn finishing_run(&self, run: RunId) -> Option<&'a Known> {
         let known = self.known.filter(|known| known.run == run && !known.finished);
         known.filter(|known| !known.is_undecided())
@@ -260,6 +283,8 @@ impl<'a> Transition<'a> {
         indices(known).all(|branch| known.has_applied_decision(self.live, branch))
     }
 
+    /// Whether all branches that prepare have applied the decision. Deliveries may still be
+    /// pending.
     pub(crate) fn have_prepared_applied(&self, known: &Known) -> bool {
         indices(known)
             .all(|at| known.kind(at) != Kind::Prepare || known.has_applied_decision(self.live, at))

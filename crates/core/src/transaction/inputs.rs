@@ -1,4 +1,4 @@
-//! Inputs of the transaction machine, and the parts of its records.
+//! The inputs of the machine: requests of callers, results of effects, and timers.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -18,40 +18,53 @@ pub type Index = u8;
 
 /// An input of a transaction.
 ///
-/// Every answer and timer names its run. If that is not the current run, the input is late and
+/// Every response and timer names its run. If that is not the current run, the input is late and
 /// changes nothing.
+///
+/// | source | inputs |
+/// |---|---|
+/// | a caller or an operator | `Begin`, `Add`, `AddWith`, `Command`, `Leased` |
+/// | `Effect::Prepare` | `Voted`, perhaps after `Returned` |
+/// | a do or try | `Answered`, `Accepted` or `Queued`, perhaps after `Responded`, `Failed` |
+/// | sending the decision | `Acked`; for a service also `Accepted` or `Queued` |
+/// | `CallItem`, `Check` or `Ask` | `ItemAnswered`, `Checked` or `AskedBack` |
+/// | a participant or a peer, unasked | `Inquired`, `Received`, `LateResult` |
+/// | the driver itself | `Fired`, `Seen`, `SaveFailures` |
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(clippy::large_enum_variant, reason = "a boxed `Begin` costs every run an allocation")]
 pub enum Input {
     /// A caller asks to run the transaction, or repeats the request.
     Begin(Begin),
-    /// A branch answered the prepare.
+    /// The vote of a database, a shard or the event store, which ends an `Effect::Prepare`.
     Voted {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its vote.
         vote: Vote,
         /// Tries and time of the prepare; absent if no record needs them.
         tried: Option<Tried>,
     },
-    /// A branch answered the decision.
+    /// A participant's response to the *decision*: it ends an `Effect::Commit`, `Abort` or `Rerun`,
+    /// or the `Call` of an undo, confirm, cancel or delivery. Calls before the decision end with
+    /// `Answered`.
     Acked {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its answer.
         ack: Ack,
         /// How long the call took, in ms.
         took_ms: u64,
     },
-    /// A service answered the do of a step, or the try of a reservation.
+    /// A service's result for the do of a step or the try of a reservation, which ends that
+    /// `Effect::Call`. Calls after the decision end with `Acked`.
     Answered {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Its answer.
         reply: Reply,
@@ -64,7 +77,7 @@ pub enum Input {
     Inquired {
         /// The request to answer.
         request: RequestId,
-        /// The run.
+        /// The id of the run.
         run: RunId,
     },
     /// A command of a caller or an operator.
@@ -80,28 +93,31 @@ pub enum Input {
     Add {
         /// The request to answer.
         request: RequestId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Branch,
     },
-    /// What a participant's data show of a branch that was finished.
+    /// The driver has looked at a participant's data, and reports whether a finished branch's
+    /// effect is there.
     Seen {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Whether its effect is there.
         committed: bool,
         /// How this was found.
         detail: String,
     },
-    /// A service was asked whether the caller's local transaction committed.
+    /// The caller's service has answered an `Effect::Ask`: whether the caller's local transaction
+    /// committed.
     AskedBack {
-        /// The run.
+        /// The id of the run.
         run: RunId,
         /// `Done`: it has committed. `Refused`: it never will.
         reply: Reply,
     },
-    /// A message of a peer about a run with a commit protocol.
+    /// A shard's message in Paxos commit or three-phase commit. It may come at any time, and
+    /// belongs to no effect.
     Received {
         /// The message.
         message: Message,
@@ -110,55 +126,58 @@ pub enum Input {
     AddWith {
         /// The request to answer.
         request: RequestId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Branch,
         /// Its rules.
         rules: Box<Rules>,
     },
-    /// The driver has checked the rules of a branch.
+    /// The driver has evaluated the rules of a branch, which ends an `Effect::Check`.
     Checked {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// What it found.
         verdict: Verdict,
     },
-    /// A service accepted the do or undo of a step that may reply later. This is the call's
-    /// answer, instead of `Answered` or `Acked`.
+    /// A service has accepted the do or undo of a step that may reply later. It ends the call in
+    /// place of `Answered` or `Acked`, and the result follows as [`Command::Reply`]. It has nothing
+    /// to do with the record `Accepted` of Paxos commit.
     Accepted {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Whether the call was the undo.
         undo: bool,
         /// The time now, in ms since 1970.
         now_ms: u64,
     },
-    /// The output of a database's branch that prepares. It must come before the branch's vote.
+    /// The rows that a database's branch has returned, as its output. It ends no effect: the driver
+    /// sends it just before the branch's `Voted`.
     Returned {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The output.
         output: JsonText,
     },
-    /// A service's response is to be recorded. It must come before the call's answer.
+    /// The status and values of a service's response, which are to be recorded. It ends no effect:
+    /// the driver sends it just before the input that ends the call.
     Responded {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The response.
         response: Box<Response>,
     },
     /// A service answered the call for one item, whatever its verb.
     ItemAnswered {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// The item.
         item: ItemIndex,
@@ -171,18 +190,18 @@ pub enum Input {
     Leased(Box<LeasedDecision>),
     /// The answer to a `Call` that was not made. The driver fires `Timer::Retry` when it can be.
     Queued {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The branch.
+        /// The index of the branch in its transaction.
         branch: Index,
         /// Why the call must wait.
         reason: QueuedFor,
     },
     /// A worker's attempt of a do has ended after its lease, and may have taken effect.
     LateResult {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// The step.
+        /// The index of the step.
         branch: Index,
         /// The item, if the step has items.
         item: Option<ItemIndex>,
@@ -191,7 +210,7 @@ pub enum Input {
     },
     /// An attempt of a call has failed. It must come before the call's answer.
     Failed {
-        /// The run.
+        /// The id of the run.
         run: RunId,
         /// The failure. The machine sets its count.
         failure: Box<CallFailure>,

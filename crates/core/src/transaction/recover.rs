@@ -1,4 +1,22 @@
-//! Recovery after a crash or a loss of data.
+//! Recovery: continues a run after a restart of the node, from its records alone.
+//!
+//! | last record | after the restart |
+//! |---|---|
+//! | none | nothing; the search for [orphans](crate::orphans) rolls the branches back |
+//! | `Begun` with a plan, `Done` | it continues, or aborts if a branch may have prepared |
+//! | `Begun` for Paxos commit | the node leads a new ballot |
+//! | `PreCommitted` | the node asks the members for their outcome |
+//! | `Delegated`, `Decided` | the commit or the decision is sent again |
+//!
+//! What must hold:
+//!
+//! * A step that is not recorded as done is called again with the same key, and counts as possibly
+//!   done if its turn may have come.
+//! * Once a branch of a plan may have been asked to prepare, the run is aborted, because votes are
+//!   not recorded, and no branch is prepared twice.
+//!
+//! Two modules recover from a loss of data: [`lost_branches`] from a database that has lost a
+//! committed branch, and [`lost_commit`] from a log that has lost a decision.
 
 pub(super) mod lost_branches;
 pub(super) mod lost_commit;
@@ -13,7 +31,7 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// After a restart: continues a run that is not decided, or aborts it.
+    /// Rebuilds the live state of a run with a plan. An undecided run continues, or is aborted.
     pub(crate) fn resume_plan(&mut self) {
         let Some(known) = self.known.filter(|known| !known.finished) else { return };
         let Some(plan) = &known.plan else { return };
@@ -50,7 +68,7 @@ impl Transition<'_> {
         self.advance();
     }
 
-    /// After a restart: continues a run that its commit protocol decides.
+    /// Continues a run that Paxos commit or three-phase commit decides.
     pub(crate) fn resume_protocol(&mut self) {
         let Some(known) = self.known.filter(|known| known.is_left_to_protocol()) else { return };
         match &known.protocol {

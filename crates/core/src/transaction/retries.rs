@@ -1,4 +1,9 @@
-//! TODO
+//! Classifies failed calls, and retries the calls that must succeed.
+//!
+//! A call *must succeed* after the decision (a commit, rollback, undo or delivery) and past the
+//! point of no return. Its failure cannot abort the run, so it is repeated for ever. When its retry
+//! limits are used up, the branch is recorded as `Stuck`, which alerts an operator, and the retries
+//! go on. The retries of a do that may still abort the run are in `steps/do_results.rs`.
 
 use alloc::{format, string::String};
 
@@ -12,8 +17,9 @@ use crate::{
 
 /// A call that failed, and must be repeated.
 pub(crate) struct FailedCall {
-    /// The answer.
+    /// The participant's response, or the error, as shown to operators.
     pub(crate) detail: String,
+    /// Whether the call counts as a try, and whether it needs an operator.
     pub(crate) kind: FailureKind,
     /// Least wait before the next call, in ms.
     pub(crate) after_ms: u64,
@@ -27,7 +33,7 @@ pub(crate) enum FailureKind {
     /// It does not count as a try: the call did not arrive, the service did not take it, or the
     /// service still works on an earlier one.
     Unsent,
-    /// The answer makes no sense.
+    /// The response makes no sense, so an operator must look at it.
     Broken,
 }
 
@@ -88,7 +94,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Makes a branch wait before its next call. It must have an entry in `progress`.
+    /// Arms the timer for a branch's next call. The branch must have an entry in `Live::progress`.
     pub(crate) fn schedule_retry(&mut self, run: RunId, branch: Index, wait_ms: u64) {
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.activity = Activity::Waiting;
@@ -96,7 +102,8 @@ impl Transition<'_> {
         self.arm_timer(Timer::Retry(run, branch), wait_ms);
     }
 
-    /// The wait of a branch is over, or an operator ends it.
+    /// Repeats a branch's do, or sends the decision to it again. An operator's retry also comes
+    /// here.
     pub(crate) fn on_retry_timer(&mut self, run: RunId, branch: Index) {
         if self.try_retry_do(run, branch) {
             return;
@@ -109,7 +116,8 @@ impl Transition<'_> {
         }
     }
 
-    /// A call that must succeed is in progress. It is no failure, but it must not go on unnoticed.
+    /// The service still works on a call that must succeed, so it is asked again later. That is no
+    /// failure, but after the time limit the branch is stuck, so that an operator notices it.
     pub(crate) fn poll_call_in_progress(&mut self, known: &Known, branch: Index, after_ms: u64) {
         self.progress_mut(known, branch).last_answer = Some("in progress".into());
         let Some(plan) = known.plan.as_ref().filter(|_| known.is_called(branch)) else {
@@ -127,6 +135,8 @@ impl Transition<'_> {
         self.mark_stuck(known, branch, "in progress for longer than its time limit".into());
     }
 
+    /// Records that a branch needs an operator and tells the callers, unless its fate is known
+    /// already.
     pub(crate) fn mark_stuck(&mut self, known: &Known, branch: Index, detail: String) {
         if known.branches[usize::from(branch)].fate == Fate::Open {
             self.out.note(Record::Stuck { branch, detail });
@@ -139,6 +149,7 @@ impl Transition<'_> {
 /// branch has another limit.
 const IN_PROGRESS_MS_MAX: u64 = 3_600_000;
 
+/// A refusal of a call that must succeed needs an operator, like a response that makes no sense.
 pub(crate) fn refusal_as_failure(message: &str) -> FailedCall {
     // A service's refusal may be as long as an output.
     let end = message.floor_char_boundary(REASON_BYTES_MAX);

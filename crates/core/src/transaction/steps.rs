@@ -1,5 +1,11 @@
-//! Before the decision, with a plan: steps are done, reservations are tried, and all other branches
+//! Phase 2, for a run with a plan: steps are done, reservations are tried, and all other branches
 //! prepare, each in its turn.
+//!
+//! This file starts the branches whose turn has come, and [`do_results`] handles the services'
+//! responses. The phase records `Done` for each step, and ends when all branches have voted or one
+//! has failed.
+//!
+//! What must hold:
 //!
 //! * The plan is durable before the first call leaves, because services cannot list the calls that
 //!   they got.
@@ -7,9 +13,6 @@
 //!   next step's call, a prepare, the decision, the caller's answer.
 //! * A reservation is tried as a step is done, but its "done" is recorded with the decision, as
 //!   votes are. The rules for a do and its undo also hold for a try and its cancel.
-//! * After a restart the run continues forward: a step that is not recorded as done is called
-//!   again, with the same key. But once a branch may have been asked to prepare, the run is
-//!   aborted, because votes are not recorded, and a branch is not prepared twice.
 //! * An abort undoes every step that was begun and not certainly refused (Garcia-Molina and Salem
 //!   1987, section 2: the compensating transactions of all that ran). A step is not undone if its
 //!   calls never arrived.
@@ -19,6 +22,20 @@
 //!   still do the step: one call is known to have done it, or all were answered for good. A
 //!   restarted node does not know which calls had left, so it accepts this answer only for steps
 //!   that are known to be done.
+//!
+//! The other modules each add one feature. Those marked * also serve calls after the decision.
+//!
+//! | module | a branch … |
+//! |---|---|
+//! | [`branch_rules`] * | has a condition, or waits for a time |
+//! | [`signals`] | waits for a signal |
+//! | [`later_replies`] * | is accepted by its service, which replies later |
+//! | [`responses`] * | has its response recorded, or its result polled |
+//! | [`item_calls`] * | is called once for each item of a list |
+//! | [`fallbacks`] | is refused, and the run goes on without it |
+//! | [`no_return`] | is the point of no return |
+//! | [`pause`] | waits for an operator when its retries are used up |
+//! | [`backlog`] * | cannot be called now, so its call is queued |
 
 pub(super) mod backlog;
 pub(super) mod branch_rules;
@@ -43,8 +60,8 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// The retries of a step or reservation now. Polls have a time limit of their own, and a failed
-    /// one says nothing about the work.
+    /// The retry limits that apply to a step or reservation now. Polls have a time limit of their
+    /// own and no limit of attempts, because a failed poll says nothing about the work.
     pub(crate) fn retry_limits(&self, plan: &Plan, branch: Index) -> Patience {
         let patience = plan.patience(branch);
         match self.known.and_then(|known| known.polling(branch)) {
@@ -85,6 +102,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Whether any branch was asked to prepare. The time limit for the votes runs from the first.
     fn has_begun_to_prepare(&self, plan: &Plan) -> bool {
         let mut branches = (0..).zip(&self.live.progress);
         branches.any(|(at, progress)| plan.kind(at) == Kind::Prepare && progress.is_begun)
@@ -122,6 +140,7 @@ impl Transition<'_> {
         });
     }
 
+    /// Asks a branch of the plan to do its work and prepare.
     fn send_prepare(&mut self, run: RunId, plan: &Arc<Plan>, branch: Index) {
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.is_begun = true;
@@ -152,7 +171,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Retries a step after its wait, unless it is paused; false if it is not waiting.
+    /// Repeats the do of a step that waits for a retry, unless the step is paused. Returns false if
+    /// the retry is not for a do, so that it may be for the decision.
     pub(crate) fn try_retry_do(&mut self, run: RunId, branch: Index) -> bool {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return false;

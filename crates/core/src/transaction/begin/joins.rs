@@ -13,7 +13,7 @@ use crate::{
     vote::Cause,
 };
 
-/// What a caller says with its `:commit`.
+/// The options of a caller's `:commit`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct CommitRequest {
@@ -21,7 +21,7 @@ pub struct CommitRequest {
     pub ticket_hash: String,
     /// The names of the branches that other services have reported to it.
     pub joined: Vec<String>,
-    /// When it is answered.
+    /// When the caller is answered.
     pub ack: AckWhen,
 }
 
@@ -43,6 +43,7 @@ impl Known {
 }
 
 impl Voting {
+    /// Whether the caller may commit: anybody may, unless the run is joinable and so has an owner.
     pub(crate) fn may_be_committed_by(&self, commit: &CommitRequest) -> bool {
         let hash = self.plan.as_ref().map_or("", |plan| &plan.terms.ticket_hash);
         hash.is_empty() || hash == commit.ticket_hash

@@ -1,18 +1,18 @@
 //! Runs under [leased names](crate::lease), of which the node hears only when their work is done.
 //!
 //! * Nothing is recorded before the decision, so one record holds the run and the decision.
-//! * The driver brings the decision: the application's word that all sessions are prepared, the
-//!   mark of a database that has decided, or an abort. It brings an abort only when no database can
-//!   decide any more. The first decision that arrives holds.
+//! * The driver supplies the decision. It commits if the application reports that all sessions are
+//!   prepared, or if it finds the mark of a database that has decided. It aborts only when no
+//!   database can decide any more. The first decision that arrives holds.
 //! * An application that needs more than sessions opens the run under its leased id. From then on
-//!   it is like any other, and an abort that is brought counts as its deadline would.
+//!   it is like any other run, and an abort from the driver has the effect of its deadline.
 
 use crate::{
     id::RequestId,
     transaction::{AckWhen, Answer, Case, Decision, Effect, Known, Record, transition::Transition},
 };
 
-/// The end of a run that may have no record yet.
+/// The decision about a leased run, which may have no record yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeasedDecision {
     /// The request to answer, at the decision.
@@ -26,6 +26,7 @@ pub struct LeasedDecision {
 }
 
 impl Transition<'_> {
+    /// Records and carries out the decision, unless the run is open or has records already.
     pub(crate) fn on_leased_decision(&mut self, brought: LeasedDecision) {
         let LeasedDecision { request, case, decision, is_applied } = brought;
         match (&self.live.voting, decision) {

@@ -1,4 +1,8 @@
-//! TODO
+//! Open runs, to which a caller adds branches one by one until it sends `:commit`.
+//!
+//! Each new branch is forced as `Added` before it is called or its caller is answered. An added
+//! step starts at once, and its caller waits for the output. Branches that prepare start only after
+//! the run is *sealed*, that is, closed to new branches.
 
 use alloc::{boxed::Box, sync::Arc};
 
@@ -70,6 +74,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Forces the record of a new branch, and starts the branch if its turn has come.
     fn record_added_branch(&mut self, request: RequestId, branch: Branch, rules: Option<Rules>) {
         let voter = Voter::of(&branch);
         let record = match rules {
@@ -86,6 +91,8 @@ impl Transition<'_> {
         });
     }
 
+    /// Answers the caller that added a branch. If the branch is a step that can run now, the caller
+    /// waits for its output.
     fn answer_adder_or_wait(&mut self, request: RequestId, branch: Index) {
         let Some(voting) = &self.live.voting else { return };
         let answer = match (voting.kind(branch), voting.vote(branch)) {
@@ -99,7 +106,9 @@ impl Transition<'_> {
         self.answer(request, answer);
     }
 
-    /// No branch can be added any more, so branches that prepare can start.
+    /// Closes the run to new branches, so that the branches that prepare can start. `Sealed` is
+    /// forced before them, so that a restarted node knows that they may be prepared. It is lazy if
+    /// only [sessions](super::sessions) prepare.
     pub(crate) fn seal(&mut self) {
         let Some(voting) = &mut self.live.voting else { return };
         let prepares =

@@ -1,4 +1,7 @@
-//! TODO
+//! The command `cancel`, which drops a delayed delivery before it reaches its receiver.
+//!
+//! The delivery is recorded as `Skipped`. That record is forced before the answer, so a delivery
+//! that is reported as cancelled is never made, even after a crash.
 
 use alloc::string::String;
 
@@ -9,8 +12,8 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// Cancels a delivery of which no call can have arrived. After the record `Reached`, only the
-    /// process that wrote it can know that: calls are not recorded.
+    /// Cancels a delivery of which no call can have arrived. Calls are not recorded, so after the
+    /// record `Reached` only the process that wrote it can know that.
     pub(crate) fn cancel_command(&mut self, request: RequestId, branch: Index, reason: String) {
         let Some(known) = self.known else { return };
         let fate = &known.branches[usize::from(branch)].fate;

@@ -1,8 +1,9 @@
-//! New conditions, or a new time, for a branch that is stuck because its own cannot be evaluated.
+//! Lets an edit replace the conditions or the time of a branch that is stuck because they cannot be
+//! evaluated.
 //!
-//! They are part of an ordinary edit. Its command and its record have only calls, so the rules are
-//! stored among the headers of the first call, under names that HTTP does not allow. Applying the
-//! record moves them into the plan.
+//! The command `Edit` and its record have only calls, so the new rules are stored among the headers
+//! of the first call, under names that HTTP does not allow. Applying the record moves them into the
+//! plan.
 
 use alloc::{
     format,
@@ -15,6 +16,7 @@ use crate::{
     transaction::{Fate, KnownBranch},
 };
 
+/// The beginning of the header names that carry rules.
 const PREFIX: &str = ":rules.";
 
 impl KnownBranch {
@@ -70,6 +72,7 @@ impl Calls {
         Some(rules)
     }
 
+    /// Whether [`Calls::with_rules`] has added rules to these calls.
     pub(crate) fn has_rules(&self) -> bool {
         self.act.headers.iter().any(|(name, _)| name.starts_with(PREFIX))
     }

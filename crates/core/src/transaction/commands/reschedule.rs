@@ -1,4 +1,7 @@
-//! The operator's command that moves the time until which a branch waits.
+//! The command `reschedule`, by which an operator moves the time until which a branch waits.
+//!
+//! The wait may be for a signal, a time or a reply. `Rescheduled` is forced, and gives the wait a
+//! new number, so that the timer for the old time is ignored.
 
 use alloc::string::String;
 

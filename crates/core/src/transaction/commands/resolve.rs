@@ -1,4 +1,9 @@
-//! TODO
+//! The command `resolve`, by which an operator declares how a branch has ended.
+//!
+//! Before the decision it gives a step its result: done lets the run continue, and not done aborts
+//! it. After the decision it ends the retries of a branch that is stuck or has ended against the
+//! decision. If the decision was left to a branch or a commit protocol that can no longer tell it,
+//! the declaration becomes the decision.
 
 use alloc::string::String;
 
@@ -18,11 +23,12 @@ pub(crate) struct Resolution {
     pub(crate) committed: bool,
     /// Resolve the branch even if it can still end by itself.
     pub(crate) anyway: bool,
+    /// The reason, and who gave the command.
     pub(crate) reason: String,
 }
 
 impl Transition<'_> {
-    /// An operator declares how a branch ended.
+    /// Records the declaration, unless the branch is finished or can still end by itself.
     pub(crate) fn resolve_command(
         &mut self,
         request: RequestId,
@@ -86,8 +92,8 @@ impl Transition<'_> {
         self.record_delegated_outcome(&resolved, decision);
     }
 
-    /// Before the decision: after a step that is done the run continues; one that is not done
-    /// aborts it.
+    /// Resolves a step before the decision. If it is declared done, the run continues; otherwise
+    /// the run aborts.
     fn resolve_step(
         &mut self,
         known: &Known,

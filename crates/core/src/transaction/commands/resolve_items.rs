@@ -1,7 +1,9 @@
-//! An operator's declaration about the items of a branch.
+//! The command `resolve` for a branch with items: an operator declares how its stuck items have
+//! ended.
 //!
-//! The command names no item, so it covers only those that need an operator. An item that has
-//! failed once beside them, or after the operator has looked, was not seen by anybody.
+//! The command names no item, so it covers only those that need an operator. Another item may have
+//! failed once beside them, or after the operator looked. Nobody has checked its outcome, so it is
+//! retried as usual.
 
 use alloc::vec::Vec;
 
@@ -69,7 +71,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Aborts the run, which undoes the other items.
+    /// The stuck items are declared not done. That aborts the run, which undoes the other items.
     fn resolve_items_as_not_done(
         &mut self,
         known: &Known,

@@ -108,6 +108,7 @@ impl Known {
         })
     }
 
+    /// Checks that the record `Restarted` fits this state.
     pub(crate) fn check_restarted(&self) -> Result<(), Misfit> {
         require(self.is_aborted(), "the transaction is not aborted")?;
         require(self.next_try().is_none(), "the transaction is restarted already")
@@ -115,6 +116,7 @@ impl Known {
 }
 
 impl Transition<'_> {
+    /// Cancels the remaining deliveries, and records the next try.
     pub(crate) fn restart_command(
         &mut self,
         request: RequestId,

@@ -1,4 +1,9 @@
-//! Commands of operators, and new branches from the callers of open transactions.
+//! The operator's commands that repeat a branch's call: `retry` as it is, and `edit` with new
+//! calls.
+//!
+//! Both end the branch's wait, and count its tries from the beginning. A retry with a fresh
+//! idempotency key is an edit that changes only the key. `Edited` is forced before the new call
+//! leaves, and no branch is edited while a call of it is under way.
 
 use alloc::{boxed::Box, string::String, vec, vec::Vec};
 
@@ -13,7 +18,8 @@ use crate::{
 const NOT_EDITABLE: &str = "nothing is left to edit";
 
 impl Transition<'_> {
-    /// Retries waiting branches now, and counts their tries from the beginning.
+    /// Retries the branch in `only`, or all branches, now. `fresh_key` holds the operator's reason
+    /// if the call is to get a new idempotency key.
     pub(crate) fn retry_command(
         &mut self,
         request: RequestId,
@@ -52,6 +58,8 @@ impl Transition<'_> {
         self.answer(request, Answer::Taken);
     }
 
+    /// Resets a branch's tries and time, resumes it if it is paused, and calls it if it waits for a
+    /// retry.
     pub(crate) fn retry_with_fresh_limits(&mut self, known: &Known, branch: Index) {
         let progress = self.progress_mut(known, branch);
         if !progress.activity.is_called() {
@@ -66,8 +74,8 @@ impl Transition<'_> {
         self.on_retry_timer(known.run, branch);
     }
 
-    /// Replaces the calls of a branch, the outputs that they use, and
-    /// [perhaps its rules](crate::transaction::repair).
+    /// Replaces the calls of a branch, the outputs that they use, and [perhaps its
+    /// rules](super::edit_rules).
     pub(crate) fn edit_command(
         &mut self,
         request: RequestId,
@@ -99,7 +107,7 @@ impl Transition<'_> {
         self.replace_calls(request, branch, calls, uses, reason);
     }
 
-    /// Records the new calls of a branch, and makes them.
+    /// Checks that the new calls are safe for the branch, forces `Edited`, and makes the call.
     fn replace_calls(
         &mut self,
         request: RequestId,
@@ -127,7 +135,7 @@ impl Transition<'_> {
                 .answer(request, Answer::WrongState("its service works on it, and replies"));
         }
         if known.rules(branch).is_some_and(Rules::is_checked) {
-            // Its rules stay, and need what they used.
+            // Its rules stay, and still need the outputs that they used.
             uses.extend(known.uses(branch).into_iter().flatten());
             uses.sort_unstable();
             uses.dedup();

@@ -1,9 +1,9 @@
-//! The last check before a commit: deliveries that have a list, or use an output that is null or
-//! partial, and confirms that use the partial output of their try.
+//! Checks before a commit that the calls after the commit can be built.
 //!
-//! After the commit, a call that needs a field of a skipped branch, or one that was too long to be
-//! kept, could only be stuck. So the driver checks these calls first, one after the other, and a
-//! refusal aborts the run. Nothing is recorded: after a restart, the checks begin again.
+//! A delivery or a confirm may need a field of a skipped branch, a field that was too long to be
+//! kept, or a list that turns out to be none. After the commit, such a call could only be stuck. So
+//! the driver checks these calls first, one after the other, and a refusal aborts the run. Nothing
+//! is recorded: after a restart, the checks begin again.
 
 use crate::{
     plan::Kind,
@@ -54,6 +54,8 @@ impl Transition<'_> {
         self.live.voting.as_ref()?.vote(branch)
     }
 
+    /// Whether the branch is a delivery that has a list or uses a null or partial output, or a
+    /// reservation whose confirm uses the partial output of its try.
     fn needs_check_before_commit(&self, known: &Known, branch: Index) -> bool {
         // With `ask`, the caller has committed its own transaction, so this one must commit too.
         let Some(plan) = known.plan.as_ref().filter(|plan| plan.terms.ask.is_none()) else {
@@ -93,6 +95,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Checks the next branch from `first` on that needs it, or commits if none is left.
     fn check_next_or_commit(&mut self, known: &Known, first: Index) {
         match indices(known).find(|at| *at >= first && self.needs_check_before_commit(known, *at)) {
             Some(branch) => self.request_rule_check(known, branch),

@@ -1,19 +1,19 @@
-//! Runs a transaction again after a collision with others.
+//! Runs a transaction again after a conflict with other transactions.
 //!
-//! A deadlock, a lock that was not free in time and a serialization failure say nothing about the
-//! transaction itself: in another run it may commit. While nothing is recorded, and only branches
-//! that prepare were called, the failed run need not be known to anyone.
+//! A deadlock, a lock timeout and a serialization failure say nothing about the transaction itself:
+//! in another run it may commit. While nothing is recorded, and only branches that prepare were
+//! called, nobody needs to learn of the failed run.
 //!
-//! * The failed run is taken back: each branch that may be prepared is rolled back. The next run
+//! * The failed run is rolled back ("taken back") at each branch that may be prepared. The next run
 //!   begins when all branches have proved that. If a branch cannot prove it, the transaction is
 //!   aborted.
 //! * The next run has an id of its own, since no branch does its work twice under one name. A late
-//!   message about a run that was taken back gets the presumed answer: aborted.
+//!   message about a run that was rolled back gets the presumed answer: aborted.
 //! * Its branches prepare one after the other, in the order of their resources' names. Transactions
 //!   that do so do not wait for each other in a circle (Havender 1968). The runtime may order the
-//!   first run in the same way, at resources with recent collisions.
+//!   first run in the same way, at resources with recent conflicts.
 //! * Callers are answered once, when a run is decided. The time limit of the first run covers all
-//!   of them.
+//!   runs.
 //!
 //! Some runs are never repeated: those with a plan, since steps may be done; those with a commit
 //! protocol, since members may decide them; and those with a delegated decision. All of these are
@@ -47,7 +47,7 @@ pub struct ConflictRetry {
     timeout_ms: u64,
     /// Whether its branches prepare one after the other.
     in_order: bool,
-    /// Why the last run was taken back.
+    /// The conflict for which the last run was rolled back.
     last_conflict: Option<Reason>,
     /// Whether the run is being taken back.
     is_taken_back: bool,
@@ -98,7 +98,8 @@ impl Voting {
         self.plan.is_none() && self.again.as_ref().is_none_or(|again| !again.in_order)
     }
 
-    /// Why the last run was taken back, if no branch is preparing at this moment.
+    /// The last conflict, if the next run has not begun to prepare. A timeout then reports that
+    /// conflict.
     pub(crate) fn conflict_between_runs(&self, progress: &[Progress]) -> Option<&Reason> {
         let again = self.again.as_ref()?;
         let waits = progress.iter().any(|entry| entry.activity == Activity::Waiting);
@@ -130,7 +131,8 @@ impl Transition<'_> {
         self.prepare_next_in_order();
     }
 
-    /// Takes the run back, if it was refused because of a collision and can run again.
+    /// Begins to roll the run back, if a conflict has refused it and it can run again. Returns
+    /// whether it did.
     pub(crate) fn try_roll_back_for_retry(&mut self, reason: &Reason) -> bool {
         let Live { voting: Some(voting), progress, .. } = &mut *self.live else { return false };
         let run = voting.run;
@@ -153,7 +155,8 @@ impl Transition<'_> {
         true
     }
 
-    /// Handles the answer of a branch in a run that is being taken back; false if this run is not.
+    /// Handles a branch's response to the rollback before a retry. Returns false if the run is not
+    /// being rolled back, so that the response is to a decision.
     pub(crate) fn take_rollback_ack(&mut self, run: RunId, branch: Index, ack: &Ack) -> bool {
         let Live { voting, progress, .. } = &mut *self.live;
         let voting = voting.as_ref().filter(|voting| voting.run == run && voting.is_taken_back());

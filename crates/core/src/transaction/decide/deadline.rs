@@ -1,4 +1,9 @@
-//! The deadline of a plan: it aborts the run, or asks whether the caller has committed.
+//! The deadline of a plan, which normally aborts the run.
+//!
+//! A two-phase message has the setting `ask` instead. Its caller may have committed a local
+//! transaction and crashed before its `:commit`. So at the deadline the machine asks the caller's
+//! service whether that transaction committed, repeats the question until it has an answer, and
+//! decides accordingly.
 
 use alloc::{format, vec::Vec};
 
@@ -20,13 +25,14 @@ impl Known {
         terms.deadline_ms.filter(|_| can_abort)
     }
 
-    /// Whether that time has come.
+    /// Whether the deadline has passed, and can still abort the run.
     pub(crate) fn is_overdue(&self, now_ms: u64) -> bool {
         self.deadline_ms().is_some_and(|at_ms| at_ms <= now_ms)
     }
 }
 
 impl Transition<'_> {
+    /// Aborts the undecided run, or asks the caller's service whether the caller has committed.
     pub(crate) fn on_deadline(&mut self, run: RunId) {
         let Some(voting) = self.live.voting.as_ref().filter(|voting| voting.run == run) else {
             return;
@@ -64,7 +70,8 @@ impl Transition<'_> {
         self.out.effect(Effect::Ask { run, resource, within_ms, context });
     }
 
-    /// An operator wants the question to be asked now.
+    /// On an operator's retry: repeats the question to the caller's service now, if it was asked
+    /// before.
     pub(crate) fn repeat_ask_now(&mut self, run: RunId) {
         if self.live.asks > 0 {
             self.live.asks = 0;
@@ -110,6 +117,7 @@ impl Transition<'_> {
         self.arm_timer(Timer::Deadline(run), wait_ms);
     }
 
+    /// Arms the timer for the plan's deadline, unless the run can no longer abort.
     pub(crate) fn arm_deadline(&mut self) {
         let Some((run, plan)) = self.undecided_plan() else { return };
         if let Some(at_ms) = plan.terms.deadline_ms.filter(|_| self.run_past_no_return().is_none())

@@ -1,4 +1,11 @@
-//! Paxos commit at the coordinator: registrar, leader of ballot 0, and acceptor 0.
+//! Paxos commit at the coordinator, which has three roles: registrar, leader of ballot 0, and
+//! acceptor 0.
+//!
+//! The run is decided when a majority of the acceptors has accepted one value, so it can commit
+//! without this node. In ballot 0 that value is the branches' own votes. After a lost vote, a
+//! timeout or a restart, this node claims a higher ballot, and adopts a value that may be chosen
+//! already. [`crate::protocol::paxos`] has the logic of leaders and acceptors; this file writes
+//! their records and sends their messages.
 
 use crate::{
     protocol::{
@@ -32,7 +39,8 @@ impl Transition<'_> {
         self.handle_acceptor_response(protocol, answer);
     }
 
-    /// Wants to abort, but may not do so alone: acceptors may have all votes already.
+    /// Leads a ballot in order to abort. This node may not abort alone, because the acceptors may
+    /// have all votes already.
     pub(crate) fn propose_abort(&mut self, why: Reason) {
         let (Some(known), Some(Lead::Paxos { is_timed, .. })) = (self.known, &self.live.lead)
         else {
@@ -75,6 +83,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Arms the timer after which this node claims a higher ballot, unless it is running.
     fn wait_for_acceptors(&mut self) {
         let (Some(known), Some(Lead::Paxos { leader, is_timed, .. })) =
             (self.known, &mut self.live.lead)
@@ -87,6 +96,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Handles a leader's message as acceptor 0, or an acceptor's message as leader.
     pub(crate) fn handle_paxos_message(&mut self, protocol: &Protocol, content: Content) {
         let Some(known) = self.known else { return };
         match content {
@@ -160,6 +170,8 @@ impl Transition<'_> {
         self.carry_out_new_decision(&record);
     }
 
+    /// Forces a promise or an acceptance of acceptor 0, which must be durable before a leader hears
+    /// of it.
     fn force_acceptor_change(&mut self, change: Option<Change>) {
         match change {
             Some(Change::Promised(ballot)) => self.out.force(Record::Promised { ballot }),

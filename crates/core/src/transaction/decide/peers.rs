@@ -1,4 +1,8 @@
-//! A run with a commit protocol at its coordinator: messages of peers, and leading after a restart.
+//! Passes the messages and timeouts of a [commit protocol](crate::protocol) to Paxos commit or
+//! three-phase commit.
+//!
+//! The peers are the shards that are members or acceptors of the run. Their messages may be lost,
+//! repeated or late, and they may decide the run without this node.
 
 use crate::{
     id::RunId,
@@ -34,12 +38,13 @@ impl Transition<'_> {
         }
     }
 
-    /// The members have decided without this node.
+    /// Records a decision that the members have made without this node.
     pub(crate) fn adopt_members_decision(&mut self, commit: bool) {
         let decision = if commit { Decision::Commit } else { Decision::Abort(takeover_reason()) };
         self.decide(decision);
     }
 
+    /// The acceptors or the members have not answered in time.
     pub(crate) fn on_protocol_timeout(&mut self, run: RunId) {
         let Some(known) = self.known.filter(|k| k.run == run && k.is_left_to_protocol()) else {
             return;
@@ -53,6 +58,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Sends a message to the process that its content names.
     pub(crate) fn send_to_peer(&mut self, protocol: &Protocol, content: Content) {
         if let Some(to) = content.to(protocol) {
             self.out.effect(Effect::Send {

@@ -1,4 +1,9 @@
 //! Three-phase commit at the coordinator.
+//!
+//! Between the votes and the decision, the members are told that all have voted yes (`PreCommit`),
+//! so that they can finish the run if the coordinator dies. A restarted coordinator does not
+//! decide: it polls the members for their outcome. Paxos commit uses the same poll as its last
+//! resort. [`crate::protocol::three_phase`] explains the protocol and its assumptions.
 
 use alloc::collections::BTreeSet;
 
@@ -18,6 +23,7 @@ impl Transition<'_> {
         self.send_precommit(&protocol, &BTreeSet::new());
     }
 
+    /// Sends `PreCommit` to the members that have not acknowledged it, and arms the timeout.
     fn send_precommit(&mut self, protocol: &Protocol, done: &BTreeSet<u8>) {
         for member in protocol.indices().filter(|member| !done.contains(member)) {
             self.send_to_peer(protocol, Content::PreCommit { by: 0, member });

@@ -1,4 +1,8 @@
-//! TODO
+//! Counts the votes of the branches, and decides when they are complete or their time is over.
+//!
+//! One vote that is no or lost aborts the run. When all are yes or read-only, the run commits,
+//! unless it waits for its caller's `:commit`. The votes of branches that prepare are live state:
+//! only the decision records them.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -13,7 +17,7 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// A branch answered the prepare.
+    /// A branch answered the prepare. Its tries and time are kept for the timeline.
     pub(crate) fn on_vote(&mut self, run: RunId, branch: Index, vote: Vote, tried: Option<Tried>) {
         let voting = self.live.voting.as_ref().filter(|voting| voting.run == run);
         let is_first = voting.is_some_and(|voting| voting.vote(branch).is_none());
@@ -24,6 +28,8 @@ impl Transition<'_> {
         self.count_vote(run, branch, vote);
     }
 
+    /// Counts the first vote of a branch, and aborts or advances the run. The result of a step also
+    /// comes here, as its vote.
     pub(crate) fn count_vote(&mut self, run: RunId, branch: Index, vote: Vote) {
         let Some(voting) = self.voting_mut(run).filter(|voting| !voting.is_taken_back()) else {
             return;
@@ -73,6 +79,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Commits by the run's protocol: Paxos, three-phase, one-phase or two-phase commit.
     fn decide_after_all_yes(&mut self) {
         let protocol = self.live.voting.as_ref().and_then(|voting| voting.protocol.clone());
         match protocol {
@@ -92,6 +99,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Aborts a run whose branches have not all voted in time, or whose caller has left it held.
     pub(crate) fn on_vote_timeout(&mut self, run: RunId) {
         let Live { voting, progress, .. } = &*self.live;
         let Some(voting) = voting.as_ref().filter(|voting| voting.first_run() == run) else {

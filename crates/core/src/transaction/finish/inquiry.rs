@@ -1,4 +1,4 @@
-//! A participant asks what was decided for a run.
+//! Answers a participant that holds a prepared branch, and asks what was decided for its run.
 
 use crate::{
     id::{RequestId, RunId},

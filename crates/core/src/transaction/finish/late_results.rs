@@ -42,8 +42,9 @@ impl Known {
             && self.is_pending(branch)
     }
 
-    /// Without a due undo a later try may have begun, whose work the repeated undo could revert.
-    /// An ordered delivery that has entered its queue would lose its place.
+    /// Whether a step's undo can be called once more after it has succeeded. If no other undo is
+    /// due, a later try may have begun, whose work the repeated undo could revert. And an ordered
+    /// delivery that has entered its queue would lose its position.
     fn can_undo_again(&self, branch: Index) -> bool {
         !self.finished
             && self.next_try().is_none()
@@ -76,6 +77,7 @@ impl Known {
 }
 
 impl Transition<'_> {
+    /// Handles the report of a late attempt, by the table at the top of this file.
     pub(crate) fn on_late_result(
         &mut self,
         run: RunId,
@@ -120,6 +122,7 @@ impl Transition<'_> {
             || is_called && open.any(|(at, it)| at == item && it.activity.is_called())
     }
 
+    /// Makes the run mixed, and alerts an operator that the attempt's effect may remain.
     pub(crate) fn report_late_result(&mut self, known: &Known, branch: Index) {
         self.out.effect(Effect::Alarm { run: known.run, branch, detail: EFFECT_MAY_REMAIN.into() });
         self.record_found(known, branch, true, EFFECT_MAY_REMAIN.into());

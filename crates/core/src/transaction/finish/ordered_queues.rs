@@ -1,4 +1,8 @@
-//! The places of a transaction's deliveries in ordered queues, as they follow from its records.
+//! Derives from the records which deliveries stand in ordered queues.
+//!
+//! Deliveries with the same order key at one resource must arrive in order, also if they belong to
+//! different transactions. The machine sees only its own transaction, so it only reports its
+//! deliveries' positions, and the driver keeps the order between transactions.
 
 use alloc::{format, string::String, vec::Vec};
 

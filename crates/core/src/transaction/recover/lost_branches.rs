@@ -1,5 +1,8 @@
-//! Branches that turn out to have ended otherwise after they were finished or declared finished.
-//! Lost branches can run again.
+//! Handles a finished branch whose participant's data contradict the recorded outcome.
+//!
+//! A database may lose a committed branch in a fail-over or a restore, and an operator's
+//! declaration may turn out to be wrong. `Found` then opens the transaction again, as mixed. An
+//! operator resolves the branch, or runs it once more with `Rerun`, from the statements in the log.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -32,8 +35,8 @@ impl Known {
 }
 
 impl Transition<'_> {
-    /// Handles what the participant's data show. This is news only for a finished branch: one that
-    /// still gets the decision will answer itself, and one that is proved to be against the
+    /// Records a finding that contradicts a finished branch's outcome. Other findings are ignored:
+    /// a branch that still gets the decision will answer itself, and one that has ended against the
     /// decision is known.
     pub(crate) fn on_outcome_observed(
         &mut self,
@@ -54,7 +57,7 @@ impl Transition<'_> {
         self.record_found(known, branch, committed, detail);
     }
 
-    /// Runs lost branches again: the named one, or all.
+    /// The operator's command that runs lost branches again: the one in `only`, or all.
     pub(crate) fn rerun_command(
         &mut self,
         request: RequestId,
@@ -100,7 +103,7 @@ impl Transition<'_> {
         self.carry_out_decision(&after);
     }
 
-    /// `branch` must be one that is to run again.
+    /// Sends a lost branch's statements to its database again. `Rerun` must be recorded for it.
     pub(crate) fn send_rerun(&mut self, known: &Known, branch: Index, attempt: u32) {
         let Some(sql) = known.lost_work(branch) else { return };
         let recorded = &known.branches[usize::from(branch)];
@@ -112,8 +115,8 @@ impl Transition<'_> {
         self.out.effect(Effect::Rerun { run, branch, resource, proof, sql, context });
     }
 
-    /// Handles the answer of a branch that runs again, or that was ordered to end as an operator
-    /// has declared. Returns the answer if it means the same as for any other branch.
+    /// Handles the response of a branch that runs again, or that was ordered to end as an operator
+    /// has declared. Returns the response unhandled if it means the same as for any other branch.
     pub(crate) fn take_ack_after_command(
         &mut self,
         known: &Known,
@@ -145,6 +148,7 @@ impl Transition<'_> {
         None
     }
 
+    /// Forces the record that makes the transaction mixed, and opens it again if it was finished.
     pub(crate) fn record_found(
         &mut self,
         known: &Known,

@@ -1,7 +1,8 @@
-//! A run with a plan whose decision to commit was in the lost part of the log.
+//! Records the commit of a plan again after the log has lost its end, and with it the decision.
 //!
-//! No branch that prepares commits before the decision. So one that has committed proves that all
-//! steps were done or skipped, and that all other branches had voted yes.
+//! No branch that prepares commits before the decision. So one that is found committed proves that
+//! all steps were done or skipped, and that all other branches had voted yes. This is the only way
+//! in which a commit can replace a recorded abort.
 
 use alloc::string::String;
 
@@ -51,7 +52,8 @@ impl Known {
             .then_some("a reservation has a condition, so it may never have been made")
     }
 
-    /// Whether a record of this decision changes the state.
+    /// Whether a record of this decision changes the state: the first decision does, and so does a
+    /// recovered commit.
     pub(crate) fn accepts_decision(&self, decision: &Decision) -> bool {
         self.decision.is_none()
             || *decision == Decision::Commit && self.why_commit_is_not_recovered().is_none()
@@ -104,6 +106,7 @@ impl Transaction {
     }
 }
 
+/// The votes that a commit implies, for the record `Decided`.
 fn all_voted_yes(known: &Known) -> Case {
     let branches = (0..).zip(&known.branches).map(|(at, branch)| CaseBranch {
         name: branch.name.clone(),

@@ -1,4 +1,7 @@
-//! TODO
+//! Applies records to the saved state.
+//!
+//! The same code runs right after a step and at replay, so recovery cannot reach another state than
+//! the one that was lost. It reads nothing but the state and the record, and requests no effect.
 
 use alloc::{sync::Arc, vec::Vec};
 
@@ -35,13 +38,14 @@ impl Saved {
 }
 
 impl Known {
-    /// The state after these records.
+    /// A copy of the state with these records applied.
     pub(crate) fn after_records(&self, records: &[Record]) -> Self {
         let mut after = self.clone();
         records.iter().for_each(|record| after.apply(record));
         after
     }
 
+    /// Applies a record to the waits, items and pauses that it affects, and then to the run.
     pub(crate) fn apply(&mut self, record: &Record) {
         if self.has_rules() {
             self.end_wait_periods(record);
@@ -130,7 +134,8 @@ impl Known {
         }
     }
 
-    /// The output of a step is recorded once, when the step is done.
+    /// Copies the votes from the decision. A step keeps its output, which only its record `Done`
+    /// holds.
     fn apply_votes(&mut self, case: &Case) {
         if self.plan.is_none() {
             self.branches = case.branches.iter().map(KnownBranch::from).collect();
@@ -156,6 +161,8 @@ impl Known {
         self.branches.push(KnownBranch::new(name, resource, Voted::Unknown, Proof::default()));
     }
 
+    /// Replaces the calls of a branch, and its rules if the edit carries any. A new key ends the
+    /// polling of the old job.
     fn apply_edit(&mut self, branch: Index, work: &Work, uses: Option<&Vec<Index>>) {
         let key = self.calls(branch).map(|calls| calls.act.key);
         if matches!(work, Work::Calls(calls) if Some(calls.act.key) != key) {

@@ -1,7 +1,9 @@
-//! Which records fit which saved state: see [`Machine::check`](crate::machine::Machine::check).
+//! Checks that a record fits the saved state to which it is about to be applied; see
+//! [`Machine::check`](crate::machine::Machine::check).
 //!
-//! A repeated outcome, `Sealed` or `Finished` fits, because it contradicts nothing. No rule reads
-//! the work of a branch, which may be erased from the log.
+//! A record that does not fit shows a bug or a damaged log. A repeated outcome, `Sealed` or
+//! `Finished` fits, because it contradicts nothing. No rule reads the work of a branch, which may
+//! be erased from the log.
 
 use crate::{
     machine::{Misfit, require},
@@ -20,7 +22,7 @@ impl Saved {
 }
 
 impl Known {
-    /// It lists every kind, so that a new kind does not compile without its rule.
+    /// The match lists every kind of record, so that a new kind does not compile without its rule.
     fn check(&self, record: &Record) -> Result<(), Misfit> {
         let planned = require(self.plan.is_some(), "the transaction has no plan");
         let decided = require(self.decision.is_some(), "the transaction is not decided");
@@ -90,6 +92,7 @@ impl Known {
         require(state.is_some(), "its item does not exist")
     }
 
+    /// A decision must be about this run and its branches, and must not contradict an earlier one.
     fn check_decision(&self, decision: &Decision, case: Option<&Case>) -> Result<(), Misfit> {
         if let Some(case) = case {
             require(case.run == self.run, "it decides another run")?;

@@ -1,6 +1,9 @@
-//! The state of an evicted transaction. A hundred thousand transactions may wait for their
-//! services, each of them for minutes between two calls, and a million for a signal, for a time
-//! or in a backlog.
+//! The compact live state of a transaction that is evicted from memory while it waits.
+//!
+//! A hundred thousand transactions may wait for their services, each for minutes between two calls,
+//! and a million for a signal, for a time or in a backlog. The saved state can be read from the log
+//! again, so only the facts that no record holds are kept, and restoring them gives exactly the
+//! live state from before.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -14,7 +17,7 @@ use crate::{
 /// The part of the live state that the records do not restore. It is as small as possible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evicted {
-    /// Absent after the decision.
+    /// Whether the run is still to be held, and still open; absent after the decision.
     caller_flags: Option<CallerFlags>,
     /// The number of branches, with those that [`UnrecordedState::progress`] omits.
     branches: Index,
@@ -36,7 +39,7 @@ struct InlineProgress {
 }
 
 impl InlineProgress {
-    /// `progress` has no trailing defaults.
+    /// `None` if the progress does not fit this form. `progress` must have no trailing defaults.
     fn of(progress: &[Progress]) -> Option<Self> {
         let (last, others) = progress.split_last()?;
         let Progress { queued, is_begun, may_be_done, may_be_late, .. } = *last;
@@ -53,7 +56,7 @@ impl InlineProgress {
     }
 }
 
-/// Tries and callers.
+/// The progress of the calls, and the waiting callers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct UnrecordedState {
     /// Trailing defaults are omitted.

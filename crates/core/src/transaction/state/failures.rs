@@ -25,7 +25,7 @@ const NO_TEXT: &str = "the call failed without a message";
 /// The last failure of one call of a branch. The items of a branch share it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallFailure {
-    /// The branch.
+    /// The index of the branch in its transaction.
     pub branch: Index,
     /// The purpose of the call.
     pub verb: Verb,
@@ -54,6 +54,7 @@ pub(crate) struct FailuresAndRestart {
 }
 
 impl CallFailure {
+    /// Identifies the call that has failed.
     fn call(&self) -> (Index, Verb) {
         (self.branch, self.verb)
     }
@@ -112,6 +113,7 @@ impl Known {
 }
 
 impl Transition<'_> {
+    /// Counts a failed attempt, and records it now or keeps it for a later record.
     pub(crate) fn on_attempt_failed(&mut self, run: RunId, mut failure: Box<CallFailure>) {
         let Some(known) = self.known.filter(|known| known.run == run && !known.finished) else {
             return;
@@ -150,7 +152,8 @@ impl Transition<'_> {
         }
     }
 
-    /// After a result, no further failure may come to cause a record, and the run may leave memory.
+    /// Records the unwritten failures if this step records a result. After a result, no further
+    /// failure may come to cause a record, and the run may leave memory.
     pub(crate) fn save_failures_with_result(&mut self, first: usize) {
         if !self.live.unwritten_failures.is_empty()
             && self.out.records()[first..].iter().any(is_result)

@@ -1,5 +1,9 @@
-//! What the log knows of a branch with [rules](crate::rules): whether its turn came, what it waits
-//! for, and what it got. Nothing of this is live state, so a run that waits needs no memory.
+//! The recorded history of a branch with [rules](crate::rules): whether its turn came, what it
+//! waits for, and which signals, replies and responses it got.
+//!
+//! All of this is saved state, so a run that only waits needs no live state. The file has the
+//! types, the questions about waits and outputs, and the code that applies the records of these
+//! events.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -11,18 +15,20 @@ use crate::{
     work::Work,
 };
 
-/// The recorded course of a branch with rules, a pause, a late result, or an output besides its
-/// proof.
+/// The recorded history of a branch that has rules, a pause, a late result, or an output besides
+/// its proof.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BranchHistory {
     /// Whether nothing holds it back any more, so that it may have been called.
     pub(crate) is_reached: bool,
     pub(crate) skipped: Option<Skip>,
+    /// Its current wait.
     pub(crate) period: Option<WaitPeriod>,
-    /// How many periods have begun. The timer of an earlier one must not end this one.
+    /// How many waits have begun. The timer of an earlier one must not end this one.
     pub(crate) round: u32,
-    /// How many periods have timed out, since the decision or the last edit.
+    /// How many waits have timed out, since the decision or the last edit.
     pub(crate) timeouts: u32,
+    /// The data of the signal that it has taken, or keeps until its turn.
     pub(crate) signal: Option<JsonText>,
     /// The replies to its do, and to its undo.
     pub(crate) replies: [CallReplies; 2],
@@ -45,9 +51,10 @@ pub struct BranchHistory {
 /// The released name of [`BranchHistory`].
 pub type Course = BranchHistory;
 
-/// The time in which a branch waits.
+/// One wait of a branch for a signal, a time or a reply. Times are in ms since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct WaitPeriod {
+    /// Whether it waits for the reply to its undo.
     pub(crate) undo: bool,
     pub(crate) since_ms: u64,
     pub(crate) until_ms: Option<u64>,
@@ -168,6 +175,7 @@ impl Known {
         self.waiting().next().is_some() && !self.is_stuck() && indices(self).all(is_at_rest)
     }
 
+    /// Whether a branch is over, or cannot start before a wait ends or the caller commits.
     fn has_nothing_to_do(&self, plan: &Plan, branch: Index) -> bool {
         let planned = &plan.branches[usize::from(branch)];
         let waits = |other: Index| self.waits(other).is_some();
@@ -252,17 +260,19 @@ impl Known {
         self.history(branch)?.period
     }
 
+    /// Whether `Reached` is recorded, so that the branch may have been called.
     pub(crate) fn is_reached(&self, branch: Index) -> bool {
         self.history(branch).is_some_and(|history| history.is_reached)
     }
 
-    /// Whether a branch cannot have been called, because `Reached` would have come before.
+    /// Whether a branch needs the record `Reached` before its first call and lacks it, so that it
+    /// cannot have been called.
     pub(crate) fn is_not_yet_reached(&self, branch: Index) -> bool {
         let is_gated = self.rules(branch).is_some_and(|it| it.is_checked() || it.no_return);
         is_gated && !self.is_reached(branch)
     }
 
-    /// Applies what a record says about the course of a branch.
+    /// Applies a record about the rules, waits or responses of one branch.
     pub(crate) fn apply_to_history(&mut self, record: &Record) {
         match record {
             Record::Reached { branch } => self.change_history(*branch, |history, fate| {
@@ -334,7 +344,7 @@ impl Known {
         }
     }
 
-    /// Ends the periods that a record ends which every plan may have.
+    /// Ends the waits that an abort, a result or an edit makes pointless.
     pub(crate) fn end_wait_periods(&mut self, record: &Record) {
         for (at, recorded) in (0..).zip(&mut self.branches) {
             let Some(history) = &mut recorded.course else { continue };
@@ -378,6 +388,7 @@ impl Known {
         }
     }
 
+    /// Changes the history and the fate of a branch. The history is created if it is missing.
     pub(crate) fn change_history(
         &mut self,
         branch: Index,

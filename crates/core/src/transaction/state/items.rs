@@ -1,8 +1,8 @@
-//! What the log knows of the items of a branch with [`for_each`](crate::rules::Rules::for_each).
+//! The saved state of the items of a branch with [`for_each`](crate::rules::Rules::for_each).
 //!
 //! Items begin in the order of their list, and at most `at_once` of those that have begun are not
-//! recorded as done. So no record says that an item begins: after a crash, the first `at_once` open
-//! items may have been called, and no other.
+//! recorded as done. So no record needs to say that an item begins: after a crash, the first
+//! `at_once` open items may have been called, and no other.
 
 use alloc::{string::String, sync::Arc, vec, vec::Vec};
 
@@ -18,10 +18,10 @@ use crate::{
 /// An item's place in its list, from 0.
 pub type ItemIndex = u16;
 
-/// The state is copied with every record, so the copies share it in pieces of this many items.
+/// The state is copied with every record, so the copies share it in chunks of this many items.
 const ITEMS_PER_CHUNK: usize = 32;
 
-/// The result of an item that a record tells.
+/// The recorded result of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -106,6 +106,7 @@ impl Items {
         Some(if list.len() <= ITEM_LIST_BYTES_MAX { Proof(list) } else { JsonText::default() })
     }
 
+    /// Sets the result of an item, unless it has a final one.
     fn end(&mut self, item: ItemIndex, end: ItemEnd, output: &JsonText) {
         let Some(chunk) = self.chunks.get_mut(usize::from(item) / ITEMS_PER_CHUNK) else { return };
         let Some(state) = Arc::make_mut(chunk).get_mut(usize::from(item) % ITEMS_PER_CHUNK) else {
@@ -168,6 +169,7 @@ impl Known {
             .map_or(1, |it| it.at_once.max(1))
     }
 
+    /// Applies a record to the items that it affects.
     pub(crate) fn apply_to_items(&mut self, record: &Record) {
         match record {
             Record::Listed { branch, items } => self.change_history(*branch, |history, fate| {

@@ -1,4 +1,7 @@
-//! The live state of a transaction.
+//! The live state of a transaction: its waiting callers, and the progress of each branch's calls.
+//!
+//! A crash loses all of it, so recovery assumes the worst of what it held: for example, that a call
+//! may have arrived.
 
 use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 
@@ -31,7 +34,7 @@ pub struct Live {
     /// The last answer to that question that did not settle it.
     pub ask_answer: Option<String>,
     /// The failures that are newer than their calls' last records, as they will be recorded. Read
-    /// them with [`Known::failures`].
+    /// them with [`Known::failures`](crate::transaction::Known::failures).
     pub unwritten_failures: Vec<CallFailure>,
 }
 

@@ -1,4 +1,7 @@
-//! TODO
+//! The types that records are made of: the decision, the reason of an abort, and a run's branches
+//! with their votes.
+//!
+//! They are stored as JSON, so their serialized names are part of the log's format.
 
 use alloc::{string::String, sync::Arc, vec::Vec};
 
@@ -43,10 +46,11 @@ impl Reason {
     }
 }
 
-/// A run and its branches, as a decision needs them.
+/// A run with its branches and their votes. A record holds it so that the decision can be sent
+/// again after a crash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Case {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
     /// The fingerprint of the request.
     pub fingerprint: String,
@@ -107,7 +111,7 @@ pub struct Tried {
 }
 
 impl Tried {
-    /// Adds one try.
+    /// Returns `before` with one more try, which took this long.
     pub(crate) fn again(before: Option<Self>, took_ms: u64) -> Self {
         let times = before.map_or(0, |tried| tried.times).saturating_add(1);
         Self { times, last_ms: u32::try_from(took_ms).unwrap_or(u32::MAX) }

@@ -1,4 +1,7 @@
-//! Records of the transaction machine.
+//! The records that a transaction writes to the log.
+//!
+//! Replaying them rebuilds the saved state: `apply.rs` says what each one changes. Their names and
+//! fields are the stored format, so a new field must be optional, and none may be renamed.
 
 use alloc::{boxed::Box, string::String, sync::Arc, vec::Vec};
 
@@ -25,7 +28,8 @@ records! {
         /// The only writing branch was asked to commit in one phase: its outcome is the decision.
         Delegated(Case),
         /// Commit or abort, final. Its sync is the commit point. Only after the log has lost its
-        /// end can a commit replace an abort: see [`crate::transaction::Transaction::recover_commit`].
+        /// end can a commit replace an abort: see
+        /// [`crate::transaction::Transaction::recover_commit`].
         Decided {
             /// The decision.
             decision: Decision,
@@ -36,21 +40,21 @@ records! {
         },
         /// A branch was found finished against the decision.
         Heuristic {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// What was found.
             detail: String,
         },
         /// Only an operator can resolve what a branch's participant answers.
         Stuck {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The answer.
             detail: String,
         },
         /// An operator declared a branch finished.
         Resolved {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Whether the operator saw the branch committed.
             committed: bool,
@@ -63,7 +67,7 @@ records! {
         },
         /// The participant's data show another outcome than the known or declared one.
         Found {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Whether its effect is there.
             committed: bool,
@@ -72,7 +76,7 @@ records! {
         },
         /// An operator runs a lost branch again.
         Rerun {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The reason, and who gave the command.
             reason: String,
@@ -96,7 +100,7 @@ records! {
         Sealed,
         /// A step is done. Also a try that succeeded after the run was aborted.
         Done {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Its output.
             #[serde(default, skip_serializing_if = "is_empty")]
@@ -111,7 +115,7 @@ records! {
         /// A branch has applied the decision: its step is undone, its delivery has arrived, or it
         /// has committed or rolled back. Recorded with a plan, and for branches that ran again.
         Applied {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Tries and time of the call; absent if no call was needed.
             #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,7 +132,7 @@ records! {
         },
         /// An operator replaced the calls of a branch.
         Edited {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Its new calls.
             work: Work,
@@ -165,7 +169,7 @@ records! {
         Finished,
         /// As `Added`, for a branch with rules.
         AddedWith {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Branch,
             /// Its rules.
             rules: Box<Rules>,
@@ -173,12 +177,12 @@ records! {
         /// A branch may be called from here on: its conditions hold, it is due, or it is the point
         /// of no return.
         Reached {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
         },
         /// A branch is never called: its condition is false, or it was cancelled.
         Skipped {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The reason, and who gave the command, if it was cancelled.
             #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -187,7 +191,7 @@ records! {
         /// A branch begins to wait: for a signal, for a time, or for the reply to a call that its
         /// service has accepted.
         Waiting {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Whether the accepted call is the undo.
             #[serde(default, skip_serializing_if = "is_false")]
@@ -200,7 +204,7 @@ records! {
         },
         /// A signal or a reply did not come in time.
         TimedOut {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
         },
         /// The signal of a wait came, perhaps before the wait's turn.
@@ -212,7 +216,7 @@ records! {
         },
         /// A service replied. `Done`, `Applied`, `Decided` or `Stuck` say what follows from that.
         Replied {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Whether it replied to the undo.
             #[serde(default, skip_serializing_if = "is_false")]
@@ -226,28 +230,28 @@ records! {
         },
         /// The output of a database's branch that prepares.
         Returned {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The output.
             output: JsonText,
         },
         /// A service's response has matched a rule, or is needed later.
         Responded {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The response.
             response: Response,
         },
         /// The list of a branch with items. It counts once the branch is `Reached`.
         Listed {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// Each item as JSON.
             items: Arc<[JsonText]>,
         },
         /// An item of a branch has come to a result.
         ItemEnded {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The item.
             item: ItemIndex,
@@ -262,7 +266,7 @@ records! {
         },
         /// A service has certainly refused a branch, and the run goes on without it.
         Refused {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The refusal's code.
             code: String,
@@ -271,7 +275,7 @@ records! {
         },
         /// An operator has moved the time until which a branch waits.
         Rescheduled {
-            /// The branch.
+            /// The index of the branch in its transaction.
             branch: Index,
             /// The new time, in ms since 1970.
             until_ms: u64,
@@ -280,20 +284,20 @@ records! {
         },
         /// A step has used up its retries, and is not called until an operator resumes it.
         Paused {
-            /// The step.
+            /// The index of the step.
             branch: Index,
             /// Its last answer.
             detail: String,
         },
         /// An operator lets a paused step be called again.
         Resumed {
-            /// The step.
+            /// The index of the step.
             branch: Index,
         },
         /// An attempt of a step has ended after its undo began, so the undo is repeated. With
         /// items, the run is mixed instead when its undos are over.
         LateResult {
-            /// The step.
+            /// The index of the step.
             branch: Index,
             /// The attempt's lease.
             attempt: String,

@@ -1,4 +1,5 @@
-//! The saved state of a transaction.
+//! The saved state of a transaction, which is the result of its records, and the questions that the
+//! phases ask of it.
 
 use alloc::{boxed::Box, format, string::String, sync::Arc, vec::Vec};
 
@@ -24,10 +25,10 @@ pub struct Saved {
     pub known: Option<Known>,
 }
 
-/// The state of a transaction that has records.
+/// The saved state of a transaction that has records: all that is still known after a crash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Known {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
     /// The fingerprint of the request.
     pub fingerprint: String,
@@ -76,7 +77,8 @@ pub struct KnownBranch {
     pub is_tried: bool,
     /// How it ended, as far as is known.
     pub fate: Fate,
-    /// What is recorded because of its rules, and its output if that is not its proof.
+    /// What is recorded because of its rules, and its output if that is not its proof; `None` for a
+    /// plain branch.
     pub course: Option<Box<BranchHistory>>,
 }
 
@@ -125,6 +127,7 @@ impl From<&CaseBranch> for KnownBranch {
 }
 
 impl Known {
+    /// The state of a run whose first record holds these branches.
     pub(crate) fn new(case: &Case, decision: Option<Decision>) -> Self {
         Self {
             run: case.run,
@@ -142,6 +145,7 @@ impl Known {
         }
     }
 
+    /// The state of an undecided run that a plan or a commit protocol carries on.
     pub(crate) fn begun(
         case: &Case,
         protocol: Option<&Protocol>,
@@ -176,7 +180,8 @@ impl Known {
         self.plan.as_ref().map_or(Kind::Prepare, |plan| plan.kind(branch))
     }
 
-    /// Whether a branch is calls of a service.
+    /// Whether a branch belongs to a service, which is called, and not to a database, a shard or
+    /// the event store.
     pub fn is_called(&self, branch: Index) -> bool {
         self.calls(branch).is_some()
     }
@@ -221,7 +226,7 @@ impl Known {
         }
     }
 
-    /// A branch's calls use the outputs of these branches; `None` if there is no plan.
+    /// The branches whose outputs this branch's calls use; `None` if there is no plan.
     pub(crate) fn uses(&self, branch: Index) -> Option<&Vec<Index>> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
         Some(&planned.uses)

@@ -1,4 +1,7 @@
-//! TODO
+//! The live state of a run that is not decided: its branches, and their votes so far.
+//!
+//! It says whose turn has come, which branches a timeout waited for, and which votes the decision
+//! must record.
 
 use alloc::{format, string::String, sync::Arc, vec::Vec};
 
@@ -57,12 +60,14 @@ impl Voter {
         Self { name: branch.name.clone(), resource: branch.resource.clone(), vote }
     }
 
+    /// Whether its vote allows a commit.
     fn is_yes(&self) -> bool {
         matches!(self.vote, Some(Vote::Yes(_) | Vote::ReadOnly))
     }
 }
 
 impl Voting {
+    /// The run that a request begins, before any vote.
     pub(crate) fn new(begin: &Begin) -> Self {
         let protocol = begin.protocol.clone().filter(Protocol::outlives_coordinator);
         let plan = begin.terms.as_ref().map(|terms| {
@@ -211,7 +216,8 @@ impl Voting {
             .map(|(at, _)| at)
     }
 
-    /// The text about these branches: their resources and last answers.
+    /// The part of a timeout's message that names these branches, with their resources and last
+    /// responses.
     pub(crate) fn describe_unanswered(&self, late: &[Index], progress: &[Progress]) -> String {
         let each_max = WAITED_BYTES_MAX / late.len().max(1);
         let describe = |at: &Index| {
@@ -286,7 +292,8 @@ impl Voting {
         Case { run: self.run, fingerprint: self.fingerprint.clone(), branches: branches.collect() }
     }
 
-    /// The same for a commit, with the statements of branches that databases may lose.
+    /// As [`Voting::case`], with the SQL of the branches, so that they can run again if a database
+    /// loses them.
     pub(crate) fn case_to_commit(self, progress: &[Progress]) -> Case {
         let mut case = self.case(progress);
         let works = self.again.into_iter().flat_map(ConflictRetry::into_works);

@@ -68,7 +68,8 @@ impl Known {
 }
 
 impl Transition<'_> {
-    /// The driver has not made the call of a branch, and will ask for it again.
+    /// The driver has queued the call of a branch instead of making it, and will fire the retry
+    /// timer when the call can be made.
     pub(crate) fn on_call_queued(&mut self, run: RunId, branch: Index, reason: QueuedFor) {
         let Some(known) = self.known.filter(|known| known.run == run && !known.finished) else {
             return;

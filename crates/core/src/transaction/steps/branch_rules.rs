@@ -1,4 +1,5 @@
-//! Branches with [rules](crate::rules): their turn, their conditions and their times.
+//! Applies the [rules](crate::rules) of a branch when its turn comes: its conditions decide whether
+//! it runs, and it may wait for a time or a signal first.
 //!
 //! ```text
 //! turn ─▶ Check ─┬─ skip ───▶ Skipped
@@ -29,7 +30,8 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// The turn of a branch has come. True if its rules keep it from being called now.
+    /// Applies the rules of a branch whose turn has come. Returns true if the caller must not call
+    /// the branch now: it waits, its rules are being checked, or this function has started it.
     pub(crate) fn defer_for_rules(&mut self, known: &Known, branch: Index) -> bool {
         if known.wait_period(branch).is_some() {
             return true;
@@ -45,6 +47,8 @@ impl Transition<'_> {
         true
     }
 
+    /// Asks the driver to evaluate a branch's conditions and time, unless it was asked already. The
+    /// machine has neither a clock nor an evaluator of templates.
     pub(crate) fn request_rule_check(&mut self, known: &Known, branch: Index) {
         let Some(plan) = &known.plan else { return };
         let progress = self.progress_mut(known, branch);
@@ -62,7 +66,7 @@ impl Transition<'_> {
     /// Records that a branch may be called, and calls it.
     fn record_reached(&mut self, branch: Index) {
         if let Some(known) = self.known.filter(|known| known.kind(branch) == Kind::Deliver) {
-            // The live state sees all its calls.
+            // This process makes all of its calls, so it knows whether one may have arrived.
             self.progress_mut(known, branch).is_begun = true;
         }
         self.force_then(Record::Reached { branch }, |transition| {
@@ -71,7 +75,7 @@ impl Transition<'_> {
         });
     }
 
-    /// The driver has checked the rules of a branch.
+    /// The driver has evaluated the rules of a branch, which now proceeds, is skipped, or fails.
     pub(crate) fn on_rule_verdict(&mut self, run: RunId, branch: Index, verdict: Verdict) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
         let is_before_commit = self.is_checked_before_commit(branch);
@@ -127,6 +131,8 @@ impl Transition<'_> {
         }
     }
 
+    /// The conditions of a branch hold. It takes a signal that came early, begins to wait, or is
+    /// called. `until_ms` is the value of its rule `until`.
     fn proceed_after_check(
         &mut self,
         known: &Known,
@@ -168,6 +174,7 @@ impl Transition<'_> {
         });
     }
 
+    /// Forces the record of a wait for a signal, a time or a reply, and arms its timer.
     pub(crate) fn begin_wait(
         &mut self,
         branch: Index,
@@ -179,6 +186,7 @@ impl Transition<'_> {
         self.force_then(record, |transition| transition.arm_wait_timer(branch));
     }
 
+    /// Arms the timer for the recorded end of a branch's wait, if the wait has an end.
     pub(crate) fn arm_wait_timer(&mut self, branch: Index) {
         let Some(known) = self.known else { return };
         let Some(history) = known.history(branch) else { return };
@@ -193,7 +201,8 @@ impl Transition<'_> {
         indices(known).for_each(|branch| self.arm_wait_timer(branch));
     }
 
-    /// The time of a period has come.
+    /// The recorded end of a wait has come. `round` is the number of that wait at its branch, so
+    /// that the timer of an earlier wait is ignored.
     pub(crate) fn on_wait_timer(&mut self, run: RunId, branch: Index, round: u32) {
         let Some(known) = self.run_with_rules().filter(|known| known.run == run) else { return };
         let history = known.history(branch).filter(|history| history.round == round);
@@ -210,6 +219,8 @@ impl Transition<'_> {
         }
     }
 
+    /// No signal came in time: the run continues if the rules say so, is stuck if it cannot abort
+    /// any more, and aborts otherwise.
     fn handle_signal_timeout(&mut self, known: &Known, branch: Index, rules: &Rules) {
         if matches!(known.branches[usize::from(branch)].fate, Fate::Stuck(_)) {
             return;
@@ -238,8 +249,9 @@ impl Transition<'_> {
         });
     }
 
-    /// Ends the period or the run, whichever time is over first, and continues with the state after
-    /// that. So it does not matter how late a timer fires, as it does after the node was down.
+    /// Ends the branch's wait or aborts the run, whichever time limit has passed first, and calls
+    /// `then` with the resulting state. So a command has the same result however late a timer
+    /// fires, for example after the node was down.
     pub(crate) fn apply_timeouts_then(
         &mut self,
         branch: Index,

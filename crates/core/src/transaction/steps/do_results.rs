@@ -1,4 +1,13 @@
-//! TODO
+//! Handles a service's response to the do of a step, or to the try of a reservation.
+//!
+//! | response | consequence |
+//! |---|---|
+//! | done | `Done` is forced for a step, and the branch votes yes |
+//! | refused | it votes no, or `Lost` if an earlier call may have taken effect |
+//! | in progress, unsent, unknown | it is retried until its limits abort or pause the run |
+//! | makes no sense | a step is stuck and still retried; a reservation aborts the run |
+//!
+//! A response that arrives after an abort only shows whether the step needs its undo.
 
 use alloc::{format, string::String};
 
@@ -13,7 +22,8 @@ use crate::{
 };
 
 impl Transition<'_> {
-    /// A service answered the do of a step, or the try of a reservation.
+    /// Notes what the response says about the step's effect, and handles it according to whether
+    /// the run is still undecided.
     pub(crate) fn on_do_response(&mut self, run: RunId, branch: Index, reply: Reply, took_ms: u64) {
         let Some(progress) = self.live.progress.get_mut(usize::from(branch)) else { return };
         if progress.activity != Activity::Doing {
@@ -45,6 +55,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Turns the response into a vote or a retry, by the table at the top of this file.
     fn handle_do_before_decision(&mut self, run: RunId, branch: Index, reply: Reply) {
         if let Reply::Refused(refusal) = &reply
             && self.try_fall_back(branch, refusal)
@@ -87,8 +98,9 @@ impl Transition<'_> {
         }
     }
 
-    /// The service refused this call. But an earlier call without an answer may have succeeded: a
-    /// service that refuses a known key may have done what first came with it.
+    /// Votes for a branch that has failed for good. If an earlier call without a response may have
+    /// succeeded, the vote is `Lost`, so that the abort undoes the step: a service that refuses a
+    /// known key may have done the first request with that key.
     pub(crate) fn vote_after_refusal(&mut self, run: RunId, branch: Index, refusal: Refusal) {
         match self.live.progress[usize::from(branch)].may_be_done {
             true => self.count_vote(run, branch, Vote::Lost(refusal)),
@@ -96,7 +108,8 @@ impl Transition<'_> {
         }
     }
 
-    /// The step is done. This is recorded before any effect that depends on it leaves.
+    /// Forces `Done`, and counts it as the step's vote. `declared` is the operator's reason, if the
+    /// result comes from an operator and not from the service.
     pub(crate) fn complete_step(
         &mut self,
         run: RunId,
@@ -108,7 +121,7 @@ impl Transition<'_> {
         let tried = called.and_then(|progress| progress.tried);
         let record = Record::Done { branch, output: output.clone(), declared, tried };
         if let Some(known) = self.run_with_rules() {
-            // Nothing reads it any more, and the run may wait for a year.
+            // Nothing reads the step's progress any more, and the run may wait for a year.
             *self.progress_mut(known, branch) = Progress::default();
         } else if let Some(progress) = self.live.progress.get_mut(usize::from(branch)) {
             progress.queued = None;
@@ -119,6 +132,7 @@ impl Transition<'_> {
         });
     }
 
+    /// Counts a failed do, and retries it within its limits.
     fn handle_do_failure(&mut self, run: RunId, branch: Index, failed: FailedCall) {
         let Some((_, plan)) = self.undecided_plan() else { return };
         let FailedCall { detail, kind, after_ms } = failed;
@@ -136,7 +150,8 @@ impl Transition<'_> {
         self.schedule_do_retry(run, branch, wait_ms, after_ms, detail);
     }
 
-    /// The step waits for an operator, or for the transaction's deadline.
+    /// Records that the step needs an operator. It is still retried, until the transaction's
+    /// deadline.
     fn mark_do_stuck(&mut self, run: RunId, branch: Index, wait_ms: u64, detail: String) {
         self.live.progress[usize::from(branch)].last_answer = Some(detail.as_str().into());
         let is_new = self
@@ -170,6 +185,8 @@ impl Transition<'_> {
         self.schedule_retry(run, branch, wait_ms);
     }
 
+    /// The retry limits of a do are used up: the step pauses if its plan says so, or the run
+    /// aborts.
     fn handle_exhausted_retries(&mut self, run: RunId, branch: Index, detail: &str) {
         if self.try_pause(branch, detail) {
             return;
@@ -187,7 +204,7 @@ impl Transition<'_> {
         self.vote_after_refusal(run, branch, refusal);
     }
 
-    /// The run was aborted during this call. The answer shows what there is to undo.
+    /// The run was aborted during this call. The response shows whether there is anything to undo.
     fn handle_do_after_abort(&mut self, known: &Known, branch: Index, reply: Reply) {
         let progress = &mut self.live.progress[usize::from(branch)];
         // The tries of the undo are counted from the beginning.

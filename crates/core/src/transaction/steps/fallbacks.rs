@@ -1,8 +1,8 @@
-//! Fallbacks: a branch whose refusal is a result, after which the run goes on.
+//! Fallbacks: a branch whose rules let the run go on after its service has refused it.
 //!
-//! Only a certain refusal is one. After a call without an answer, and after a restart during a
-//! call, the step may be done although a later call is refused. Then the run aborts and undoes it:
-//! with the fallback, a customer could pay twice.
+//! Only a certain refusal allows that. After a call without a response, and after a restart during
+//! a call, the step may be done although a later call is refused. Then the run aborts and undoes
+//! the step, because with the fallback a customer could pay twice.
 
 use alloc::string::String;
 
@@ -37,7 +37,8 @@ impl Transition<'_> {
         goes_on
     }
 
-    /// The refusal is durable before the fallback is called.
+    /// Forces the refusal, so that it is durable before the fallback is called, and continues as if
+    /// the branch were skipped.
     pub(crate) fn continue_without_branch(&mut self, branch: Index, code: String, message: String) {
         self.live.progress[usize::from(branch)] = Progress::default();
         self.force_then(Record::Refused { branch, code, message }, |transition| {

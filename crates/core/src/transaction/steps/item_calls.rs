@@ -1,11 +1,11 @@
-//! The calls for the [items](crate::transaction::items) of a branch.
+//! Calls a branch once for each of its [items](crate::transaction::Items).
 //!
 //! Where another branch has one call, this one has a *round*: its items are called, `at_once` at a
-//! time, until all have succeeded or one has failed. The worst answer of the round is then the
-//! answer of the branch, with the tries of that item. So retries, time limits, aborts and
+//! time, until all have succeeded or one has failed. The worst response of the round then counts as
+//! the response of the branch, with the tries of that item. So retries, time limits, aborts and
 //! operators treat it as any other branch, and the next round repeats only the failed items.
 //!
-//! An undo, cancel or confirm that needs an operator does not keep the other items from theirs.
+//! An undo, cancel or confirm that needs an operator does not delay the calls for the other items.
 
 use alloc::{
     boxed::Box,
@@ -44,13 +44,15 @@ pub struct Item {
 pub struct ItemCalls {
     /// The items that were called and have no result. `Waiting` ones have failed in this round.
     open: BTreeMap<ItemIndex, Progress>,
-    /// How many items were looked at for a first call.
+    /// How many items of the list were considered for a first call: the position of the next one.
     passed: usize,
-    /// How many of the next items an earlier process may have called.
+    /// How many of the next items the node may have called before it restarted.
     inherited: u16,
+    /// Whether the calls are undos, cancels, confirms or deliveries, and no longer dos or tries.
     pub(crate) applies_decision: bool,
     /// After an abort: the items of which no do or try can still arrive.
     settled: BTreeSet<ItemIndex>,
+    /// The failure of this round that becomes the response of the branch.
     worst: Option<ItemFailure>,
     /// The time of the branch when the last round ended, so that its wait counts for the items.
     spent_ms: u64,
@@ -60,9 +62,10 @@ pub struct ItemCalls {
     pub(crate) stuck: BTreeSet<ItemIndex>,
 }
 
+/// A failed call for one item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct ItemFailure {
-    /// The highest becomes the answer of the branch.
+    /// The severity, and then the item's tries. The highest becomes the response of the branch.
     rank: (u8, u32),
     /// Whether no further item is called in this round.
     halts: bool,
@@ -151,6 +154,7 @@ impl ItemCalls {
         }
     }
 
+    /// Forgets the live state of an item that has its result.
     pub(crate) fn close(&mut self, item: ItemIndex) {
         self.open.remove(&item);
         self.stuck.remove(&item);
@@ -172,7 +176,8 @@ fn classify_failure(reply: &Reply, must_succeed: bool) -> (Option<FailureKind>, 
 }
 
 impl Known {
-    /// The retries of a branch's calls, if they must succeed now.
+    /// The retry limits of a branch's calls if they must succeed now; `None` while a failure can
+    /// still abort the run.
     fn required_call_limits(&self, branch: Index) -> Option<&Patience> {
         let planned = self.plan.as_ref()?.branches.get(usize::from(branch))?;
         (self.decision.is_some() || self.is_past_no_return()).then_some(&planned.persistence)
@@ -210,7 +215,7 @@ impl Transition<'_> {
         self.call_next_items(known, branch);
     }
 
-    /// Fills the round up, or ends it.
+    /// Calls more items until `at_once` are under way. Ends the round if none is.
     fn call_next_items(&mut self, known: &Known, branch: Index) {
         let (Some(items), Some(plan)) = (known.items(branch), &known.plan) else { return };
         let verb = match (&known.decision, self.item_calls(known, branch).applies_decision) {
@@ -265,7 +270,7 @@ impl Transition<'_> {
         });
     }
 
-    /// A service answered the call for an item.
+    /// Records the item's result or counts its failure, and continues the round.
     pub(crate) fn on_item_response(
         &mut self,
         run: RunId,
@@ -343,6 +348,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Handles the result of the round as if it were the response to a single call of the branch.
     fn end_round(&mut self, known: &Known, branch: Index, items: &Items) {
         let run = known.run;
         let calls = self.item_calls(known, branch);

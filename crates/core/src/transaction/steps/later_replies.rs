@@ -1,11 +1,11 @@
-//! Steps whose service accepts a call, and replies later.
+//! Steps whose service accepts a call, and sends the result later as a *reply*.
 //!
-//! * `Waiting` is forced when a call is accepted. The service is not called again while it holds.
-//! * A reply may come at any time after the call has left: before the call's own answer, which is
+//! * `Waiting` is forced when a call is accepted. The service is not called again during that wait.
+//! * A reply may come at any time after the call has left: before the call's own response, which is
 //!   then ignored, or while the call waits for a retry.
-//! * A reply is the service's last word on the step. So a refusal is certain, unless an operator
-//!   has changed the call's key: then it may be about the call with the old one.
-//! * No reply in time says nothing. A do may be done, now or later, and an undo may not be.
+//! * A reply is the service's final result for the step. So a refusal is certain, unless an
+//!   operator has changed the call's key: then it may be about the call with the old key.
+//! * A missing reply proves nothing. A do may take effect, now or later, and an undo may not.
 
 use alloc::string::String;
 
@@ -29,7 +29,8 @@ const ACCEPTED_CALLS_MAX: u32 = 100;
 type ReplyResult = Result<JsonText, String>;
 
 impl Transition<'_> {
-    /// A service accepted a do or an undo.
+    /// A service accepted a do or an undo, so the wait for its reply begins. If the run no longer
+    /// awaits a reply, the call is treated as in progress.
     pub(crate) fn on_call_accepted(&mut self, run: RunId, branch: Index, undo: bool, now_ms: u64) {
         let Some(known) = self.known.filter(|known| known.run == run) else { return };
         let within_ms = known.rules(branch).and_then(|rules| rules.reply_within_ms);
@@ -52,7 +53,8 @@ impl Transition<'_> {
         self.begin_wait(branch, undo, now_ms, Some(now_ms.saturating_add(within_ms)));
     }
 
-    /// Notes of a do that was accepted what the live state knows of any other.
+    /// A step that waits for its reply has no live state. When that wait is about to end, this
+    /// marks the step as begun and possibly done, so that an abort undoes it.
     pub(crate) fn restore_progress_of_accepted_do(&mut self, known: &Known, branch: Index) {
         if known.wait_period(branch).is_some_and(|period| !period.undo)
             && known.may_reply_later(branch)
@@ -63,6 +65,8 @@ impl Transition<'_> {
         }
     }
 
+    /// No reply came in time. A call that must succeed is repeated; another pauses its step or
+    /// aborts the run.
     pub(crate) fn handle_reply_timeout(&mut self, branch: Index, undo: bool) {
         let Some(known) = self.known else { return };
         self.restore_progress_of_accepted_do(known, branch);
@@ -97,7 +101,7 @@ impl Transition<'_> {
         self.mark_stuck(known, branch, failed.detail);
     }
 
-    /// A service tells the result of a do or an undo.
+    /// A service sends the result of a do or an undo that it has accepted.
     pub(crate) fn reply_command(
         &mut self,
         request: RequestId,
@@ -119,6 +123,7 @@ impl Transition<'_> {
         });
     }
 
+    /// Decides whether the reply to a do counts, repeats an earlier result, or is too late.
     fn handle_do_reply(&mut self, known: &Known, branch: Index, outcome: ReplyResult) -> Answer {
         let recorded = &known.branches[usize::from(branch)];
         let replies = known.history(branch).map(|history| &history.replies[0]);
@@ -137,7 +142,8 @@ impl Transition<'_> {
         known.receipt(branch, Receipt::Repeated { differs })
     }
 
-    /// The step has no result yet. `refused` is an earlier reply that could not end it.
+    /// The step has no result yet, so the reply counts. `refused` is an earlier refusal that could
+    /// not end the step, because the run cannot abort.
     fn handle_awaited_do_reply(
         &mut self,
         known: &Known,
@@ -222,6 +228,7 @@ impl Transition<'_> {
         Answer::TooLate(known.lateness_reason(branch))
     }
 
+    /// The reply to an undo counts only while it is that undo's turn.
     fn handle_undo_reply(&mut self, known: &Known, branch: Index, outcome: ReplyResult) -> Answer {
         let fate = &known.branches[usize::from(branch)].fate;
         if *fate == Fate::Applied {
@@ -254,6 +261,8 @@ impl Transition<'_> {
         known.receipt(branch, Receipt::Taken)
     }
 
+    /// Records the first late reply to a call for the timeline. Later ones would only lengthen the
+    /// log.
     fn record_late_reply(
         &mut self,
         known: &Known,

@@ -1,4 +1,5 @@
-//! Past the point of no return: a step that cannot be undone may be done, so nothing aborts.
+//! The point of no return is a step that cannot be undone. Once it may be done, the run cannot
+//! abort any more, and can only go forward.
 //!
 //! `Reached` is forced before that step is called. From then on it and all later steps are retried
 //! as deliveries are, and are stuck where others would abort the run. There are two ways back: the
@@ -14,7 +15,7 @@ use crate::{
     vote::{Refusal, Reply, Vote},
 };
 
-/// Why a command is refused that would abort the run.
+/// The reason with which a command is refused that would abort such a run.
 pub(crate) const PAST_NO_RETURN: &str =
     "it is past its point of no return, and can only go forward";
 
@@ -32,7 +33,8 @@ impl<'a> Transition<'a> {
         self.run_with_rules().filter(|known| known.decision.is_none() && known.is_past_no_return())
     }
 
-    /// A service answered the do of a step past the point of no return.
+    /// Handles the response to a do past the point of no return, where failures are retried for
+    /// ever.
     pub(crate) fn handle_do_past_no_return(&mut self, known: &Known, branch: Index, reply: Reply) {
         let progress = self.progress_mut(known, branch);
         let failed = match reply {
@@ -52,7 +54,7 @@ impl<'a> Transition<'a> {
         self.retry_required_call(known, branch, failed);
     }
 
-    /// A refusal that cannot end the branch. A call that is under way is still awaited.
+    /// A reply has refused a call that must succeed. The call is repeated, unless one is under way.
     pub(crate) fn handle_refusal_without_abort(
         &mut self,
         known: &Known,

@@ -71,7 +71,8 @@ impl Transition<'_> {
         true
     }
 
-    /// After a restart: paused steps stay paused. No record says whether their calls had arrived.
+    /// After a restart: paused steps stay paused. They count as possibly done, because no record
+    /// says whether their calls had arrived.
     pub(crate) fn restore_pauses(&mut self, known: &Known) {
         for &branch in known.pausing_steps().iter().filter(|at| known.is_paused(**at)) {
             if let Fate::Stuck(detail) = &known.branches[usize::from(branch)].fate {
@@ -81,6 +82,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Makes the step wait without a timer, so that only an operator's command calls it again.
     fn wait_for_operator(&mut self, known: &Known, branch: Index, detail: &str) {
         let progress = self.progress_mut(known, branch);
         progress.is_begun = true;

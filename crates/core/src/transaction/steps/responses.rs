@@ -1,7 +1,7 @@
-//! What is recorded of the responses of services, and steps whose result is polled.
+//! Records the responses of services, and tracks the steps whose result is polled.
 //!
-//! * The driver sends [`Input::Responded`](crate::transaction::Input::Responded) before the call's answer, if a
-//!   rule has matched or the response is needed later.
+//! * The driver sends [`Input::Responded`](crate::transaction::Input::Responded) before the call's
+//!   result, if a rule has matched or the response is needed later.
 //! * The response that begins polling is forced. From then on the do is never repeated: each
 //!   `Effect::Call` for it is a poll, also after a restart.
 //! * A poll asks about the job that one attempt has begun. An earlier attempt with an unknown
@@ -61,6 +61,8 @@ impl Known {
             && matches!(self.branches[usize::from(branch)].fate, Fate::Stuck(_))
     }
 
+    /// Whether the step's undo needs an output that never came, and the plan lets the other undos
+    /// continue without it.
     pub(crate) fn may_be_passed_over(&self, branch: Index) -> bool {
         self.calls(branch).is_some_and(|calls| calls.continues_without_output)
             && self.is_aborted()
@@ -79,6 +81,8 @@ impl Known {
         has_one_key && (is_explained || self.polls_only_attempt(branch))
     }
 
+    /// Whether the step's result is polled, and no attempt before the polled one can have taken
+    /// effect.
     fn polls_only_attempt(&self, branch: Index) -> bool {
         self.history(branch).is_some_and(|history| history.is_polled && history.is_only_attempt)
     }

@@ -1,6 +1,8 @@
-//! Signals and cancels: what others tell a run that waits.
+//! Signals: named messages from outside that end a step's wait, and become its output.
 //!
-//! Each is answered from records that are forced, so its answer holds after a crash.
+//! A signal that comes before its wait's turn is kept for that wait. Only the first signal of a
+//! wait counts; its sender and all later ones get a [`Receipt`], or learn why they are [`Late`].
+//! `Signalled` is forced before the answer, so the answer holds after a crash.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -58,7 +60,8 @@ impl Known {
         self.history(branch)?.signal.as_ref()
     }
 
-    /// What a wait records of a signal: its data, and its name if the wait has several.
+    /// The JSON that a wait records for a signal: the data, and the name if the wait has several
+    /// signals.
     pub fn signal_value(&self, branch: Index, name: &str, data: &JsonText) -> JsonText {
         match self.rules(branch).is_some_and(|rules| !rules.signals.is_empty()) {
             true => Proof(format!("{}{}}}", signal_prefix(name), data.0)),
@@ -66,6 +69,7 @@ impl Known {
         }
     }
 
+    /// Whether a [recorded value](Known::signal_value) comes from the signal with this name.
     fn is_value_of_signal(&self, branch: Index, name: &str, value: &JsonText) -> bool {
         self.rules(branch).is_none_or(|it| it.signals.is_empty())
             || value.0.starts_with(&signal_prefix(name))
@@ -80,7 +84,7 @@ impl Known {
             .is_some_and(|kept| !shared.any(|name| self.is_value_of_signal(branch, name, kept)))
     }
 
-    /// Why a branch that waits no more is over.
+    /// Why a signal or a reply is too late for a branch that no longer waits.
     pub(crate) fn lateness_reason(&self, branch: Index) -> Late {
         let name = &self.branches[usize::from(branch)].name;
         match &self.decision {
@@ -97,12 +101,14 @@ impl Known {
         }
     }
 
+    /// The answer that tells the sender what became of its signal, reply or cancel.
     pub(crate) fn receipt(&self, branch: Index, status: Receipt) -> Answer {
         Answer::Receipt { branch: self.branches[usize::from(branch)].name.clone(), status }
     }
 }
 
 impl Transition<'_> {
+    /// Finds the waits that take a signal of this name, and offers it to them in the plan's order.
     pub(crate) fn signal_command(
         &mut self,
         request: RequestId,
@@ -168,6 +174,8 @@ impl Transition<'_> {
         });
     }
 
+    /// Records a new signal, and ends the wait if that has begun. A repeated or late signal is only
+    /// answered.
     fn give_signal_to_wait(
         &mut self,
         known: &Known,

@@ -1,4 +1,7 @@
-//! What lists show of a transaction, and filter it by.
+//! Builds the summary of a transaction: the name of its state, and the words by which lists filter
+//! it.
+//!
+//! The log stores the summary beside the records, so that a list need not replay them.
 
 use alloc::string::{String, ToString};
 

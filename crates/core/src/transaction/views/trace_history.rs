@@ -1,4 +1,5 @@
-//! The texts of the records that change the course of a branch.
+//! One-line texts of the records about a branch's history: its rules, waits, items, pauses and
+//! failures. They continue the texts in [`trace`](super::trace).
 
 use core::fmt::{self, Display, Formatter};
 
