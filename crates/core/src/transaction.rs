@@ -32,7 +32,7 @@
 //!
 //! # Where to read
 //!
-//! `Transaction::step` below passes each input to its handler. For plain two-phase commit, read
+//! `Transition::dispatch` below passes each input to its handler. For plain two-phase commit, read
 //! `begin.rs`, `decide/votes.rs`, `decide.rs` and `finish.rs`. Each phase's file begins with what
 //! the phase does, what it records, and what must hold.
 //!
@@ -129,62 +129,7 @@ impl Machine for Transaction {
     fn step(saved: &Saved, live: &mut Live, input: Input, out: &mut Output<Self>) {
         let before = out.records().len();
         let mut transition = Transition { known: saved.known.as_ref(), live, out };
-        match input {
-            Input::Begin(begin) => transition.on_begin(begin),
-            Input::Leased(decision) => transition.on_leased_decision(*decision),
-            Input::Voted { run, branch, vote, tried } => {
-                transition.on_vote(run, branch, vote, tried);
-            }
-            Input::Acked { run, branch, ack, .. }
-                if transition.take_rollback_ack(run, branch, &ack) => {}
-            Input::Acked { run, branch, ack, took_ms } => {
-                transition.on_decision_ack(run, branch, ack, took_ms)
-            }
-            Input::Answered { run, branch, reply, took_ms } => {
-                transition.on_do_response(run, branch, reply, took_ms);
-            }
-            Input::AskedBack { run, reply } => transition.on_ask_response(run, reply),
-            Input::Fired(Timer::Votes(run)) => transition.on_vote_timeout(run),
-            Input::Fired(Timer::Retry(run, branch)) => transition.on_retry_timer(run, branch),
-            Input::Fired(Timer::Lead(run)) => transition.on_protocol_timeout(run),
-            Input::Fired(Timer::Deadline(run)) => transition.on_deadline(run),
-            Input::Received { message } => transition.on_peer_message(&message),
-            Input::Inquired { request, run } => transition.on_inquiry(request, run),
-            Input::Command { request, command, reason } => {
-                transition.on_command(request, command, reason)
-            }
-            Input::Add { request, branch } => transition.on_add_branch(request, branch, None),
-            Input::AddWith { request, branch, rules } => {
-                transition.on_add_branch(request, branch, Some(*rules))
-            }
-            Input::Checked { run, branch, verdict } => {
-                transition.on_rule_verdict(run, branch, verdict)
-            }
-            Input::Accepted { run, branch, undo, now_ms } => {
-                transition.on_call_accepted(run, branch, undo, now_ms);
-            }
-            Input::Returned { run, branch, output } => {
-                transition.on_sql_output(run, branch, output)
-            }
-            Input::Responded { run, branch, response } => {
-                transition.on_response_details(run, branch, *response)
-            }
-            Input::ItemAnswered { run, branch, item, reply, took_ms } => {
-                transition.on_item_response(run, branch, item, reply, took_ms);
-            }
-            Input::Fired(Timer::Due(run, branch, round)) => {
-                transition.on_wait_timer(run, branch, round)
-            }
-            Input::Queued { run, branch, reason } => transition.on_call_queued(run, branch, reason),
-            Input::LateResult { run, branch, item, attempt } => {
-                transition.on_late_result(run, branch, item, attempt);
-            }
-            Input::Seen { run, branch, committed, detail } => {
-                transition.on_outcome_observed(run, branch, committed, detail);
-            }
-            Input::Failed { run, failure } => transition.on_attempt_failed(run, failure),
-            Input::SaveFailures => transition.save_failures(before),
-        }
+        transition.dispatch(input, before);
         transition.save_failures_with_result(before);
         let has_callers = !transition.live.waiters.is_empty() || !transition.live.adders.is_empty();
         if let Some(known) = transition.run_with_rules().filter(|_| has_callers) {
@@ -243,6 +188,69 @@ impl Machine for Transaction {
     /// There are no snapshots, because a transaction's stream is short.
     fn snapshot(_: &Saved) -> Option<Record> {
         None
+    }
+}
+
+impl Transition<'_> {
+    /// Passes an input to its handler. The records of this step will begin at `first_record`.
+    fn dispatch(&mut self, input: Input, first_record: usize) {
+        match input {
+            // Requests of callers and operators.
+            Input::Begin(begin) => self.on_begin(begin),
+            Input::Leased(decision) => self.on_leased_decision(*decision),
+            Input::Add { request, branch } => self.on_add_branch(request, branch, None),
+            Input::AddWith { request, branch, rules } => {
+                self.on_add_branch(request, branch, Some(*rules))
+            }
+            Input::Command { request, command, reason } => {
+                self.on_command(request, command, reason)
+            }
+
+            // Calls of services, and the rules of branches.
+            Input::Answered { run, branch, reply, took_ms } => {
+                self.on_do_response(run, branch, reply, took_ms)
+            }
+            Input::ItemAnswered { run, branch, item, reply, took_ms } => {
+                self.on_item_response(run, branch, item, reply, took_ms)
+            }
+            Input::Accepted { run, branch, undo, now_ms } => {
+                self.on_call_accepted(run, branch, undo, now_ms)
+            }
+            Input::Queued { run, branch, reason } => self.on_call_queued(run, branch, reason),
+            Input::Responded { run, branch, response } => {
+                self.on_response_details(run, branch, *response)
+            }
+            Input::Failed { run, failure } => self.on_attempt_failed(run, failure),
+            Input::SaveFailures => self.save_failures(first_record),
+            Input::Checked { run, branch, verdict } => self.on_rule_verdict(run, branch, verdict),
+
+            // Votes and the decision.
+            Input::Returned { run, branch, output } => self.on_sql_output(run, branch, output),
+            Input::Voted { run, branch, vote, tried } => self.on_vote(run, branch, vote, tried),
+            Input::AskedBack { run, reply } => self.on_ask_response(run, reply),
+            Input::Received { message } => self.on_peer_message(&message),
+
+            // Finishing, and findings after the end.
+            Input::Acked { run, branch, ack, took_ms } => {
+                if !self.take_rollback_ack(run, branch, &ack) {
+                    self.on_decision_ack(run, branch, ack, took_ms);
+                }
+            }
+            Input::Inquired { request, run } => self.on_inquiry(request, run),
+            Input::LateResult { run, branch, item, attempt } => {
+                self.on_late_result(run, branch, item, attempt)
+            }
+            Input::Seen { run, branch, committed, detail } => {
+                self.on_outcome_observed(run, branch, committed, detail)
+            }
+
+            // Timers.
+            Input::Fired(Timer::Votes(run)) => self.on_vote_timeout(run),
+            Input::Fired(Timer::Retry(run, branch)) => self.on_retry_timer(run, branch),
+            Input::Fired(Timer::Lead(run)) => self.on_protocol_timeout(run),
+            Input::Fired(Timer::Deadline(run)) => self.on_deadline(run),
+            Input::Fired(Timer::Due(run, branch, round)) => self.on_wait_timer(run, branch, round),
+        }
     }
 }
 

@@ -53,18 +53,19 @@ impl Transition<'_> {
     /// Gives a step's output to the callers that added the step.
     pub(crate) fn answer_adders(&mut self, branch: Index, output: &JsonText) {
         let adders = core::mem::take(&mut self.live.adders);
-        let (mine, others): (Vec<_>, Vec<_>) =
+        let (of_this_step, others): (Vec<_>, Vec<_>) =
             adders.into_iter().partition(|(_, added)| *added == branch);
         self.live.adders = others;
-        for (request, _) in mine {
+        for (request, _) in of_this_step {
             self.answer(request, Answer::Done(output.clone()));
         }
     }
 
     /// Tells all waiting callers that the run is stuck, because an operator may take any time.
     pub(crate) fn answer_callers_stuck(&mut self) {
-        let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
-        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
+        let waiters =
+            core::mem::take(&mut self.live.waiters).into_iter().map(|(request, _)| request);
+        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(request, _)| request);
         for request in waiters.chain(adders) {
             self.answer(request, Answer::Stuck);
         }
@@ -81,8 +82,9 @@ impl Transition<'_> {
             Some(Decision::Abort(_)) => return,
             None => Answer::Waiting,
         };
-        let waiters = core::mem::take(&mut self.live.waiters).into_iter().map(|(who, _)| who);
-        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(who, _)| who);
+        let waiters =
+            core::mem::take(&mut self.live.waiters).into_iter().map(|(request, _)| request);
+        let adders = core::mem::take(&mut self.live.adders).into_iter().map(|(request, _)| request);
         for request in waiters.chain(adders) {
             self.answer(request, answer.clone());
         }

@@ -170,7 +170,7 @@ impl Transition<'_> {
             Err(refusal) => return self.answer(request, refusal),
         };
         // Commands that need a branch always have one.
-        let named = branch.unwrap_or_default();
+        let named_branch = branch.unwrap_or_default();
         match command {
             Command::Commit => self.commit_command(request, &CommitRequest::default()),
             Command::CommitWith(commit) => self.commit_command(request, &commit),
@@ -180,21 +180,25 @@ impl Transition<'_> {
                 self.retry_command(request, branch, fresh_key.then_some(reason));
             }
             Command::Edit { work, uses, .. } => {
-                self.edit_command(request, named, work, uses, reason)
+                self.edit_command(request, named_branch, work, uses, reason)
             }
             Command::Resolve { committed, anyway, .. } => {
-                self.resolve_command(request, named, Resolution { committed, anyway, reason });
+                self.resolve_command(
+                    request,
+                    named_branch,
+                    Resolution { committed, anyway, reason },
+                );
             }
             Command::Rerun { .. } => self.rerun_command(request, branch, reason),
             Command::Signal { name, data, now_ms } => {
                 self.signal_command(request, &name, data, now_ms)
             }
             Command::Reply { undo, result, now_ms, .. } => {
-                self.reply_command(request, named, undo, result, now_ms);
+                self.reply_command(request, named_branch, undo, result, now_ms);
             }
-            Command::Cancel { .. } => self.cancel_command(request, named, reason),
+            Command::Cancel { .. } => self.cancel_command(request, named_branch, reason),
             Command::Reschedule { until_ms, now_ms, .. } => {
-                self.reschedule_command(request, named, until_ms, now_ms, reason);
+                self.reschedule_command(request, named_branch, until_ms, now_ms, reason);
             }
             Command::Restart(next) => self.restart_command(request, next, reason),
         }

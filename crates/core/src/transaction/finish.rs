@@ -105,13 +105,14 @@ impl<'a> Transition<'a> {
         if let Fate::Rerun(_) = recorded.fate {
             return self.send_rerun(known, branch, attempt);
         }
-        let may_run = progress.is_worked_on || known.polling(branch).is_some();
-        let may_come = recorded.vote != Voted::Yes && (progress.may_be_late || may_run);
+        let do_may_be_running = progress.is_worked_on || known.polling(branch).is_some();
+        let do_may_arrive =
+            recorded.vote != Voted::Yes && (progress.may_be_late || do_may_be_running);
         let called = known.plan.as_ref().zip(verb_after_decision(known, branch));
         self.out.effect(match (called, known.must_commit(branch)) {
             (Some((plan, verb)), _) => {
                 let within_ms = plan.branches[usize::from(branch)].persistence.call_ms;
-                let is_early = may_come && matches!(verb, Verb::Undo | Verb::Cancel);
+                let is_early = do_may_arrive && matches!(verb, Verb::Undo | Verb::Cancel);
                 let is_repeated = attempt > 1;
                 let context = call_context(known, plan, branch, attempt);
                 let context = CallContext { is_early, is_repeated, ..context };

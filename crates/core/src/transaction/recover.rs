@@ -44,20 +44,20 @@ impl Transition<'_> {
             return self.arm_wait_timers(known);
         }
         let voting = Voting::from_records(known, plan);
-        let mut prepares = false;
+        let mut may_have_prepared = false;
         for (branch, planned) in (0..).zip(&plan.branches) {
-            let is_held_back =
+            let is_unreached =
                 |at: &Index| known.is_not_yet_reached(*at) && voting.vote(*at).is_none();
             let was_not_called = plan.has_rules()
                 && (known.wait_period(branch).is_some()
-                    || planned.after.iter().chain([&branch]).any(is_held_back));
+                    || planned.after.iter().chain([&branch]).any(is_unreached));
             if !was_not_called && voting.may_have_begun(branch, planned) {
                 self.live.progress[usize::from(branch)].mark_may_arrive();
-                prepares |= planned.kind == Kind::Prepare;
+                may_have_prepared |= planned.kind == Kind::Prepare;
             }
         }
         self.live.voting = Some(voting);
-        if prepares {
+        if may_have_prepared {
             let message = String::from("the node restarted while branches prepared");
             let reason = Reason::from_coordinator(None, "node_restarted", message, Cause::Passing);
             return self.decide(Decision::Abort(reason));

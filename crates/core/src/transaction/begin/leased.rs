@@ -27,8 +27,8 @@ pub struct LeasedDecision {
 
 impl Transition<'_> {
     /// Records and carries out the decision, unless the run is open or has records already.
-    pub(crate) fn on_leased_decision(&mut self, brought: LeasedDecision) {
-        let LeasedDecision { request, case, decision, is_applied } = brought;
+    pub(crate) fn on_leased_decision(&mut self, leased: LeasedDecision) {
+        let LeasedDecision { request, case, decision, is_applied } = leased;
         match (&self.live.voting, decision) {
             (Some(_), Decision::Commit) => self.answer(request, Answer::WrongState("it is open")),
             (Some(_), Decision::Abort(reason)) => {

@@ -44,9 +44,9 @@ impl Transition<'_> {
         let at = voting.branches.iter().position(|voter| voter.name == branch.name);
         let is_same = |at: usize| {
             let plan = voting.plan.as_ref();
-            let there = plan.and_then(|plan| plan.branches.get(at));
+            let existing = plan.and_then(|plan| plan.branches.get(at));
             voting.branches[at].resource == branch.resource
-                && there == Some(&branch.planned)
+                && existing == Some(&branch.planned)
                 && plan.and_then(|plan| plan.rules(index(at))) == rules.as_ref()
         };
         if let Some(why) = voting.refuses_sessions().filter(|_| branch.planned.work.is_session()) {
@@ -57,9 +57,9 @@ impl Transition<'_> {
             return self.answer(request, Answer::WrongState(why));
         }
         let signals = rules.as_ref().map_or(&[][..], Rules::signal_names);
-        let has_it =
+        let has_same_signal =
             |plan: &Plan| plan.signals().any(|(_, taken)| signals.iter().any(|it| it == taken));
-        if at.is_none() && voting.plan.as_deref().is_some_and(has_it) {
+        if at.is_none() && voting.plan.as_deref().is_some_and(has_same_signal) {
             return self.answer(request, Answer::WrongState("another wait has that signal"));
         }
         match at {

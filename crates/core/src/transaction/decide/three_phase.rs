@@ -59,9 +59,10 @@ impl Transition<'_> {
         member_poll.period_over(protocol);
         let again_ms = member_poll.wait_ms();
         if let Some(detail) = member_poll.stuck(protocol) {
-            let said = Fate::Stuck(detail.clone());
-            let is_new_finding =
-                |at: &Index| known.is_pending(*at) && known.branches[usize::from(*at)].fate != said;
+            let stuck = Fate::Stuck(detail.clone());
+            let is_new_finding = |at: &Index| {
+                known.is_pending(*at) && known.branches[usize::from(*at)].fate != stuck
+            };
             for branch in indices(known).filter(is_new_finding) {
                 self.out.note(Record::Stuck { branch, detail: detail.clone() });
             }

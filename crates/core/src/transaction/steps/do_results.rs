@@ -29,10 +29,10 @@ impl Transition<'_> {
         if progress.activity != Activity::Doing {
             return;
         }
-        let known = self.known.filter(|known| known.run == run && !known.finished);
-        let known = known.filter(|known| known.decision.is_some());
+        let unfinished = self.known.filter(|known| known.run == run && !known.finished);
+        let decided = unfinished.filter(|known| known.decision.is_some());
         let is_voting = self.live.voting.as_ref().is_some_and(|voting| voting.run == run);
-        if !is_voting && known.is_none() {
+        if !is_voting && decided.is_none() {
             return;
         }
         progress.activity = Activity::Idle;
@@ -46,7 +46,7 @@ impl Transition<'_> {
         if !matches!(reply, Reply::InProgress(_)) {
             progress.tried = Some(Tried::again(progress.tried, took_ms));
         }
-        match known.filter(|_| !is_voting) {
+        match decided.filter(|_| !is_voting) {
             Some(known) => self.handle_do_after_abort(known, branch, reply),
             None => {
                 progress.spent_ms = progress.spent_ms.saturating_add(took_ms);
@@ -136,17 +136,17 @@ impl Transition<'_> {
     fn handle_do_failure(&mut self, run: RunId, branch: Index, failed: FailedCall) {
         let Some((_, plan)) = self.undecided_plan() else { return };
         let FailedCall { detail, kind, after_ms } = failed;
-        let patience = self.retry_limits(&plan, branch);
+        let limits = self.retry_limits(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.count_failure(kind);
         if kind == FailureKind::Broken {
-            let wait_ms = patience.cap_ms;
+            let wait_ms = limits.cap_ms;
             return self.mark_do_stuck(run, branch, wait_ms, detail);
         }
-        if patience.is_over(progress.tries, progress.spent_ms) {
+        if limits.is_over(progress.tries, progress.spent_ms) {
             return self.handle_exhausted_retries(run, branch, &detail);
         }
-        let wait_ms = patience.wait_ms(progress.calls());
+        let wait_ms = limits.wait_ms(progress.calls());
         self.schedule_do_retry(run, branch, wait_ms, after_ms, detail);
     }
 
@@ -175,10 +175,10 @@ impl Transition<'_> {
         detail: String,
     ) {
         let Some((_, plan)) = self.undecided_plan() else { return };
-        let patience = self.retry_limits(&plan, branch);
+        let limits = self.retry_limits(&plan, branch);
         let progress = &mut self.live.progress[usize::from(branch)];
         progress.last_answer = Some(detail.as_str().into());
-        let Some(wait_ms) = patience.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
+        let Some(wait_ms) = limits.wait_within_ms(progress.spent_ms, wait_ms, least_ms) else {
             return self.handle_exhausted_retries(run, branch, &detail);
         };
         progress.spent_ms = progress.spent_ms.saturating_add(wait_ms);
@@ -194,11 +194,11 @@ impl Transition<'_> {
         let plan = self.undecided_plan().map(|(_, plan)| plan);
         let reserves = plan.as_ref().is_some_and(|plan| plan.reserves(branch));
         let has_undo = plan.is_some_and(|plan| plan.has_undo(branch));
-        let stays = match self.live.progress[usize::from(branch)].may_be_done && !has_undo {
+        let warning = match self.live.progress[usize::from(branch)].may_be_done && !has_undo {
             true => "; it may be done all the same, and has no `undo`",
             false => "",
         };
-        let message = format!("it was tried for long enough{stays}; its last answer: {detail}");
+        let message = format!("it was tried for long enough{warning}; its last answer: {detail}");
         let code = if reserves { "vote_timeout" } else { "step_timeout" };
         let refusal = Refusal { code: code.into(), message, cause: Cause::Passing };
         self.vote_after_refusal(run, branch, refusal);

@@ -91,9 +91,9 @@ impl Known {
     /// came. With the id of the refused job it would succeed, and leave that attempt's effect.
     pub(crate) fn forget_refused_job(&mut self, decision: &Decision) {
         let Decision::Abort(reason) = decision else { return };
-        let named =
+        let refused_branch =
             (0..).zip(&self.branches).find(|(_, it)| reason.branch.as_ref() == Some(&it.name));
-        if let Some((branch, _)) = named
+        if let Some((branch, _)) = refused_branch
             && reason.refusal.code == "service_refused"
             && self.polling(branch).is_some()
             && !self.polls_only_attempt(branch)
