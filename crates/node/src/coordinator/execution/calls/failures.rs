@@ -5,7 +5,7 @@
 
 use handfast_core::{
     plan::Verb,
-    transaction::{Failure, Input},
+    transaction::{CallFailure, Input},
     vote::Reply,
 };
 
@@ -85,7 +85,7 @@ impl ReplyOnce<'_> {
         if verb == Verb::Ask || !runs.is_migrated() {
             return;
         }
-        let failure = Box::new(Failure {
+        let failure = Box::new(CallFailure {
             branch: self.request.branch,
             verb,
             // The machine counts.

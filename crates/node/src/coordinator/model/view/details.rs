@@ -4,7 +4,7 @@ use handfast_core::{
     machine::{Machine as _, Output},
     plan::{Kind, Verb},
     transaction::{
-        Activity, BranchState, Decision, Failure, Index, Known, Live, Saved, Transaction,
+        Activity, BranchState, CallFailure, Decision, Index, Known, Live, Saved, Transaction,
     },
 };
 use handfast_wire as wire;
@@ -75,7 +75,7 @@ fn failures(known: &Known, live: &Live) -> Vec<wire::StepFailure> {
     known.failures(live).into_iter().filter_map(|it| step_failure(known, live, it)).collect()
 }
 
-fn step_failure(known: &Known, live: &Live, failure: Failure) -> Option<wire::StepFailure> {
+fn step_failure(known: &Known, live: &Live, failure: CallFailure) -> Option<wire::StepFailure> {
     let at = failure.branch;
     let branch = known.branches.get(usize::from(at))?;
     // The further lines of a service's response are no stack.
