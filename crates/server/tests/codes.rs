@@ -18,10 +18,13 @@ fn every_code_of_participants_and_machines_is_in_the_table() {
             text.lines().filter(|line| line.contains("const ") && line.contains("&str"));
         constants.filter_map(|line| line.split('"').nth(1)).for_each(&mut known);
     }
-    for file in ["transaction.rs", "transaction/steps.rs", "transaction/peers.rs"] {
-        // `Reason::own(branch, "code", …)` and `Refusal { code: "code".into(), … }`.
-        let text = read(&format!("core/src/{file}"));
-        let own = text.split("Reason::own(").skip(1).filter_map(|rest| rest.split('"').nth(1));
+    for file in ["decide/votes.rs", "decide/peers.rs", "recover.rs"] {
+        // `Reason::from_coordinator(branch, "code", …)` and `Refusal { code: "code".into(), … }`.
+        let text = read(&format!("core/src/transaction/{file}"));
+        let own = text
+            .split("Reason::from_coordinator(")
+            .skip(1)
+            .filter_map(|rest| rest.split('"').nth(1));
         let refused = text.split("code: \"").skip(1).filter_map(|rest| rest.split('"').next());
         own.chain(refused).for_each(&mut known);
     }
