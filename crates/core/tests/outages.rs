@@ -37,7 +37,7 @@ fn a_queued_run_is_evicted_without_an_allocation() {
         let World { saved, live, .. } = after(story);
         assert_eq!(live.queued(1), Some(QueuedFor::Target), "{story}");
         let evicted = Transaction::evict(&saved, &live).unwrap();
-        assert!(format!("{evicted:?}").ends_with("busy: None }"), "{story}: {evicted:?}");
+        assert!(format!("{evicted:?}").ends_with("unrecorded: None }"), "{story}: {evicted:?}");
         assert_eq!(Transaction::restore(&saved, evicted), live, "{story}");
     }
 }

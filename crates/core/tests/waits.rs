@@ -46,7 +46,7 @@ fn a_run_that_waits_keeps_two_words() {
                  A does done; B goes 1000";
     story.split("; ").for_each(|line| drop(world.step(input(line))));
     let evicted = Transaction::evict(&world.saved, &world.live).unwrap();
-    assert!(format!("{evicted:?}").ends_with("busy: None }"), "{evicted:?}");
+    assert!(format!("{evicted:?}").ends_with("unrecorded: None }"), "{evicted:?}");
     assert_eq!(size_of::<Evicted>(), 16);
 }
 
