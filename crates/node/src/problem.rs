@@ -1,6 +1,7 @@
 //! The one public error of a node. Over HTTP it is `application/problem+json`.
 
 pub mod codes;
+pub(crate) mod events;
 #[cfg(feature = "response")]
 mod response;
 

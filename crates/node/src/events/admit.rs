@@ -7,8 +7,11 @@ use handfast_events::{
 use handfast_runtime::stop_point;
 use handfast_wire as wire;
 
-use super::{Events, checks, parts::Parts, refusal::refused};
-use crate::problem::{Problem, codes};
+use super::{Events, checks};
+use crate::problem::{
+    Problem, codes,
+    events::{AppendParts, refused},
+};
 
 impl Events {
     /// Appends events to one or more streams, if all checks hold. All of it happens, or nothing.
@@ -54,7 +57,7 @@ impl Events {
     pub(super) async fn admitted(
         &self,
         asked: wire::AppendEvents,
-    ) -> Result<(Append, Parts), Problem> {
+    ) -> Result<(Append, AppendParts), Problem> {
         let (append, parts, admitted) = self.admit(asked).await?;
         admitted.map(|()| (append, parts))
     }
@@ -63,7 +66,7 @@ impl Events {
     async fn admit(
         &self,
         asked: wire::AppendEvents,
-    ) -> Result<(Append, Parts, Result<(), Problem>), Problem> {
+    ) -> Result<(Append, AppendParts, Result<(), Problem>), Problem> {
         let schemas = self.schemas().now();
         let (mut append, personal, parts) = checks::append(asked, &schemas)?;
         if personal.is_empty() && schemas.is_quick(&append.events) {

@@ -8,13 +8,11 @@ use handfast_events::{
 };
 use handfast_wire as wire;
 
-use super::{
-    Events, checks,
-    pages::no_such_stream,
-    parts::{self, Parts},
-    refusal::refused,
+use super::{Events, checks, pages::no_such_stream};
+use crate::problem::{
+    Problem, codes,
+    events::{AppendParts, refused, stream_state},
 };
-use crate::problem::{Problem, codes};
 
 impl Events {
     /// Closes a stream: it takes no more events.
@@ -81,7 +79,7 @@ async fn change(
     let checks = expect.map(|expect| Check::Stream { stream: name.clone(), expect });
     let fence = fence.map(|wire::Fence { lock, token }| Check::Fence { lock, token });
     let checks = Vec::from_iter(checks.into_iter().chain(fence));
-    let parts = Parts::new(0, &checks, &[]);
+    let parts = AppendParts::new(0, &checks, &[]);
     let append = Append { checks, events: Vec::new(), changes: vec![change] };
     match events.carry_out(Command::Append(append)).await {
         Ok(_) => tracing::info!(what, by, "a stream was changed"),
@@ -106,11 +104,11 @@ async fn change(
         Problem::new(&codes::NOT_WRITTEN, format!("the stream was changed, but then: {why}"))
             .cure("Repeat the request to get the state of the stream.")
     })?;
-    Ok(parts::state(name, state))
+    Ok(stream_state(name, state))
 }
 
 /// Why a stream was not changed.
-fn unchanged(name: &str, mut conflicts: Vec<Conflict>, parts: &Parts) -> Problem {
+fn unchanged(name: &str, mut conflicts: Vec<Conflict>, parts: &AppendParts) -> Problem {
     // The stream is too short for the change: this is its last version.
     let too_short = |one: &Conflict| match (one.part, &one.found) {
         (Part::Change(_), Found::Stream(stream)) => Some(stream.last),

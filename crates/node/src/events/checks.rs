@@ -10,11 +10,10 @@ use handfast_wire::{self as wire, EventCheck, RawJson};
 
 use super::{
     depth::{check_readable, is_shallow},
-    parts::Parts,
     schemas::Schemas,
     subjects::{self, Personal},
 };
-use crate::problem::{Problem, codes};
+use crate::problem::{Problem, codes, events::AppendParts, events::field_as_sent};
 
 /// Most entries of a page.
 pub(super) const LIMIT_MAX: usize = 1_000;
@@ -24,7 +23,7 @@ const SUBJECTS_MAX: usize = 32;
 
 /// An append, the personal data of its events by their indexes, and what is needed to name its
 /// parts in an answer.
-type Read = (Append, Vec<(usize, Personal)>, Parts);
+type Read = (Append, Vec<(usize, Personal)>, AppendParts);
 
 /// Reads an append. The caller will check its events with these schemas.
 ///
@@ -55,7 +54,7 @@ pub(super) fn append(asked: wire::AppendEvents, schemas: &Schemas) -> Result<Rea
     let events =
         events.into_iter().enumerate().map(|(index, event)| self::event(index, event, schemas));
     let events = events.collect::<Result<Vec<_>, _>>()?;
-    let parts = Parts::new(given, &checks, &events);
+    let parts = AppendParts::new(given, &checks, &events);
     Ok((Append { checks, events, changes: Vec::new() }, personal, parts))
 }
 
@@ -208,16 +207,11 @@ pub(super) fn filter(asked: wire::EventFilter) -> Result<(Begin, Filter), Proble
     if let Err(Invalid { field, why }) = limits::check_query("query", &query) {
         let field = match has_names {
             true => field.replace("query.items[0].", ""),
-            false => as_sent(&field),
+            false => field_as_sent(&field),
         };
         return bad_query(format!("`{field}` {why}"));
     }
     Ok((begin, Filter { prefix, query }))
-}
-
-/// The field as the request names it. The engine's queries have a field `items` around their list.
-pub(super) fn as_sent(field: &str) -> String {
-    field.replace(".items[", "[")
 }
 
 pub(super) fn bad_query<T>(why: impl Into<String>) -> Result<T, Problem> {

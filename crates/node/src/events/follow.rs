@@ -19,6 +19,7 @@ use super::{
     page::{Page, Written},
     pages,
     recent::{CHUNK, CHUNK_BYTES},
+    scope,
     text::Writer,
 };
 use crate::{
@@ -165,7 +166,7 @@ fn read_page(
     (filter, narrowing, scope): (&Filter, &Narrowing, &Scope),
 ) -> Result<Page, Problem> {
     let (mut text, mut ends, mut left_out) = (writer.text(), Vec::new(), None);
-    let last = scope.read_events(store, (after, filter, CHUNK), narrowing, &mut |event| {
+    let last = scope::read_events(scope, store, (after, filter, CHUNK), narrowing, &mut |event| {
         let length = text.bytes.len();
         text.event(&event);
         if length > 0 && text.remove_failed(length) {

@@ -12,12 +12,11 @@ use handfast_wire as wire;
 use super::{
     checks::Begin,
     narrowing::Narrowing,
-    parts::state,
     text::{Text, Writer, field},
 };
 use crate::{
     platform::scope::Scope,
-    problem::{Problem, codes},
+    problem::{Problem, codes, events::stream_state},
 };
 
 /// A page ends after the event with which it has so many bytes.
@@ -56,9 +55,8 @@ pub(super) fn all(
     };
     let next = match last.is_some_and(|last| after >= last) || after + 1 >= end {
         true => after,
-        false => {
-            scope.read_events(store, (after, filter, limit), narrowing, &mut add)?.min(end - 1)
-        }
+        false => scope::read_events(scope, store, (after, filter, limit), narrowing, &mut add)?
+            .min(end - 1),
     };
     let next = page.left_out.map_or(next, |position| position - 1);
     field("],\"next\":", &next, &mut page.text.bytes);
@@ -75,7 +73,8 @@ pub(super) fn backwards(
 ) -> Result<Vec<u8>, Problem> {
     let range = (position(store, begin)?, before.min(narrowing.end(store)?));
     let (wanted, mut page) = ((range, filter, limit), Page::begin(writer));
-    let read = scope.read_backwards(store, wanted, narrowing, &mut |event| page.add(&event));
+    let read =
+        scope::read_backwards(scope, store, wanted, narrowing, &mut |event| page.add(&event));
     let next = read.map_err(|error| match error {
         ReadError::Damaged { after, .. } => {
             Problem::from(error).or_cure(&format!("Backwards, go on with `before={}`.", after + 1))
@@ -126,7 +125,7 @@ pub(super) fn stream(
         true => last.filter(|last| *last > stream.first.max(lowest)).map(|last| last - 1),
         false => last.filter(|last| *last < stream.last.min(highest)).map(|last| last + 1),
     };
-    field("],\"stream\":", &state(name, stream), &mut page.text.bytes);
+    field("],\"stream\":", &stream_state(name, stream), &mut page.text.bytes);
     if let Some(next) = next {
         field(",\"next\":", &next, &mut page.text.bytes);
     }

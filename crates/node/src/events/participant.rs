@@ -33,11 +33,10 @@ pub(crate) use self::{
 };
 use super::{
     Events, clock,
-    parts::Parts,
-    refusal::line,
     rows::{Selection, refused},
     work::{BranchWork, lock_streams},
 };
+use crate::problem::events::{AppendParts, in_one_line};
 
 /// The name of the resource that every node has, and its kind.
 pub(crate) const EVENTS: &str = "events";
@@ -109,7 +108,10 @@ impl EventStore {
     }
 
     /// What a branch prepares, with its locks, and what it reads then.
-    async fn admitted(&self, work: &Work) -> Result<((Append, Parts), Option<Selection>), Refusal> {
+    async fn admitted(
+        &self,
+        work: &Work,
+    ) -> Result<((Append, AppendParts), Option<Selection>), Refusal> {
         let work = parsed(work)?;
         let (holds_streams, (wanted, read)) = (work.holds_streams, work.split());
         let read = read.map(Selection::new).transpose().map_err(refused)?;
@@ -130,7 +132,7 @@ impl EventStore {
     async fn prepare_append(
         &self,
         branch: &BranchId,
-        (mut append, parts): (Append, Parts),
+        (mut append, parts): (Append, AppendParts),
         wait: Duration,
     ) -> Prepared {
         // If damage takes the record of the branch's end, only ids tell that it has committed.
@@ -157,7 +159,7 @@ impl EventStore {
             };
             let _waiting = self.waits_for(branch, holder);
             if !self.unless_leaving(tokio::time::timeout_at(until, ended.recv())).await {
-                let why = line(&parts.failed(&conflicts));
+                let why = in_one_line(&parts.failed(&conflicts));
                 return Prepared::no(refusal("lock_timeout", Cause::Passing, why));
             }
         }
@@ -372,10 +374,10 @@ fn holder(conflicts: &[Conflict]) -> Option<&str> {
     holders.all(|holder| holder.is_some()).then_some(first)
 }
 
-fn conflict(parts: &Parts, conflicts: &[Conflict]) -> Refusal {
+fn conflict(parts: &AppendParts, conflicts: &[Conflict]) -> Refusal {
     let is_fenced = conflicts.iter().any(|conflict| matches!(conflict.found, Found::Token(_)));
     let code = if is_fenced { "fenced_off" } else { "events_conflict" };
-    refusal(code, Cause::Business, line(&parts.failed(conflicts)))
+    refusal(code, Cause::Business, in_one_line(&parts.failed(conflicts)))
 }
 
 /// The place of the events of a committed branch, as JSON. `None` if it had only checks.

@@ -9,9 +9,12 @@ use super::{
     Events,
     checks::{self, Begin, bad_query},
     narrowing::Narrowing,
-    pages, parts,
+    pages,
 };
-use crate::{platform::context::Permit, problem::Problem};
+use crate::{
+    platform::context::Permit,
+    problem::{Problem, events::stream_state},
+};
 
 /// Longest wait for an event, in milliseconds.
 const WAIT_MS_MAX: u64 = 60_000;
@@ -96,7 +99,7 @@ impl Events {
             async move {
                 let page = self.with_store(move |store| store.streams(&prefix, &after, limit));
                 let page = page.await??;
-                let all = page.streams.into_iter().map(|(name, state)| parts::state(name, state));
+                let all = page.streams.into_iter().map(|(name, state)| stream_state(name, state));
                 Ok((Vec::from_iter(all), page.next))
             }
         };

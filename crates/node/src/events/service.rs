@@ -46,7 +46,7 @@ use crate::{
         cluster::ownership::Ownership, context::Context, partition_host::NotAsked, scope::Scope,
         tasks::Tasks,
     },
-    problem::Problem,
+    problem::{Problem, codes},
 };
 
 /// Most pages that are read at once. Only a page that is complete counts in the memory budget.
@@ -122,6 +122,12 @@ impl Done {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the event store is being closed")]
 pub struct Closed;
+
+impl From<Closed> for Problem {
+    fn from(closed: Closed) -> Self {
+        Self::new(&codes::STOPPING, closed.to_string())
+    }
+}
 
 impl Events {
     /// Opens the event stores of a node. Blocks.

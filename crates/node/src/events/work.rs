@@ -10,8 +10,8 @@ use handfast_events::{
 use handfast_wire::{self as wire, AppendEvents, ReadEvents};
 use serde::{Deserialize, Serialize};
 
-use super::{checks, parts::Parts, rows::Selection};
-use crate::problem::Problem;
+use super::{checks, rows::Selection};
+use crate::problem::{Problem, events::AppendParts};
 
 /// What [`Work::Events`] has as JSON: the fields of [`AppendEvents`], and those of branches only.
 #[derive(Default, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub(crate) fn hold_streams(work: &mut Work) {
 }
 
 /// Adds a lock for each stream of the events.
-pub(super) fn lock_streams(append: &mut Append, parts: &mut Parts) {
+pub(super) fn lock_streams(append: &mut Append, parts: &mut AppendParts) {
     let mut streams: BTreeSet<_> = append.events.iter().map(|event| &event.stream).collect();
     for check in &append.checks {
         if let Check::Stream { stream, expect: Expect::Version(_) | Expect::None } = check {

@@ -2,7 +2,9 @@
 //!
 //! They depend on the request and the scope alone, so they do not tell what exists.
 
+mod events;
 mod hide;
+mod lists;
 mod text;
 
 pub(crate) use self::hide::HIDDEN;

@@ -209,7 +209,8 @@ mod tests {
     };
     use serde_json::json;
 
-    use super::{super::Values, *};
+    use super::*;
+    use crate::template::Values;
 
     fn plan(works: impl IntoIterator<Item = Work>) -> Plan {
         Plan { branches: works.into_iter().map(Planned::from).collect(), ..Plan::default() }

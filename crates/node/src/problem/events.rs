@@ -1,4 +1,6 @@
-//! Why a request to the event store was refused, as a problem.
+//! Turns the refusals and errors of the event store into problems, each with its cure.
+
+mod parts;
 
 use handfast_events::{
     limits::Invalid,
@@ -6,8 +8,8 @@ use handfast_events::{
 };
 use handfast_wire::FailedCheck;
 
-use super::{checks::as_sent, parts::Parts, service::Closed};
-use crate::problem::{Problem, codes};
+pub(crate) use self::parts::{AppendParts, stream_state};
+use super::{Problem, codes};
 
 /// What to do if events are damaged. The rest of the data directory must stay: an old copy of the
 /// log would undo transactions.
@@ -24,13 +26,7 @@ const TOKEN_CURE: &str = "The newer token is far above those of Handfast's locks
 
 impl From<Invalid> for Problem {
     fn from(Invalid { field, why }: Invalid) -> Self {
-        Self::new(&codes::BAD_EVENTS, format!("`{}` {why}", as_sent(&field)))
-    }
-}
-
-impl From<Closed> for Problem {
-    fn from(closed: Closed) -> Self {
-        Self::new(&codes::STOPPING, closed.to_string())
+        Self::new(&codes::BAD_EVENTS, format!("`{}` {why}", field_as_sent(&field)))
     }
 }
 
@@ -67,18 +63,19 @@ impl From<ReadError> for Problem {
 /// For appends of the node itself, which have no parts to name.
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
-        refused(refusal, &Parts::new(0, &[], &[]))
+        refused(refusal, &AppendParts::new(0, &[], &[]))
     }
 }
 
 /// Why an append was not carried out.
-pub(super) fn refused(refusal: Refusal, parts: &Parts) -> Problem {
+pub(crate) fn refused(refusal: Refusal, parts: &AppendParts) -> Problem {
     let detail = refusal.to_string();
     match refusal {
         Refusal::Invalid(invalid) => invalid.into(),
         Refusal::Conflict(conflicts) => {
             let failed = parts.failed(&conflicts);
-            let problem = Problem::new(code(&conflicts), line(&failed)).failed_checks(failed);
+            let problem =
+                Problem::new(code(&conflicts), in_one_line(&failed)).failed_checks(failed);
             match conflicts.iter().find_map(cure) {
                 _ if conflicts.iter().any(has_impossible_token) => problem.or_cure(TOKEN_CURE),
                 Some(cure) if code(&conflicts).name == codes::EVENTS_CONFLICT.name => {
@@ -122,7 +119,8 @@ fn cure(conflict: &Conflict) -> Option<&'static str> {
     }
 }
 
-/// To send the same again helps only if all conflicts are with branches that are prepared.
+/// The code of a conflict. Repeating the request helps only if all conflicts are with prepared
+/// branches.
 fn code(conflicts: &[Conflict]) -> &'static codes::Code {
     let mut found = conflicts.iter().map(|conflict| &conflict.found);
     if found.clone().any(|found| matches!(found, Found::Token(_))) {
@@ -134,9 +132,14 @@ fn code(conflicts: &[Conflict]) -> &'static codes::Code {
     }
 }
 
-/// All conditions in one line.
-pub(super) fn line(failed: &[FailedCheck]) -> String {
+/// The failed conditions as one line of text.
+pub(crate) fn in_one_line(failed: &[FailedCheck]) -> String {
     let each =
         failed.iter().map(|FailedCheck { field, detail, .. }| format!("`{field}`: {detail}"));
     each.collect::<Vec<_>>().join("; ")
+}
+
+/// The field as the request names it. The engine's queries have a field `items` around their list.
+pub(crate) fn field_as_sent(field: &str) -> String {
+    field.replace(".items[", "[")
 }

@@ -1,44 +1,45 @@
-//! Names the parts of an append in its answer.
+//! Remembers the events and checks of an append, so that its response can name them. The store
+//! reports them only by their index.
 
 use handfast_events::store::{Check, Conflict, Event, Found, Part, Receipt, Stream};
 use handfast_wire as wire;
 
 /// The parts of an append, as its request names them.
-pub(super) struct Parts {
+pub(crate) struct AppendParts {
     /// How many of the checks are in the list `checks`. `expect` and `fence` follow.
     given: usize,
-    checks: Vec<About>,
+    checks: Vec<CheckTarget>,
     /// The stream of each event.
     events: Vec<String>,
 }
 
 /// What a check is about.
-enum About {
+enum CheckTarget {
     Stream(String),
     Lock(String),
     Query,
     /// A lock of a branch, for this field.
-    Held(&'static str),
+    BranchLock(&'static str),
 }
 
-impl Parts {
-    pub(super) fn new(given: usize, checks: &[Check], events: &[Event]) -> Self {
+impl AppendParts {
+    pub(crate) fn new(given: usize, checks: &[Check], events: &[Event]) -> Self {
         let about = |check: &Check| match check {
-            Check::Stream { stream, .. } => About::Stream(stream.clone()),
-            Check::Fence { lock, .. } => About::Lock(lock.clone()),
-            Check::Nothing { .. } => About::Query,
+            Check::Stream { stream, .. } => CheckTarget::Stream(stream.clone()),
+            Check::Fence { lock, .. } => CheckTarget::Lock(lock.clone()),
+            Check::Nothing { .. } => CheckTarget::Query,
         };
         let checks = checks.iter().map(about).collect();
         Self { given, checks, events: events.iter().map(|event| event.stream.clone()).collect() }
     }
 
     /// Takes note of a lock that was added to the checks for a field.
-    pub(super) fn add_lock(&mut self, field: &'static str) {
-        self.checks.push(About::Held(field));
+    pub(crate) fn add_lock(&mut self, field: &'static str) {
+        self.checks.push(CheckTarget::BranchLock(field));
     }
 
     /// The answer to an append that was carried out.
-    pub(super) fn appended(self, receipt: Receipt) -> wire::AppendedEvents {
+    pub(crate) fn appended(self, receipt: Receipt) -> wire::AppendedEvents {
         let Receipt { first, versions, is_repeated } = receipt;
         wire::AppendedEvents {
             position: (first + versions.len() as u64).saturating_sub(1),
@@ -49,7 +50,7 @@ impl Parts {
     }
 
     /// The conditions that are not met.
-    pub(super) fn failed(&self, conflicts: &[Conflict]) -> Vec<wire::FailedCheck> {
+    pub(crate) fn failed(&self, conflicts: &[Conflict]) -> Vec<wire::FailedCheck> {
         conflicts.iter().map(|conflict| self.failed_check(conflict)).collect()
     }
 
@@ -57,10 +58,10 @@ impl Parts {
         let (field, name) = match part {
             Part::Check(index) => {
                 let (field, name) = match self.checks.get(*index) {
-                    Some(About::Lock(name)) => ("fence", &**name),
-                    Some(About::Stream(name)) => ("expect", &**name),
-                    Some(About::Held(field)) => (*field, ""),
-                    Some(About::Query) | None => ("", ""),
+                    Some(CheckTarget::Lock(name)) => ("fence", &**name),
+                    Some(CheckTarget::Stream(name)) => ("expect", &**name),
+                    Some(CheckTarget::BranchLock(field)) => (*field, ""),
+                    Some(CheckTarget::Query) | None => ("", ""),
                 };
                 let is_given = *index < self.given;
                 (if is_given { format!("checks[{index}]") } else { field.into() }, name)
@@ -76,9 +77,12 @@ impl Parts {
         let (mut stream, mut position) = (None, None);
         let detail = match found {
             Found::Stream(state) => {
-                stream = Some(self::state(name.into(), *state));
-                let is =
-                    if matches!(part, Part::Event(_)) { "is closed".into() } else { is(*state) };
+                stream = Some(stream_state(name.into(), *state));
+                let is = if matches!(part, Part::Event(_)) {
+                    "is closed".into()
+                } else {
+                    in_words(*state)
+                };
                 format!("stream `{name}` {is}")
             }
             Found::Event(at) => {
@@ -96,8 +100,8 @@ impl Parts {
     }
 }
 
-/// How a stream is, in words.
-fn is(stream: Stream) -> String {
+/// The state of a stream, as the end of a sentence about it.
+fn in_words(stream: Stream) -> String {
     match stream.last {
         0 => "has no events".into(),
         last if stream.has_events() => format!("is at version {last}"),
@@ -106,7 +110,7 @@ fn is(stream: Stream) -> String {
 }
 
 /// The state of a stream, as answers show it.
-pub(super) fn state(name: String, stream: Stream) -> wire::StreamState {
+pub(crate) fn stream_state(name: String, stream: Stream) -> wire::StreamState {
     let Stream { first, last, is_closed } = stream;
     wire::StreamState { name, first, last, closed: is_closed }
 }
