@@ -9,11 +9,14 @@ use handfast_events::{
 use handfast_wire::{self as wire, EventCheck, RawJson};
 
 use super::{
-    depth::{check_readable, is_shallow},
     schemas::Schemas,
     subjects::{self, Personal},
+    writing::depth::{check_readable, is_shallow},
 };
-use crate::problem::{Problem, codes, events::AppendParts, events::field_as_sent};
+use crate::problem::{
+    Problem, codes,
+    events::{AppendParts, field_as_sent},
+};
 
 /// Most entries of a page.
 pub(super) const LIMIT_MAX: usize = 1_000;

@@ -14,7 +14,7 @@ use handfast_events::{
 };
 use handfast_wire as wire;
 
-use super::{Events, narrowing::Narrowing};
+use super::{Events, reading::narrowing::Narrowing};
 use crate::platform::scope::Scope;
 
 /// A page is filled by at most so many reads of the store, each after the first of this length.

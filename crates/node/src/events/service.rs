@@ -30,16 +30,11 @@ use tokio::{
 };
 
 use super::{
-    clock,
-    gaps::Gaps,
-    maintenance,
-    recent::Recent,
-    retention::Retention,
+    reading::{gaps::Gaps, recent::Recent, text::Writer, watcher::Watcher},
     schemas,
     snapshots::Snapshots,
     subjects::{self, Subjects},
-    text::Writer,
-    watcher::Watcher,
+    upkeep::{clock, maintenance, retention::Retention},
 };
 use crate::{
     platform::{

@@ -10,7 +10,7 @@ use handfast_events::{
 use handfast_wire::StoredEvent;
 
 use crate::{
-    events::text::{Text, Writer},
+    events::reading::text::{Text, Writer},
     problem::{Problem, codes},
 };
 

@@ -9,7 +9,7 @@ use handfast_events::{
     store::{From, Position, ReadError, Recorded},
 };
 
-use crate::events::pages::version_after;
+use crate::events::reading::pages::version_after;
 
 /// With keys that are tags, the key of an event without such a tag is this and its stream.
 pub(super) const STREAM: &str = "stream:";

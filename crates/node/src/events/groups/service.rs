@@ -29,7 +29,7 @@ use super::{
     view,
 };
 use crate::{
-    events::{Events, text::Writer},
+    events::{Events, reading::text::Writer},
     platform::{
         context::{Context, Permit},
         partition_host::{Answered, Machines, NotAsked, Partition},

@@ -10,7 +10,7 @@ use handfast_events::store::Position;
 use handfast_wire as wire;
 
 use crate::{
-    events::gaps::Gaps,
+    events::reading::gaps::Gaps,
     platform::{partition_host::Partition, scope::Scope, stored_texts::FailureKind},
     problem::{Problem, codes},
 };

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    events::{Closed, Events, gaps::Gaps},
+    events::{Closed, Events, reading::gaps::Gaps},
     platform::{context::Context, scope::Scope},
     problem::{Problem, codes},
 };

@@ -5,13 +5,12 @@ use std::time::Duration;
 use handfast_wire as wire;
 use tokio::time::timeout;
 
-use super::{
-    Events,
-    checks::{self, Begin, bad_query},
-    narrowing::Narrowing,
-    pages,
-};
+use super::{narrowing::Narrowing, pages};
 use crate::{
+    events::{
+        Events,
+        checks::{self, Begin, bad_query},
+    },
     platform::context::Permit,
     problem::{Problem, events::stream_state},
 };

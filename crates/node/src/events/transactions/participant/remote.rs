@@ -24,7 +24,7 @@ use super::{
     calls::{AskEvents, ChangeEvents, Changed},
 };
 use crate::{
-    events::delivery,
+    events::transactions::delivery,
     platform::cluster::node_calls::{Members, To},
     problem::{Problem, codes},
 };

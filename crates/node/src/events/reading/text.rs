@@ -9,23 +9,25 @@ use handfast_events::store::Recorded;
 use handfast_wire::{FORGOTTEN_STREAM, Upcast};
 use serde::Serialize;
 
-use super::{
-    schemas::{Registry, Schemas},
-    subjects::{KeyCache, Subjects},
+use crate::{
+    events::{
+        schemas::{Registry, Schemas},
+        subjects::{KeyCache, Subjects},
+    },
+    problem::Problem,
 };
-use crate::problem::Problem;
 
 /// Writes events as a reader gets them: upcast, and with their personal data.
 #[derive(Clone)]
-pub(super) struct Writer {
-    pub(super) registry: Arc<Registry>,
-    pub(super) subjects: Arc<Subjects>,
-    pub(super) upcast: Upcast,
+pub(crate) struct Writer {
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) subjects: Arc<Subjects>,
+    pub(crate) upcast: Upcast,
 }
 
 /// The text of events that are read together.
-pub(super) struct Text<'a> {
-    pub(super) bytes: Vec<u8>,
+pub(crate) struct Text<'a> {
+    pub(crate) bytes: Vec<u8>,
     writer: &'a Writer,
     schemas: Arc<Schemas>,
     keys: KeyCache,
@@ -35,7 +37,7 @@ pub(super) struct Text<'a> {
 
 impl Writer {
     /// Begins a text.
-    pub(super) fn text(&self) -> Text<'_> {
+    pub(crate) fn text(&self) -> Text<'_> {
         let (schemas, keys) = (self.registry.now(), KeyCache::default());
         Text { bytes: Vec::new(), writer: self, schemas, keys, failure: None }
     }
@@ -43,7 +45,7 @@ impl Writer {
 
 impl Text<'_> {
     /// Adds an event as a [`StoredEvent`](handfast_wire::StoredEvent). This may block.
-    pub(super) fn event(&mut self, event: &Recorded<'_>) {
+    pub(crate) fn event(&mut self, event: &Recorded<'_>) {
         if let Err(problem) = self.write(event) {
             self.failure = Some((problem, event.position, event.version));
         }
@@ -96,18 +98,18 @@ impl Text<'_> {
 
     /// If the last event could not be written, removes it: the text is `length` long again. The
     /// events before it can be sent then, and the next read names it.
-    pub(super) fn remove_failed(&mut self, length: usize) -> bool {
+    pub(crate) fn remove_failed(&mut self, length: usize) -> bool {
         self.failure.take().inspect(|_| self.bytes.truncate(length)).is_some()
     }
 
     /// Writes one event by itself, in a text that has no others.
-    pub(super) fn single(&mut self, event: &Recorded<'_>) -> Result<&[u8], Problem> {
+    pub(crate) fn single(&mut self, event: &Recorded<'_>) -> Result<&[u8], Problem> {
         self.bytes.clear();
         self.write(event).map(|()| &self.bytes[..])
     }
 
     /// Whether to read on, for a text of about so many bytes.
-    pub(super) fn up_to(&self, bytes: usize) -> ControlFlow<()> {
+    pub(crate) fn up_to(&self, bytes: usize) -> ControlFlow<()> {
         match self.failure.is_none() && self.bytes.len() < bytes {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
@@ -115,12 +117,12 @@ impl Text<'_> {
     }
 
     /// The text, unless an event could not be written.
-    pub(super) fn end(self) -> Result<Vec<u8>, Problem> {
+    pub(crate) fn end(self) -> Result<Vec<u8>, Problem> {
         self.failure.map_or(Ok(self.bytes), |(problem, ..)| Err(problem))
     }
 
     /// As [`Text::end`], for a reader that can go on after the event.
-    pub(super) fn end_page(self) -> Result<Vec<u8>, Problem> {
+    pub(crate) fn end_page(self) -> Result<Vec<u8>, Problem> {
         let Some((problem, position, version)) = self.failure else { return Ok(self.bytes) };
         let (next, before) = (version + 1, version - 1);
         Err(problem.or_cure(&format!(
@@ -131,7 +133,7 @@ impl Text<'_> {
 }
 
 /// Adds a value, with what is before it.
-pub(super) fn field(before: &str, value: &impl Serialize, to: &mut Vec<u8>) {
+pub(crate) fn field(before: &str, value: &impl Serialize, to: &mut Vec<u8>) {
     to.extend(before.as_bytes());
     serde_json::to_writer(to, value).expect("writing to memory does not fail");
 }

@@ -13,7 +13,7 @@ use handfast_wire::AppendEvents;
 use super::parsed;
 use crate::events::{
     Events,
-    rows::{Selection, refused},
+    transactions::rows::{Selection, refused},
 };
 
 pub(super) struct UpTo {

@@ -18,14 +18,14 @@ use crate::platform::context::Context;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The thread. Dropping this ends and joins it.
-pub(super) struct Watcher {
+pub(crate) struct Watcher {
     recent: Arc<Recent>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Watcher {
     /// Starts the thread. `woken` gets the wake-ups of `recent`.
-    pub(super) fn start(
+    pub(crate) fn start(
         context: &Context,
         store: Arc<dyn NodeStore>,
         writer: Writer,

@@ -10,15 +10,17 @@ use handfast_core::{
 };
 use handfast_wire::{AppendEvents, NewEvent, RawJson};
 
-use super::Events;
-use crate::problem::{Problem, codes};
+use crate::{
+    events::Events,
+    problem::{Problem, codes},
+};
 
 /// The attributes of a message that become keys of the event's `metadata`.
 const METADATA: [&str; 4] = ["causationid", "correlationid", "source", "subject"];
 
 impl Events {
     /// Appends the message of a call whose templates are filled in.
-    pub(super) async fn deliver(&self, call: &Call) -> Reply {
+    pub(crate) async fn deliver(&self, call: &Call) -> Reply {
         let Err(problem) = async { self.admit_and_append(append_of(call)?).await }.await else {
             return Reply::Done(Proof::default());
         };
@@ -47,9 +49,9 @@ impl Events {
 }
 
 /// The append of a message, if that is within the store's limits.
-pub(super) fn within_limits(call: &Call) -> Result<AppendEvents, Problem> {
+pub(crate) fn within_limits(call: &Call) -> Result<AppendEvents, Problem> {
     let append = append_of(call)?;
-    let checked = super::checks::append(append.clone(), &Default::default())?.0;
+    let checked = crate::events::checks::append(append.clone(), &Default::default())?.0;
     handfast_events::limits::check_append(&checked)?;
     Ok(append)
 }

@@ -8,23 +8,23 @@ use handfast_events::{
 };
 use serde_json::value::RawValue;
 
-use super::{checks::bad_query, heads::attribute};
-use crate::problem::Problem;
+use super::heads::attribute;
+use crate::{events::checks::bad_query, problem::Problem};
 
 /// The longest correlation id that can be asked for.
 const CORRELATION_BYTES_MAX: usize = 1_024;
 
 /// What a reader wants besides its filter. The default leaves nothing out.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Narrowing {
-    pub(super) until_ms: Option<u64>,
-    pub(super) correlationid: Option<String>,
+pub(crate) struct Narrowing {
+    pub(crate) until_ms: Option<u64>,
+    pub(crate) correlationid: Option<String>,
 }
 
 impl Narrowing {
     /// # Errors
     /// No event can have that correlation id.
-    pub(super) fn new(
+    pub(crate) fn new(
         until_ms: Option<u64>,
         correlationid: Option<String>,
     ) -> Result<Self, Problem> {
@@ -38,7 +38,7 @@ impl Narrowing {
     }
 
     /// Refuses an end in time for a reader that waits for new events.
-    pub(super) fn check_endless(&self) -> Result<(), Problem> {
+    pub(crate) fn check_endless(&self) -> Result<(), Problem> {
         match self.until_ms {
             Some(_) => bad_query("`until_ms` cannot be given with `wait_ms`, or with `follow`"),
             None => Ok(()),
@@ -46,12 +46,12 @@ impl Narrowing {
     }
 
     /// The first position that is too late.
-    pub(super) fn end(&self, store: &dyn NodeStore) -> Result<Position, ReadError> {
+    pub(crate) fn end(&self, store: &dyn NodeStore) -> Result<Position, ReadError> {
         self.until_ms.map_or(Ok(Position::MAX), |at_ms| Ok(store.position_before(at_ms)? + 1))
     }
 
     /// Whether an event has the correlation id, if one is wanted.
-    pub(super) fn correlates(&self, event: &Recorded<'_>) -> bool {
+    pub(crate) fn correlates(&self, event: &Recorded<'_>) -> bool {
         let Some(wanted) = &self.correlationid else { return true };
         let Ok(metadata) = str::from_utf8(event.metadata) else { return false };
         // Most events are passed over without parsing. An escape can hide the text.

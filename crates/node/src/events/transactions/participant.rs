@@ -32,11 +32,13 @@ pub(crate) use self::{
     remote::RemoteStore,
 };
 use super::{
-    Events, clock,
     rows::{Selection, refused},
     work::{BranchWork, lock_streams},
 };
-use crate::problem::events::{AppendParts, in_one_line};
+use crate::{
+    events::{Events, upkeep::clock},
+    problem::events::{AppendParts, in_one_line},
+};
 
 /// The name of the resource that every node has, and its kind.
 pub(crate) const EVENTS: &str = "events";

@@ -14,8 +14,11 @@ use handfast_runtime::now_ms;
 use handfast_wire::RetentionRule;
 use tokio::time::{sleep, timeout};
 
-use super::{Events, clock::ClockWatch, pages::version_after, retention::Target};
-use crate::problem::{Problem, codes};
+use super::{clock::ClockWatch, retention::Target};
+use crate::{
+    events::{Events, reading::pages::version_after},
+    problem::{Problem, codes},
+};
 
 const TICK: Duration = Duration::from_secs(1);
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
@@ -29,7 +32,7 @@ const CUTS: usize = 256;
 const RECLAIM_FOR: Duration = Duration::from_secs(5);
 
 /// Runs until the store is closed.
-pub(super) async fn maintain(events: Events) {
+pub(crate) async fn maintain(events: Events) {
     let mut ending = events.ending();
     tokio::select! {
         biased;

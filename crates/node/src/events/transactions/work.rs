@@ -10,8 +10,11 @@ use handfast_events::{
 use handfast_wire::{self as wire, AppendEvents, ReadEvents};
 use serde::{Deserialize, Serialize};
 
-use super::{checks, rows::Selection};
-use crate::problem::{Problem, events::AppendParts};
+use super::rows::Selection;
+use crate::{
+    events::checks,
+    problem::{Problem, events::AppendParts},
+};
 
 /// What [`Work::Events`] has as JSON: the fields of [`AppendEvents`], and those of branches only.
 #[derive(Default, Serialize, Deserialize)]
@@ -39,7 +42,7 @@ impl From<AppendEvents> for BranchWork {
 
 impl BranchWork {
     /// What it appends and checks, and what it reads.
-    pub(super) fn split(self) -> (AppendEvents, Option<ReadEvents>) {
+    pub(crate) fn split(self) -> (AppendEvents, Option<ReadEvents>) {
         let Self { events, expect, checks, fence, read, .. } = self;
         (AppendEvents { events, expect, checks, fence }, read)
     }
@@ -79,7 +82,7 @@ pub(crate) fn hold_streams(work: &mut Work) {
 }
 
 /// Adds a lock for each stream of the events.
-pub(super) fn lock_streams(append: &mut Append, parts: &mut AppendParts) {
+pub(crate) fn lock_streams(append: &mut Append, parts: &mut AppendParts) {
     let mut streams: BTreeSet<_> = append.events.iter().map(|event| &event.stream).collect();
     for check in &append.checks {
         if let Check::Stream { stream, expect: Expect::Version(_) | Expect::None } = check {
@@ -94,6 +97,6 @@ pub(super) fn lock_streams(append: &mut Append, parts: &mut AppendParts) {
 }
 
 /// The check that locks a stream.
-pub(super) fn lock_of(stream: &str) -> Check {
+pub(crate) fn lock_of(stream: &str) -> Check {
     Check::Stream { stream: stream.into(), expect: Expect::Version(LOCK) }
 }

@@ -19,7 +19,7 @@ use handfast_events::{
 };
 use tokio::{task::block_in_place, time::timeout};
 
-use super::{Closed, Events};
+use crate::events::{Closed, Events};
 
 /// How long a slow search waits for its turn.
 const TURN_WAIT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ impl From<Closed> for Refusal {
 
 impl Events {
     /// Searches. With `in_place`, a quick search may block this thread.
-    pub(super) async fn search(
+    pub(crate) async fn search(
         &self,
         store: &dyn NodeStore,
         command: Command,

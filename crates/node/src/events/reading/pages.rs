@@ -10,11 +10,11 @@ use handfast_events::{
 use handfast_wire as wire;
 
 use super::{
-    checks::Begin,
     narrowing::Narrowing,
     text::{Text, Writer, field},
 };
 use crate::{
+    events::{checks::Begin, scope},
     platform::scope::Scope,
     problem::{Problem, codes, events::stream_state},
 };
@@ -25,7 +25,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const SEARCHED_MAX: usize = 10_000;
 
 /// The position after which a reader begins.
-pub(super) fn position(store: &dyn NodeStore, begin: Begin) -> Result<Position, Problem> {
+pub(crate) fn position(store: &dyn NodeStore, begin: Begin) -> Result<Position, Problem> {
     let (after, last) = match begin {
         Begin::Since(at_ms) => return Ok(store.position_before(at_ms)?),
         Begin::After(after) => (after, store.last_position()),
@@ -38,7 +38,7 @@ pub(super) fn position(store: &dyn NodeStore, begin: Begin) -> Result<Position, 
 }
 
 /// A page of events of all streams: a [`wire::EventPage`].
-pub(super) fn all(
+pub(crate) fn all(
     store: &dyn NodeStore,
     writer: &Writer,
     begin: Begin,
@@ -64,7 +64,7 @@ pub(super) fn all(
 }
 
 /// As [`all`], from before a position down to where `begin` would begin.
-pub(super) fn backwards(
+pub(crate) fn backwards(
     store: &dyn NodeStore,
     writer: &Writer,
     (begin, before): (Begin, Position),
@@ -87,7 +87,7 @@ pub(super) fn backwards(
 }
 
 /// A page of events of one stream: a [`wire::StreamPage`].
-pub(super) fn stream(
+pub(crate) fn stream(
     store: &dyn NodeStore,
     writer: &Writer,
     name: String,
@@ -133,7 +133,7 @@ pub(super) fn stream(
 }
 
 /// The first version of a stream after a position.
-pub(super) fn version_after(
+pub(crate) fn version_after(
     store: &dyn NodeStore,
     stream: &str,
     after: Position,
@@ -161,7 +161,7 @@ pub(super) fn version_after(
     Ok(low)
 }
 
-pub(super) fn no_such_stream(name: &str) -> Problem {
+pub(crate) fn no_such_stream(name: &str) -> Problem {
     Problem::new(&codes::NO_SUCH_STREAM, format!("stream `{name}` never had an event"))
 }
 

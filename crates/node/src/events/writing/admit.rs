@@ -7,10 +7,12 @@ use handfast_events::{
 use handfast_runtime::stop_point;
 use handfast_wire as wire;
 
-use super::{Events, checks};
-use crate::problem::{
-    Problem, codes,
-    events::{AppendParts, refused},
+use crate::{
+    events::{Events, checks},
+    problem::{
+        Problem, codes,
+        events::{AppendParts, refused},
+    },
 };
 
 impl Events {
@@ -30,7 +32,7 @@ impl Events {
         Ok(appended)
     }
 
-    pub(super) async fn admit_and_append(
+    pub(crate) async fn admit_and_append(
         &self,
         asked: wire::AppendEvents,
     ) -> Result<wire::AppendedEvents, Problem> {
@@ -54,7 +56,7 @@ impl Events {
     }
 
     /// The append that a branch of a transaction prepares.
-    pub(super) async fn admitted(
+    pub(crate) async fn admitted(
         &self,
         asked: wire::AppendEvents,
     ) -> Result<(Append, AppendParts), Problem> {

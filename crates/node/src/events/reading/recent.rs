@@ -20,22 +20,21 @@ use tokio::sync::{Semaphore, watch};
 
 use super::{
     page::{Page, Written},
-    scope::forgotten,
     text::Writer,
 };
-use crate::{platform::scope::Scope, problem::Problem};
+use crate::{events::scope::forgotten, platform::scope::Scope, problem::Problem};
 
 /// Most events, and about the most bytes, that are read at once for followers. Each one that does
 /// not read its answer holds so much.
-pub(super) const CHUNK: usize = 1_000;
-pub(super) const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK: usize = 1_000;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// Most followers that read the store at once. More would need memory, and gain no time.
 const READERS: usize = 4;
 /// Most bytes that are kept. Followers that are further behind read the store.
 const KEPT_BYTES: usize = 8 << 20;
 
 /// The newest events. They are read only while there are followers.
-pub(super) struct Recent {
+pub(crate) struct Recent {
     kept: Mutex<CachedBatches>,
     /// The last position that was looked at.
     last: watch::Sender<Position>,
@@ -44,7 +43,7 @@ pub(super) struct Recent {
     is_closed: AtomicBool,
     followers: AtomicUsize,
     /// The turns of followers that read the store.
-    pub(super) turns: Semaphore,
+    pub(crate) turns: Semaphore,
 }
 
 #[derive(Default)]
@@ -73,7 +72,7 @@ struct Names {
 
 impl Recent {
     /// Returns also the wake-ups of the thread that must call [`Recent::read`].
-    pub(super) fn new(last: Position) -> (Arc<Self>, Receiver<()>) {
+    pub(crate) fn new(last: Position) -> (Arc<Self>, Receiver<()>) {
         // One message is enough: it says that there is something new.
         let (wakes, woken) = mpsc::sync_channel(1);
         let recent = Arc::new(Self {
@@ -88,23 +87,23 @@ impl Recent {
     }
 
     /// Wakes the thread that reads. This does not block.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         // If it is full, the thread will look anyway.
         let _ = self.wakes.try_send(());
     }
 
     /// Ends the thread that reads.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
         self.wake();
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Relaxed)
     }
 
     /// There may be new events. This does not block.
-    pub(super) fn tell(&self) {
+    pub(crate) fn tell(&self) {
         if self.followers() > 0 {
             self.wake();
         }
@@ -112,7 +111,7 @@ impl Recent {
 
     /// Counts a follower, until [`Recent::leave`]. From then on, the returned position changes with
     /// each event.
-    pub(super) fn join(&self, store: &dyn NodeStore) -> watch::Receiver<Position> {
+    pub(crate) fn join(&self, store: &dyn NodeStore) -> watch::Receiver<Position> {
         // The store's own lock is between this and the position, and between the position and
         // `tell`. So an event is either before this position, or is told.
         self.followers.fetch_add(1, Relaxed);
@@ -121,11 +120,11 @@ impl Recent {
     }
 
     /// The number of followers.
-    pub(super) fn followers(&self) -> usize {
+    pub(crate) fn followers(&self) -> usize {
         self.followers.load(Relaxed)
     }
 
-    pub(super) fn leave(&self) {
+    pub(crate) fn leave(&self) {
         self.followers.fetch_sub(1, Relaxed);
     }
 
@@ -138,7 +137,7 @@ impl Recent {
     }
 
     /// Reads what is new.
-    pub(super) fn read(&self, store: &dyn NodeStore, writer: &Writer) {
+    pub(crate) fn read(&self, store: &dyn NodeStore, writer: &Writer) {
         while self.followers() > 0 && !self.is_closed() {
             let forgotten = self.kept.lock().forgotten;
             let after = *self.last.borrow();
@@ -167,14 +166,14 @@ impl Recent {
     }
 
     /// Forgets the events, because they may read otherwise now. Followers read the store instead.
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         let mut kept = self.kept.lock();
         kept.batches.clear();
         kept.forgotten += 1;
     }
 
     /// The events after a position that pass the filter, if they are kept here.
-    pub(super) fn after(&self, position: Position, wanted: (&Filter, &Scope)) -> Option<Page> {
+    pub(crate) fn after(&self, position: Position, wanted: (&Filter, &Scope)) -> Option<Page> {
         let batch = {
             let batches = &self.kept.lock().batches;
             let index = batches.partition_point(|batch| batch.last <= position);

@@ -21,8 +21,7 @@ use handfast_wire::{FORGOTTEN_STREAM, RetentionRule, RetentionRules};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::side::SideStore;
-use crate::problem::Problem;
+use crate::{events::side::SideStore, problem::Problem};
 
 const DAMAGED_CURE: &str = "Put back a copy of it, which is `events/retention` in a data \
                             directory; or remove it with its audit trail, and set the rules again.";
@@ -37,13 +36,13 @@ const SAVE_CLOCK_EVERY_MS: u64 = 60_000;
 
 /// The streams of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Stream(String),
     Prefix(String),
 }
 
 /// The retention of a node. Its calls block.
-pub(super) struct Retention {
+pub(crate) struct Retention {
     store: SideStore,
     /// Has the last time of [`Rules::clock_ms`].
     documents: Arc<dyn Documents>,
@@ -52,7 +51,7 @@ pub(super) struct Retention {
     pub changed: Notify,
 }
 
-pub(super) struct Rules {
+pub(crate) struct Rules {
     pub by_target: BTreeMap<Target, RetentionRule>,
     /// The time from which ages are counted. See [`advanced`].
     clock_ms: u64,
@@ -62,7 +61,7 @@ pub(super) struct Rules {
 }
 
 impl Target {
-    pub(super) fn new(stream: Option<String>, prefix: Option<String>) -> Result<Self, Invalid> {
+    pub(crate) fn new(stream: Option<String>, prefix: Option<String>) -> Result<Self, Invalid> {
         match (stream, prefix) {
             (Some(stream), None) if stream == FORGOTTEN_STREAM => {
                 Err(invalid("stream", "is reserved for the node, and its events do not expire"))
@@ -80,7 +79,7 @@ impl Target {
 }
 
 impl Retention {
-    pub(super) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
+    pub(crate) fn open(storage: &Arc<dyn Storage>) -> Result<Self, LogError> {
         let store = SideStore { storage: Arc::clone(storage), name: StoreName::Retention };
         let (mut by_target, mut changed_ms, mut after) = (BTreeMap::new(), 0, 0);
         let mut last = u64::MAX;
@@ -111,11 +110,11 @@ impl Retention {
         Ok(Self { store, documents, rules: Mutex::new(rules), changed: Notify::new() })
     }
 
-    pub(super) fn rules(&self) -> MutexGuard<'_, Rules> {
+    pub(crate) fn rules(&self) -> MutexGuard<'_, Rules> {
         self.rules.lock()
     }
 
-    pub(super) fn set(&self, rule: RetentionRule) -> Result<RetentionRules, Problem> {
+    pub(crate) fn set(&self, rule: RetentionRule) -> Result<RetentionRules, Problem> {
         let (target, mut rules) = (Target::of(&rule)?, self.rules());
         if rule.max_age_ms.is_some_and(|age_ms| age_ms < AGE_MS_MIN) {
             return Err(invalid("max_age_ms", format!("must be at least {AGE_MS_MIN}")).into());
@@ -137,7 +136,7 @@ impl Retention {
         Ok(rules.list())
     }
 
-    pub(super) fn remove(&self, target: &Target) -> Result<RetentionRules, Problem> {
+    pub(crate) fn remove(&self, target: &Target) -> Result<RetentionRules, Problem> {
         let mut rules = self.rules();
         if let Some(rule) = rules.by_target.get(target) {
             self.record(REMOVED, rule)?;
@@ -156,7 +155,7 @@ impl Retention {
     }
 
     /// The time from which ages are counted now.
-    pub(super) fn now_ms(&self, rules: &mut Rules) -> u64 {
+    pub(crate) fn now_ms(&self, rules: &mut Rules) -> u64 {
         let (now, wall_ms) = (Instant::now(), now_ms());
         let elapsed = now - std::mem::replace(&mut rules.advanced_at, now);
         rules.clock_ms = advanced(rules.clock_ms, wall_ms, elapsed);
@@ -183,12 +182,12 @@ impl Retention {
 }
 
 impl Rules {
-    pub(super) fn list(&self) -> RetentionRules {
+    pub(crate) fn list(&self) -> RetentionRules {
         RetentionRules { rules: self.by_target.values().cloned().collect() }
     }
 
     /// The target of the rule that applies to a stream.
-    pub(super) fn target_of(&self, stream: &str) -> Option<Target> {
+    pub(crate) fn target_of(&self, stream: &str) -> Option<Target> {
         let prefixes = (0..=stream.len()).rev().filter_map(|end| stream.get(..end));
         let prefixes = prefixes.map(|prefix| Target::Prefix(prefix.into()));
         let mut targets = [Target::Stream(stream.into())].into_iter().chain(prefixes);

@@ -5,7 +5,7 @@ use handfast_events::limits::{self, Invalid};
 use handfast_schema::{Declared, Versions};
 use handfast_wire as wire;
 
-use super::{checks, schemas::Schemas, subjects::seal_for_nobody};
+use crate::events::{checks, schemas::Schemas, subjects::seal_for_nobody};
 
 /// Checks events as a node with these schemas does.
 #[doc(hidden)]

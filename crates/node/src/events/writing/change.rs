@@ -8,10 +8,12 @@ use handfast_events::{
 };
 use handfast_wire as wire;
 
-use super::{Events, checks, pages::no_such_stream};
-use crate::problem::{
-    Problem, codes,
-    events::{AppendParts, refused, stream_state},
+use crate::{
+    events::{Events, checks, reading::pages::no_such_stream},
+    problem::{
+        Problem, codes,
+        events::{AppendParts, refused, stream_state},
+    },
 };
 
 impl Events {

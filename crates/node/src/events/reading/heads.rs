@@ -10,8 +10,10 @@ use handfast_events::{
 use handfast_wire::{self as wire, RawJson};
 use serde_json::value::RawValue;
 
-use super::Events;
-use crate::problem::{Problem, codes};
+use crate::{
+    events::Events,
+    problem::{Problem, codes},
+};
 
 /// An event without its data.
 pub(crate) struct Head {
@@ -100,7 +102,7 @@ impl Events {
 }
 
 /// A field of an event's metadata as text, if it is a string or a number.
-pub(super) fn attribute(fields: &BTreeMap<String, &RawValue>, name: &str) -> Option<String> {
+pub(crate) fn attribute(fields: &BTreeMap<String, &RawValue>, name: &str) -> Option<String> {
     let json = fields.get(name)?.get();
     let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
     let text = if is_number { json.into() } else { serde_json::from_str(json).ok()? };

@@ -9,8 +9,10 @@ use std::{ops::ControlFlow, sync::Arc};
 use handfast_events::{NodeStore, query::Filter, store::Position};
 use handfast_log::sqlite::ACCEPTED_LOSS;
 
-use super::{Events, checks::Begin};
-use crate::problem::{Problem, codes};
+use crate::{
+    events::{Events, checks::Begin},
+    problem::{Problem, codes},
+};
 
 /// The distance between two probes. So every gap has a probe with this many positions after it.
 const STEP: u64 = ACCEPTED_LOSS / 2;
@@ -21,7 +23,7 @@ pub(crate) struct Gaps(Arc<[(Position, Position)]>);
 
 impl Gaps {
     /// Blocks. Reads nothing of a store with few positions.
-    pub(super) fn of(store: &dyn NodeStore) -> Self {
+    pub(crate) fn of(store: &dyn NodeStore) -> Self {
         Self::find(store.last_position(), |after| {
             let mut next = None;
             let looked = store.read(after, &Filter::default(), 1, &mut |event| {
@@ -71,7 +73,7 @@ impl Gaps {
 impl Events {
     /// Refuses a reader that continues from a lost event. What it has computed includes events that
     /// the store lacks, and it would get those again that are appended again.
-    pub(super) async fn check_not_lost(&self, begin: Begin) -> Result<(), Problem> {
+    pub(crate) async fn check_not_lost(&self, begin: Begin) -> Result<(), Problem> {
         let Begin::After(after) = begin else { return Ok(()) };
         let Some(end) = self.lost_up_to(after).await? else { return Ok(()) };
         let detail = format!(
@@ -85,7 +87,7 @@ impl Events {
     }
 
     /// The last position of the gap, if the event at this position is lost.
-    pub(super) async fn lost_up_to(&self, position: Position) -> Result<Option<Position>, Problem> {
+    pub(crate) async fn lost_up_to(&self, position: Position) -> Result<Option<Position>, Problem> {
         let Some(end) = self.gaps().end_after(position) else { return Ok(None) };
         // A reader passes damaged events by continuing just before the next position.
         let is_kept = self.with_store(move |store| {

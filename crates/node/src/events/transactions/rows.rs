@@ -15,15 +15,19 @@ use handfast_participants::refusal;
 use handfast_wire::{self as wire, RawJson, ReadEvents, StoredEvent};
 use tokio::time::Instant;
 
-use super::{
-    Events,
-    checks::{self, Begin, LIMIT_MAX, bad_query},
-    narrowing::Narrowing,
-    pages,
-    text::{Text, Writer},
-    work::lock_of,
+use super::work::lock_of;
+use crate::{
+    events::{
+        Events,
+        checks::{self, Begin, LIMIT_MAX, bad_query},
+        reading::{
+            narrowing::Narrowing,
+            pages,
+            text::{Text, Writer},
+        },
+    },
+    problem::{Problem, codes},
 };
-use crate::problem::{Problem, codes};
 
 const COLUMNS: &str =
     "position stream version type data personal tags metadata id at_ms schema_version time";
@@ -31,7 +35,7 @@ const COLUMNS: &str =
 const BYTES_MAX: usize = 1 << 20;
 
 /// A read that is checked.
-pub(super) struct Selection {
+pub(crate) struct Selection {
     stream: Option<String>,
     filter: Filter,
     narrowing: Narrowing,
@@ -40,13 +44,13 @@ pub(super) struct Selection {
     backwards: bool,
     limit: Option<usize>,
     rows: Option<u64>,
-    pub(super) upcast: wire::Upcast,
+    pub(crate) upcast: wire::Upcast,
 }
 
 impl Selection {
     /// # Errors
     /// The first field that cannot be used.
-    pub(super) fn new(read: ReadEvents) -> Result<Self, Problem> {
+    pub(crate) fn new(read: ReadEvents) -> Result<Self, Problem> {
         let ReadEvents { stream, prefix, types, tags, query, upcast, .. } = read;
         let ReadEvents { after, since_ms, backwards, before, limit, rows, .. } = read;
         if let Some(Err(wrong)) = stream.as_ref().map(|name| limits::name("read.stream", name)) {
@@ -69,7 +73,7 @@ impl Selection {
 
     /// The check by which a prepared branch keeps others from appending what this would find. The
     /// store has none for a prefix, so that locks the query in all streams.
-    pub(super) fn lock(&self) -> Check {
+    pub(crate) fn lock(&self) -> Check {
         match &self.stream {
             Some(stream) => lock_of(stream),
             None => Check::Nothing { query: self.filter.query.clone(), after: LOCK },
@@ -79,7 +83,7 @@ impl Selection {
 
 impl Events {
     /// Reads up to a position. A page at a time, so that it stops when the future is dropped.
-    pub(super) async fn rows(
+    pub(crate) async fn rows(
         &self,
         selection: Selection,
         last: Position,
@@ -112,7 +116,7 @@ impl Events {
 }
 
 /// Damage stays, so it is no reason to try again.
-pub(super) fn refused(problem: Problem) -> Refusal {
+pub(crate) fn refused(problem: Problem) -> Refusal {
     match problem.wire().code == codes::EVENTS_UNREADABLE.name {
         true => refusal(codes::EVENTS_UNREADABLE.name, Cause::Request, problem.line()),
         false => problem.refusal(),

@@ -13,16 +13,18 @@ use tokio::{
 };
 
 use super::{
-    Events,
-    checks::{self, Begin, bad_query},
     narrowing::Narrowing,
     page::{Page, Written},
     pages,
     recent::{CHUNK, CHUNK_BYTES},
-    scope,
     text::Writer,
 };
 use crate::{
+    events::{
+        Events,
+        checks::{self, Begin, bad_query},
+        scope,
+    },
     platform::{context::Permit, scope::Scope},
     problem::{Problem, codes},
 };

@@ -7,26 +7,26 @@ use handfast_events::NodeStore;
 use handfast_runtime::now_ms;
 
 /// A smaller difference passes by itself, and is not reported.
-pub(super) const TOLERANCE_MS: u64 = 60_000;
-pub(super) const CURE: &str =
+pub(crate) const TOLERANCE_MS: u64 = 60_000;
+pub(crate) const CURE: &str =
     "correct the clock of the machine; if it is right, run `handfast stream reset-clock`";
 const WARN_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// How far the times of new events are ahead of the machine's clock.
-pub(super) fn ahead_ms(store: &dyn NodeStore) -> u64 {
+pub(crate) fn ahead_ms(store: &dyn NodeStore) -> u64 {
     store.last_time_ms().saturating_sub(now_ms())
 }
 
 /// Logs warnings about the clock.
 #[derive(Default)]
-pub(super) struct ClockWatch {
+pub(crate) struct ClockWatch {
     /// The last look, by both clocks.
     looked: Option<(Instant, u64)>,
     warned: Option<Instant>,
 }
 
 impl ClockWatch {
-    pub(super) fn look(&mut self, store: &dyn NodeStore) {
+    pub(crate) fn look(&mut self, store: &dyn NodeStore) {
         let (now, wall_ms) = (Instant::now(), now_ms());
         if let Some((then, then_ms)) = self.looked.replace((now, wall_ms)) {
             let jump_ms = wall_ms.saturating_sub(then_ms + (now - then).as_millis() as u64);

@@ -17,13 +17,13 @@ const LEVELS_MAX: usize = 100;
 ///
 /// # Errors
 /// What readers could not read.
-pub(super) fn check_readable(json: &str) -> Result<(), String> {
+pub(crate) fn check_readable(json: &str) -> Result<(), String> {
     let mut json = serde_json::Deserializer::from_str(json);
     Levels(LEVELS_MAX).deserialize(&mut json).map_err(|why| format!("cannot be read back: {why}"))
 }
 
 /// Whether JSON is too short, or has too few brackets, to have too many levels.
-pub(super) fn is_shallow(json: &str) -> bool {
+pub(crate) fn is_shallow(json: &str) -> bool {
     json.len() <= 2 * LEVELS_MAX
         || json.bytes().filter(|byte| matches!(byte, b'[' | b'{')).count() <= LEVELS_MAX
 }

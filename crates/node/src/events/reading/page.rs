@@ -17,15 +17,15 @@ pub trait Framing: 'static {
 
 /// The next events of a follower. A page without events says how far the follower has come.
 pub struct Page {
-    pub(super) events: Arc<Written>,
+    pub(crate) events: Arc<Written>,
     /// The indexes of the events that are in the page.
-    pub(super) runs: Vec<Range<usize>>,
-    pub(super) position: Position,
+    pub(crate) runs: Vec<Range<usize>>,
+    pub(crate) position: Position,
 }
 
 /// Events as JSON.
 #[derive(Default)]
-pub(super) struct Written {
+pub(crate) struct Written {
     json: Texts,
     positions: Vec<Position>,
     /// The same in the first framing that was asked for.
@@ -63,17 +63,17 @@ impl Texts {
 
 impl Written {
     /// `ends` has the position of each event, and where its JSON ends.
-    pub(super) fn new(json: Vec<u8>, ends: Vec<(Position, usize)>) -> Self {
+    pub(crate) fn new(json: Vec<u8>, ends: Vec<(Position, usize)>) -> Self {
         let (positions, ends) = ends.into_iter().unzip();
         Self { json: Texts::new(json, ends), positions, framed: OnceLock::new() }
     }
 
-    pub(super) fn positions(&self) -> &[Position] {
+    pub(crate) fn positions(&self) -> &[Position] {
         &self.positions
     }
 
     /// About how much memory it takes once it is framed.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         2 * self.json.bytes.len()
     }
 
@@ -94,7 +94,7 @@ impl Written {
 
 impl Page {
     /// A page with all of these events.
-    pub(super) fn of(events: Written, position: Position) -> Self {
+    pub(crate) fn of(events: Written, position: Position) -> Self {
         let runs = Vec::from_iter(Some(0..events.positions.len()).filter(|run| !run.is_empty()));
         Self { events: Arc::new(events), runs, position }
     }

@@ -4,8 +4,11 @@ use handfast_events::store::{Command, Reset};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
-use super::{Events, checks::check_reason, clock, retention::Target};
-use crate::problem::Problem;
+use super::{clock, retention::Target};
+use crate::{
+    events::{Events, checks::check_reason},
+    problem::Problem,
+};
 
 impl Events {
     /// The retention rules of streams.
