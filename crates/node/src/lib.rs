@@ -5,23 +5,9 @@
 //! their input, and fail with a [`Problem`]. Most programs use them through the client of
 //! `handfast-embedded`.
 //!
-//! A module imports only those that are declared before it. `ARCHITECTURE.md` shows the tree.
-
-pub mod config;
-
-pub mod problem;
-
-mod platform;
-
-pub mod keys;
-
-pub mod locks;
-
-pub mod events;
-
-mod template;
-
-pub mod coordinator;
+//! This crate has sagas, flows, the operators' views and the node's life cycle. It re-exports the
+//! three crates below it, which `ARCHITECTURE.md` shows. A module imports only those that are
+//! declared before it.
 
 pub mod sagas;
 
@@ -31,27 +17,31 @@ mod operations;
 
 mod lifecycle;
 
-// These are the paths for other crates. Inside this crate, import from the modules above.
-#[doc(hidden)]
-pub use self::sagas::saga_test;
-pub use self::{
-    choreography::flows,
-    config::Config,
-    coordinator::{StartError, check_broker},
-    lifecycle::{
-        node::{Node, Participants},
-        share::Share,
-    },
-    operations::{audit, loss_report as loss, overview},
+// These are the paths for other crates. Inside this crate, import an item from where it is defined.
+pub use handfast_node_base::{
+    config::{self, Config},
     platform::{
         cluster::{node_calls as members, ownership},
         context, operator_commands as operator, partition_host as host, scope,
         shard_messages as peers, tasks,
     },
-    problem::Problem,
+    problem::{self, Problem},
+};
+pub use handfast_node_coordinator::{self as coordinator, StartError, check_broker};
+pub use handfast_node_features::{events, keys, locks};
+
+#[doc(hidden)]
+pub use self::sagas::saga_test;
+pub use self::{
+    choreography::flows,
+    lifecycle::{
+        node::{Node, Participants},
+        share::Share,
+    },
+    operations::{audit, loss_report as loss, overview},
 };
 
 /// Suggests the correct spelling of a mistyped word.
 pub mod nearest {
-    pub use crate::config::spelling::nearest;
+    pub use handfast_node_base::config::spelling::nearest;
 }

@@ -7,22 +7,24 @@ pub(crate) mod share;
 use std::{sync::Arc, time::Duration};
 
 use handfast_log::LogError;
-use handfast_storage::Storage;
-use tokio::{sync::watch, task::spawn_blocking};
-
-use crate::{
-    choreography::{flows::Flows, subscriptions::Subscriptions},
+use handfast_node_base::{
     config::Config,
-    coordinator::{Coordinator, StartError},
-    events::{Events, groups::Groups},
-    keys::Keys,
-    locks::Locks,
     platform::{
         cluster::{node_calls::Transport, ownership::Ownership},
         context::Context,
         tasks::Tasks,
     },
 };
+use handfast_node_coordinator::{Coordinator, StartError};
+use handfast_node_features::{
+    events::{Events, groups::Groups},
+    keys::Keys,
+    locks::Locks,
+};
+use handfast_storage::Storage;
+use tokio::{sync::watch, task::spawn_blocking};
+
+use crate::choreography::{flows::Flows, subscriptions::Subscriptions};
 
 type OnFailure = Box<dyn FnOnce(LogError) + Send>;
 

@@ -20,6 +20,16 @@ mod withdraw;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use handfast_node_base::{
+    platform::{
+        cluster::{node_calls::To, ownership::Ownership},
+        context::Permit,
+        partition_host::NotAsked,
+        scope::{Hide, Scope},
+    },
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::{Rejected, Transactions, checks::Trace};
 use handfast_runtime::now_ms;
 use handfast_wire as wire;
 
@@ -29,16 +39,6 @@ pub(crate) use self::starts::StartRun;
 pub use self::store::{BYTES_MAX, NotDone, NotKept, Sagas, StoredSaga, StoredSaga as Kept};
 pub(crate) use self::{at_holder::RunSaga, counts::CountRuns};
 pub(crate) use self::{copies::SagasChanged, messages::Caused};
-use crate::{
-    coordinator::{Rejected, Transactions, checks::Trace},
-    platform::{
-        cluster::{node_calls::To, ownership::Ownership},
-        context::Permit,
-        partition_host::NotAsked,
-        scope::{Hide, Scope},
-    },
-    problem::{Problem, codes},
-};
 
 /// The maximum number of findings in a problem.
 const FINDINGS_MAX: usize = 8;

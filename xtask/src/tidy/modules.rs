@@ -15,19 +15,21 @@ struct Siblings {
     only: &'static [&'static str],
 }
 
-const SIBLINGS: [Siblings; 8] = [
+const SIBLINGS: [Siblings; 10] = [
+    Siblings { sources: "crates/node-base/src/", parent: &[], only: &[] },
+    Siblings { sources: "crates/node-base/src/", parent: &["platform"], only: &[] },
+    Siblings { sources: "crates/node-base/src/", parent: &["platform", "cluster"], only: &[] },
+    Siblings { sources: "crates/node-features/src/", parent: &[], only: &[] },
+    Siblings {
+        sources: "crates/node-features/src/",
+        parent: &["events"],
+        only: &["groups", "projections", "schemas", "snapshots", "subjects"],
+    },
     Siblings { sources: "crates/node/src/", parent: &[], only: &[] },
-    Siblings { sources: "crates/node/src/", parent: &["platform"], only: &[] },
-    Siblings { sources: "crates/node/src/", parent: &["platform", "cluster"], only: &[] },
     Siblings { sources: "crates/node/src/", parent: &["choreography"], only: &[] },
     Siblings { sources: "crates/node/src/", parent: &["operations"], only: &[] },
     Siblings { sources: "crates/node/src/", parent: &["lifecycle"], only: &[] },
     Siblings { sources: "crates/server/src/", parent: &[], only: &[] },
-    Siblings {
-        sources: "crates/node/src/",
-        parent: &["events"],
-        only: &["groups", "projections", "schemas", "snapshots", "subjects"],
-    },
 ];
 
 /// For each module, those that it imports, with the first place where it does.
@@ -120,12 +122,12 @@ mod tests {
 
     fn findings(sources: &[(&str, &str)]) -> Vec<String> {
         let file = |(path, text): &(&str, &str)| File {
-            path: format!("crates/node/src/{path}"),
+            path: format!("crates/node-features/src/{path}"),
             text: (*text).into(),
         };
         let mut findings = Vec::new();
         check(&sources.iter().map(file).collect::<Vec<_>>(), &mut findings);
-        findings.iter().map(|finding| finding.replace("crates/node/src/", "")).collect()
+        findings.iter().map(|finding| finding.replace("crates/node-features/src/", "")).collect()
     }
 
     #[test]

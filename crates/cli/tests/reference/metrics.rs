@@ -11,7 +11,8 @@ const PAGE: &str = "docs/reference/metrics.md";
 
 /// The help text of each metric. In the sources, a name is followed by its text or by `help`.
 fn registered() -> BTreeMap<String, String> {
-    let files = ["crates/node/src", "crates/server/src"].map(sources).concat();
+    let crates = ["node-base", "node-features", "node-coordinator", "node", "server"];
+    let files = crates.map(|name| sources(&format!("crates/{name}/src"))).concat();
     let mut all = BTreeMap::new();
     for (_, code) in files.iter().filter(|(_, code)| code.contains("prometheus_client")) {
         let built = code.split_once(".register(format!(\"");

@@ -20,20 +20,20 @@ use std::{
 };
 
 use handfast_log::LogError;
+use handfast_node_base::{
+    config::Config,
+    platform::{context::Context, refusal_after_restore::Hold, scope::Scope},
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Transactions;
+use handfast_node_features::events::{Events, Groups};
 use handfast_storage::LogName;
 use parking_lot::Mutex;
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use tokio_util::sync::CancellationToken;
 
 use self::{open::Followed, runs::Runs};
-use crate::{
-    config::Config,
-    coordinator::Transactions,
-    events::{Events, Groups},
-    platform::{context::Context, refusal_after_restore::Hold, scope::Scope},
-    problem::{Problem, codes},
-    sagas::Definitions,
-};
+use crate::sagas::Definitions;
 
 /// The flows of a node. Cheap to clone.
 #[derive(Clone)]

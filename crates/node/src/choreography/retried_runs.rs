@@ -4,20 +4,19 @@
 //! followed by another under the next gid: `GID`, `GID:try2`, and so on. Everybody walks these in
 //! order, so at most one of them commits.
 
-use handfast_wire::{self as wire, BranchState, Outcome, State, When};
-
-use crate::{
-    coordinator::{
-        Transactions,
-        next_try::{self, TryStarter},
-        quote_without_stack,
-    },
+use handfast_node_base::{
     platform::{
         backoff::Backoff,
         retry_gids::{TRIES_MAX, gid_of},
     },
     problem::{Problem, codes},
 };
+use handfast_node_coordinator::{
+    Transactions,
+    next_try::{self, TryStarter},
+    quote_without_stack,
+};
+use handfast_wire::{self as wire, BranchState, Outcome, State, When};
 
 /// What a run means for its cause.
 pub(crate) enum Fate {

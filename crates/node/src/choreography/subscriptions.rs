@@ -27,6 +27,12 @@ mod worker;
 
 use std::sync::Arc;
 
+use handfast_node_base::{
+    config::{Action, Config},
+    platform::context::Context,
+};
+use handfast_node_coordinator::Transactions;
+use handfast_node_features::events::{Events, Groups};
 use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
     registry::Registry,
@@ -34,13 +40,7 @@ use prometheus_client::{
 use tokio::task::AbortHandle;
 
 use self::subscriber::{Counts, Subscriber};
-use crate::{
-    config::{Action, Config},
-    coordinator::Transactions,
-    events::{Events, Groups},
-    platform::context::Context,
-    sagas::Definitions,
-};
+use crate::sagas::Definitions;
 
 /// The subscriptions of a node. Cheap to clone.
 #[derive(Clone)]

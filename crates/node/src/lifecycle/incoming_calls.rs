@@ -1,11 +1,14 @@
 //! Dispatches each call from another node to the feature that responds to it.
 
-use crate::{
-    lifecycle::{node::Node, share::Share},
-    locks::{ListLocks, ReleaseLocks, TakeLocks},
-    operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
+use handfast_node_base::{
     platform::cluster::node_calls::{Call as _, serve},
     problem::Problem,
+};
+use handfast_node_features::locks::{ListLocks, ReleaseLocks, TakeLocks};
+
+use crate::{
+    lifecycle::{node::Node, share::Share},
+    operations::{audit::WriteAudit, loss_report::Resume, overview::Measure},
     sagas::{BeginTry, CountRuns, MarkRestarted, RestartRun, RunSaga, SagasChanged, StartRun},
 };
 

@@ -6,6 +6,17 @@ mod test_clock;
 use std::{sync::Arc, time::Duration};
 
 use handfast_log::LogError;
+use handfast_node_base::{
+    config::Config,
+    platform::{cluster::node_calls::Transport, context::Context, scope::Scope},
+    problem::Problem,
+};
+use handfast_node_coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions};
+use handfast_node_features::{
+    events::{Events, groups::Groups, projections::Projections},
+    keys::Keys,
+    locks::Locks,
+};
 use handfast_participants::Participant;
 use handfast_storage::{Collection, Restored, Storage};
 use handfast_wire::Searched;
@@ -13,15 +24,8 @@ use prometheus_client::registry::Registry;
 
 use crate::{
     choreography::{flows::Flows, subscriptions::Subscriptions},
-    config::Config,
-    coordinator::{Coordinator, CoordinatorSettings, StartError, Transactions},
-    events::{Events, groups::Groups, projections::Projections},
-    keys::Keys,
     lifecycle::{Opened, Running},
-    locks::Locks,
     operations::{audit::Audit, loss_report::Losses, overview::Overview, search::Search},
-    platform::{cluster::node_calls::Transport, context::Context, scope::Scope},
-    problem::Problem,
     sagas::{Definitions, Sagas},
 };
 

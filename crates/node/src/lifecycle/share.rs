@@ -5,16 +5,8 @@ mod mover;
 use std::{sync::Arc, time::Duration};
 
 use handfast_log::LogError;
-use handfast_storage::{Collection, Storage};
-use prometheus_client::registry::Registry;
-use tokio::time::{Instant, timeout};
-
-use self::mover::Mover;
-use crate::{
+use handfast_node_base::{
     config::Config,
-    coordinator::{Coordinator, StartError, Transactions},
-    keys::Keys,
-    lifecycle::{Opened, Running},
     platform::{
         cluster::{
             node_calls::{Members, Transport},
@@ -22,6 +14,16 @@ use crate::{
         },
         context::Context,
     },
+};
+use handfast_node_coordinator::{Coordinator, StartError, Transactions};
+use handfast_node_features::keys::Keys;
+use handfast_storage::{Collection, Storage};
+use prometheus_client::registry::Registry;
+use tokio::time::{Instant, timeout};
+
+use self::mover::Mover;
+use crate::{
+    lifecycle::{Opened, Running},
     sagas::Definitions,
 };
 

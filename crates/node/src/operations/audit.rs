@@ -17,6 +17,11 @@ use std::{
 };
 
 use handfast_events::store::{Append, Command, Event, Position};
+use handfast_node_base::{
+    config::Scope,
+    platform::context::Context,
+    problem::{Problem, codes},
+};
 use handfast_runtime::now_ms;
 use handfast_storage::{Storage, StoreName};
 use handfast_wire::{AuditEntry, AuditFilter, AuditPage, AuditResult};
@@ -25,11 +30,6 @@ use serde::{Deserialize, Serialize};
 
 pub use self::trail::Trail;
 pub(crate) use self::trail::WriteAudit;
-use crate::{
-    config::Scope,
-    platform::context::Context,
-    problem::{Problem, codes},
-};
 
 const STORE: StoreName = StoreName::Retention;
 /// How the names of both streams begin.

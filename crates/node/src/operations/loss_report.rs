@@ -3,22 +3,20 @@
 use std::{cmp::Ordering, sync::Arc};
 
 use handfast_log::LogError;
-use handfast_storage::{Part, Restored, Storage, StoreName};
-use handfast_wire as wire;
-use serde::{Deserialize, Serialize};
-
-use crate::{
-    choreography::flows::Flows,
-    coordinator::{Coordinator, checks},
-    events::Groups,
-    keys::Keys,
-    locks::Locks,
+use handfast_node_base::{
     platform::{
         cluster::node_calls::Call, context::Context, operator_commands::needed_reason,
         refusal_after_restore::Hold, shard_messages::parse_branch,
     },
     problem::{Problem, codes},
 };
+use handfast_node_coordinator::{Coordinator, checks};
+use handfast_node_features::{events::Groups, keys::Keys, locks::Locks};
+use handfast_storage::{Part, Restored, Storage, StoreName};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use crate::choreography::flows::Flows;
 
 /// What the loss of each part means, and what to do.
 const MEANINGS: [(&str, &str); 13] = [

@@ -17,6 +17,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use handfast_node_base::{
+    config::subscription_store::SubscriptionStore,
+    platform::{
+        context::Context,
+        scope::{Hide, Scope},
+    },
+    problem::Problem,
+};
+use handfast_node_coordinator::{Coordinator, Transactions, workers::WorkerList};
+use handfast_node_features::{
+    events::{groups::Groups, projections::Projections},
+    keys::Keys,
+};
 use handfast_wire::{self as wire, Concern, ConcernKind};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -32,19 +45,7 @@ use self::{
     unknown_keys::UnknownKeys,
 };
 pub use self::{reloads::LastReload, workers::OverviewWithWorkers};
-use crate::{
-    choreography::flows::Flows,
-    config::subscription_store::SubscriptionStore,
-    coordinator::{Coordinator, Transactions, workers::WorkerList},
-    events::{groups::Groups, projections::Projections},
-    keys::Keys,
-    operations::loss_report::Losses,
-    platform::{
-        context::Context,
-        scope::{Hide, Scope},
-    },
-    problem::Problem,
-};
+use crate::{choreography::flows::Flows, operations::loss_report::Losses};
 
 /// How long an overview is given to all who ask.
 const FRESH: Duration = Duration::from_secs(1);

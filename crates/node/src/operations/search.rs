@@ -2,20 +2,22 @@
 
 use futures_util::future::{join, join3, join5};
 use handfast_core::id::{BranchId, check_name};
-use handfast_wire::{self as wire, Found, Searched};
-
-use crate::{
-    coordinator::Transactions,
-    events::{Events, Groups},
-    keys::Keys,
-    locks::Locks,
+use handfast_node_base::{
     platform::scope::Scope,
     problem::{
         Problem,
         codes::{BAD_LOCK, BAD_QUERY, OUT_OF_SCOPE},
     },
-    sagas::Definitions,
 };
+use handfast_node_coordinator::Transactions;
+use handfast_node_features::{
+    events::{Events, Groups},
+    keys::Keys,
+    locks::Locks,
+};
+use handfast_wire::{self as wire, Found, Searched};
+
+use crate::sagas::Definitions;
 
 const TEXT_BYTES_MAX: usize = 1024;
 /// Most results of each kind that begin with the text, and most transactions of a trace.

@@ -1,14 +1,14 @@
 //! Lets the owner of a spread cluster run a saga: the holder of the gid does it.
 
+use handfast_node_base::{
+    platform::{cluster::node_calls::Call, context::Unlimited, scope::Scope},
+    problem::Problem,
+};
+use handfast_node_coordinator::{HolderResponse, checks::Trace, encode_response};
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
 use super::{Caused, Definitions};
-use crate::{
-    coordinator::{HolderResponse, checks::Trace, encode_response},
-    platform::{cluster::node_calls::Call, context::Unlimited, scope::Scope},
-    problem::Problem,
-};
 
 /// Runs a saga. It is not sent again by itself: a refusal of the second call would hide that the
 /// first may have begun the run.

@@ -1,11 +1,11 @@
 //! Compares a definition with the stored one, so that clients need not know which spellings mean
 //! the same.
 
+use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 use serde_json::Value as Json;
 
 use super::Definitions;
-use crate::problem::{Problem, codes};
 
 impl Definitions {
     /// The stored version of the saga `name`, if it is this definition. Nothing changes.

@@ -13,18 +13,18 @@ use std::{
 
 use futures_util::future::join_all;
 use handfast_log::Documents;
-use serde::{Deserialize, Serialize};
-use tokio::{sync::Mutex, time::timeout};
-
-use super::{Definitions, Sagas, messages};
-use crate::{
-    coordinator::Transactions,
+use handfast_node_base::{
     platform::cluster::{
         node_calls::{Call, Members, To},
         ownership::ClusterRole,
     },
     problem::{Problem, codes},
 };
+use handfast_node_coordinator::Transactions;
+use serde::{Deserialize, Serialize};
+use tokio::{sync::Mutex, time::timeout};
+
+use super::{Definitions, Sagas, messages};
 
 /// Time between two calls to a share that does not answer.
 const PAUSE: Duration = Duration::from_millis(20);

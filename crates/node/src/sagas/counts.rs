@@ -7,16 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use handfast_wire as wire;
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-
-use super::{
-    failing_steps::RunFailures,
-    window::{How, Window},
-};
-use crate::{
-    coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns},
+use handfast_node_base::{
     platform::{
         cluster::{
             node_calls::{Call, Members},
@@ -25,6 +16,15 @@ use crate::{
         scope::{Hide, Scope},
     },
     problem::Problem,
+};
+use handfast_node_coordinator::{Coordinator, Rejected, RunPosition, WaitingRuns};
+use handfast_wire as wire;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    failing_steps::RunFailures,
+    window::{How, Window},
 };
 
 /// How long a count is used.

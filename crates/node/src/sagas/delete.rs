@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use handfast_node_base::{
+    platform::partition_host::NotAsked,
+    problem::{Problem, codes},
+};
 use handfast_wire as wire;
 use parking_lot::Mutex;
 
 use super::{Definitions, NotKept, no_such_saga, store::line_of};
-use crate::{
-    platform::partition_host::NotAsked,
-    problem::{Problem, codes},
-};
 
 /// The subscriptions and flows that run sagas: by their kind, each name with its saga.
 pub(super) type Users = Mutex<BTreeMap<&'static str, Vec<(String, String)>>>;

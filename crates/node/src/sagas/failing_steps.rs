@@ -4,14 +4,11 @@ use std::{cmp::Reverse, sync::Arc};
 
 use handfast_core::transaction::{Known, Saved};
 use handfast_log::{Line, ListQuery, LogError, LogReader, Position};
+use handfast_node_base::{platform::scope::Hide as _, problem::Problem};
+use handfast_node_coordinator::{Coordinator, known_from};
 use handfast_wire as wire;
 
 use super::{Definitions, window::version_in};
-use crate::{
-    coordinator::{Coordinator, known_from},
-    platform::scope::Hide as _,
-    problem::Problem,
-};
 
 /// Most runs that are counted.
 const RUNS_MAX: usize = 200;

@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use handfast_core::{plan::Call, work::Work};
+use handfast_node_coordinator::{Begin, Coordinator, next_try::TryStarter};
+use handfast_node_features::events::BranchWork;
 use handfast_saga::messages_of;
 use handfast_wire::{Message, RawJson, SagaDefinition, template::constant};
 use serde_json::value::RawValue;
-
-use crate::{
-    coordinator::{Begin, Coordinator, next_try::TryStarter},
-    events::BranchWork,
-};
 
 /// A longer id is not passed on: it would be stored with every message of the run.
 const ID_BYTES_MAX: usize = 1024;
@@ -27,7 +24,7 @@ pub(crate) struct Caused {
     pub(crate) starter: TryStarter,
     /// Given if a transaction starts the run.
     #[serde(skip)]
-    pub(crate) start: Option<crate::coordinator::starts::StartTerms>,
+    pub(crate) start: Option<handfast_node_coordinator::starts::StartTerms>,
 }
 
 impl Caused {
@@ -103,7 +100,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::template::{EVENT_TYPE, fill_events, render};
+    use handfast_node_base::template::{EVENT_TYPE, fill_events, render};
 
     #[test]
     fn events_get_the_ids_that_their_metadata_lacks() {

@@ -12,18 +12,7 @@ mod repeated_start;
 use std::sync::Arc;
 
 use handfast_core::transaction::{Known, NextTry};
-use handfast_runtime::stop_point;
-use handfast_wire as wire;
-use serde::{Deserialize, Serialize};
-
-pub(crate) use self::begin_try::BeginTry;
-pub(super) use self::{pending::PendingRestarts, repeated_start::WantedResponse};
-use super::Definitions;
-use crate::{
-    coordinator::{
-        HolderResponse, Rejected, encode_response,
-        next_try::restart::{Objection, RestartCheck},
-    },
+use handfast_node_base::{
     platform::{
         cluster::node_calls::Call,
         operator_commands,
@@ -32,6 +21,17 @@ use crate::{
     },
     problem::{Problem, codes},
 };
+use handfast_node_coordinator::{
+    HolderResponse, Rejected, encode_response,
+    next_try::restart::{Objection, RestartCheck},
+};
+use handfast_runtime::stop_point;
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::begin_try::BeginTry;
+pub(super) use self::{pending::PendingRestarts, repeated_start::WantedResponse};
+use super::Definitions;
 
 /// Restarts one run at its holder.
 #[derive(Clone, Serialize, Deserialize)]

@@ -5,18 +5,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use handfast_saga::{pausing_steps, with_all_default_rules};
-use handfast_wire as wire;
-
-use super::{Caused, Definitions, StoredSaga, found, restart::WantedResponse};
-use crate::{
-    coordinator::{Begin, checks::Trace, next_try, require_marks},
+use handfast_node_base::{
     platform::{
         context::Permit,
         retry_gids::{TRIES_MAX, split},
     },
     problem::{Problem, codes},
 };
+use handfast_node_coordinator::{Begin, checks::Trace, next_try, require_marks};
+use handfast_saga::{pausing_steps, with_all_default_rules};
+use handfast_wire as wire;
+
+use super::{Caused, Definitions, StoredSaga, found, restart::WantedResponse};
 
 /// Ends the fingerprint of a run whose request asked for another version than the last one. A
 /// request without a version is no repeat of that.
@@ -142,7 +142,8 @@ impl RunRequest<'_> {
                 return Err(definitions.not_run(name, gid.as_deref(), missing).await);
             }
         };
-        let is_new = crate::platform::context::fill_gid(&mut gid, &definitions.scope, permit);
+        let is_new =
+            handfast_node_base::platform::context::fill_gid(&mut gid, &definitions.scope, permit);
         let is_quick = saga.begins_quickly(input.as_ref());
         let has_schema = saga.saga.definition.input.is_some();
         let for_check = Arc::clone(&saga);

@@ -18,6 +18,13 @@ mod search;
 use std::{collections::BTreeMap, rc::Rc};
 
 use handfast_core::id::Cluster;
+use handfast_node_base::config::{BranchContent, Config};
+use handfast_node_coordinator::{
+    Begin,
+    checks::{Rules, Trace, check_bodies, check_times},
+    runs_function,
+};
+use handfast_node_features::events::EVENTS;
 use handfast_participants::Start;
 use handfast_saga::{Schema, messages_of};
 use handfast_wire::{Branch, SagaDefinition, SagaFinding, fence::Dialect};
@@ -30,15 +37,6 @@ pub use self::{
     scenario::{DetailedScenario, Scenario, Signal, StepResult},
 };
 use self::{examples::NeededValues, responses::ServiceSettings, run::Run, scenario::Script};
-use crate::{
-    config::{BranchContent, Config},
-    coordinator::{
-        Begin,
-        checks::{Rules, Trace, check_bodies, check_times},
-        runs_function,
-    },
-    events::EVENTS,
-};
 
 /// The gid of every run.
 const GID: &str = "test";

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use handfast_node_base::{
+    platform::scope::Scope,
+    problem::{Problem, codes},
+};
 use handfast_saga::saga_started_by;
 use handfast_wire as wire;
 
 use super::{Definitions, no_such_saga};
-use crate::{
-    platform::scope::Scope,
-    problem::{Problem, codes},
-};
 
 impl Definitions {
     /// These sagas, for a token with this scope. A version that uses other resources than the

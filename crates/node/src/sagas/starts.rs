@@ -3,22 +3,22 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use handfast_node_base::{
+    platform::{backoff::Backoff, cluster::node_calls::Call, context::Unlimited, scope::Scope},
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::{
+    Begin, HolderResponse, Rejected, SagaStarter,
+    checks::Trace,
+    encode_response,
+    starts::{SagaStart, StartTerms},
+};
 use handfast_runtime::stop_point;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Caused, Definitions, run::RunRequest};
-use crate::{
-    coordinator::{
-        Begin, HolderResponse, Rejected, SagaStarter,
-        checks::Trace,
-        encode_response,
-        starts::{SagaStart, StartTerms},
-    },
-    platform::{backoff::Backoff, cluster::node_calls::Call, context::Unlimited, scope::Scope},
-    problem::{Problem, codes},
-};
 
 /// How long the first record of a run may take to reach the log.
 const STORED_WITHIN: Duration = Duration::from_secs(10);

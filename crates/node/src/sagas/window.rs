@@ -7,9 +7,9 @@ use std::{
 
 use handfast_core::transaction::{Decision, Reason, Record};
 use handfast_log::{Line, ListQuery, LogError, LogReader, Position};
+use handfast_node_base::platform::list_scans::SETTLED_AFTER;
+use handfast_node_coordinator::reason_in_brief;
 use handfast_wire as wire;
-
-use crate::{coordinator::reason_in_brief, platform::list_scans::SETTLED_AFTER};
 
 /// Most runs in the window.
 const RUNS_MAX: usize = 500;

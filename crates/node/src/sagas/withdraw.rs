@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use handfast_wire as wire;
-
-use super::{Definitions, StoredSaga, messages, store::line_of};
-use crate::{
+use handfast_node_base::{
     platform::partition_host::NotAsked,
     problem::{Problem, codes},
 };
+use handfast_wire as wire;
+
+use super::{Definitions, StoredSaga, messages, store::line_of};
 
 impl Definitions {
     /// Withdraws a version, and returns it. `by` is the operator.

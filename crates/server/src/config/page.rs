@@ -53,7 +53,7 @@ A path that is not listed is answered with 404 or 405, whatever the token's role
 
 const PREFACE: &str = "# Settings
 
-<!-- Generated from crates/node/src/config/table.rs. \
+<!-- Generated from crates/node-base/src/config/table.rs. \
 Do not edit; run its tests with HANDFAST_BLESS=1. -->
 
 A setting is given as a flag, as a variable, or in a TOML file, and otherwise has its default.

@@ -1,5 +1,5 @@
 //! A backup and a restore: the node's rules for a held transaction, as in
-//! node/src/coordinator/recovery/lost/held.rs, and the operator of docs/how-to/recover.md.
+//! node-coordinator/src/recovery/lost/held.rs, and the operator of docs/how-to/recover.md.
 
 use handfast_core::{
     machine::{Machine, Output},

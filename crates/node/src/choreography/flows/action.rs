@@ -6,6 +6,14 @@
 use std::sync::Arc;
 
 use handfast_flow::Action;
+use handfast_node_base::{
+    platform::{
+        backoff::Backoff, context::Unlimited, numbers::exact, partition_host::Partition,
+        refusal_after_restore, retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
+    },
+    problem::Problem,
+};
+use handfast_node_coordinator::{checks::Trace, next_try::TryStarter, quote_without_stack};
 use handfast_wire::{self as wire, BranchKind, OnOverdue, Wait};
 use serde_json::Value;
 
@@ -17,12 +25,6 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns},
-    coordinator::{checks::Trace, next_try::TryStarter, quote_without_stack},
-    platform::{
-        backoff::Backoff, context::Unlimited, numbers::exact, partition_host::Partition,
-        refusal_after_restore, retry_gids::TRIES_MAX, stored_texts::FailureKind::ActionGivenUp,
-    },
-    problem::Problem,
     sagas::Caused,
 };
 

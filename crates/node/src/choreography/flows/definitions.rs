@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use handfast_flow::Rules;
 use handfast_log::LogError;
+use handfast_node_base::{
+    platform::partition_host::NotAsked,
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Rejected;
 use handfast_runtime::now_ms;
 use handfast_storage::{Collection, Storage};
 use handfast_wire::{self as wire, FindingLevel, FlowDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{Flows, action, machine::Input, open::Followed};
-use crate::{
-    coordinator::Rejected,
-    platform::partition_host::NotAsked,
-    problem::{Problem, codes},
-    sagas::found,
-};
+use crate::sagas::found;
 
 /// Most flows. Each reads all events.
 const FLOWS_MAX: usize = 100;

@@ -10,15 +10,15 @@ use std::{
 };
 
 use handfast_flow::{CORRELATION_BYTES_MAX, Event, Rules};
+use handfast_node_base::{
+    platform::partition_host::NotAsked,
+    problem::{Problem, codes},
+};
+use handfast_node_features::events::Head;
 use handfast_runtime::{NotTaken, now_ms};
 use tokio::time::{sleep, timeout};
 
 use super::{Flows, machine::Input, open::Followed};
-use crate::{
-    events::Head,
-    platform::partition_host::NotAsked,
-    problem::{Problem, codes},
-};
 
 /// Most events that are read at once, and most runs that are told the time at once.
 const PAGE: usize = 256;

@@ -1,11 +1,11 @@
 //! The subscriptions that bring a broker's messages to flows. A message that they have not read is
 //! not missing.
 
+use handfast_node_base::config::{Action, Config, Subscription};
 use handfast_runtime::now_ms;
 use handfast_wire::FlowDefinition;
 
 use super::{Flows, open::State};
-use crate::config::{Action, Config, Subscription};
 
 /// A deadline that waits this long for a subscription is shown as the flow's trouble.
 const TROUBLE_AFTER_MS: u64 = 10_000;

@@ -4,6 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use handfast_flow::{Effect, Retry, Standing};
 use handfast_log::{ListQuery, Log as _, LogError, LogReader};
+use handfast_node_base::{
+    platform::{
+        list_scans::Scans,
+        partition_host::{Machines, NotAsked, Partition},
+        refusal_after_restore::Hold,
+    },
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Rejected;
 use handfast_runtime::Effects;
 use handfast_storage::LogName;
 use handfast_wire::{self as wire, FlowState};
@@ -13,15 +22,6 @@ use super::{
     Flows,
     machine::{Input, RunOrPosition},
     open::{self, Followed},
-};
-use crate::{
-    coordinator::Rejected,
-    platform::{
-        list_scans::Scans,
-        partition_host::{Machines, NotAsked, Partition},
-        refusal_after_restore::Hold,
-    },
-    problem::{Problem, codes},
 };
 
 /// The default and the largest length of a list.

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
+use handfast_node_base::{platform::scope::Scope, problem::Problem};
 use handfast_wire::FlowDefinition;
 
 use super::{Flows, action, definitions::Stored, open::Followed};
-use crate::{platform::scope::Scope, problem::Problem};
 
 /// Leaves room in a gid for the number of a try, and more than 64 bits of its hash.
 const GID_BYTES_MAX: usize = 56;

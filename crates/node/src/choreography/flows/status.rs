@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use handfast_node_base::problem::Problem;
 use handfast_runtime::NotTaken;
 use handfast_wire::{self as wire, ConcernKind, FindingLevel, FlowState};
 use prometheus_client::{
@@ -13,7 +14,6 @@ use super::{
     Flows,
     open::{Followed, State, correlationid},
 };
-use crate::problem::Problem;
 
 /// How many runs a concern names.
 const EXAMPLES: usize = 3;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use handfast_node_base::{config::Action, platform::backoff::Backoff};
+use handfast_node_features::events::groups::Side;
 use tokio::time::timeout;
 
 use super::{
     message::Message,
     subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{config::Action, events::groups::Side, platform::backoff::Backoff};
 
 impl Subscriber {
     /// Acts on a message, and waits while the node is overloaded or on hold. It gives up with

@@ -4,6 +4,11 @@
 //! another event has the id, the new one gets an id of the subscription's own.
 
 use handfast_events::limits;
+use handfast_node_base::{
+    config::subscription_store::SubscriptionStore,
+    platform::context::Unlimited,
+    problem::{Problem, codes},
+};
 use handfast_wire::{self as wire, RawJson};
 use serde_json::{Map, Value};
 
@@ -11,11 +16,6 @@ use super::{
     held,
     message::{Message, UNTYPED, field},
     subscriber::{Handled, NotHandled, Subscriber, is},
-};
-use crate::{
-    config::subscription_store::SubscriptionStore,
-    platform::context::Unlimited,
-    problem::{Problem, codes},
 };
 
 impl Subscriber {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use handfast_brokers::Incoming;
+use handfast_node_base::config::Subscription;
 
 use super::{converters::connect_payload, message::Message};
-use crate::config::Subscription;
 
 /// `origin` is the source of plain JSON.
 pub(super) fn read(

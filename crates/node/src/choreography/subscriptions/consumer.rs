@@ -3,6 +3,8 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use handfast_brokers::{Broker, Consumer, Incoming, Start};
+use handfast_node_base::platform::backoff::Backoff;
+use handfast_node_features::events::groups::Side;
 use handfast_wire::GroupStart;
 
 use super::{
@@ -12,7 +14,6 @@ use super::{
     notes::StartNote,
     subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{events::groups::Side, platform::backoff::Backoff};
 
 const BATCH: usize = 256;
 /// A run that is still open after this time is held, so that the next batch need not wait for it.

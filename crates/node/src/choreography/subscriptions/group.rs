@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use handfast_node_base::{
+    config::subscription_store::SubscriptionStore,
+    problem::{Problem, codes},
+};
 use handfast_wire::{self as wire, GroupSettings, GroupStart};
 
 use super::{
     held,
     subscriber::{Subscriber, is},
-};
-use crate::{
-    config::subscription_store::SubscriptionStore,
-    problem::{Problem, codes},
 };
 
 /// Leases need no renewing: the node is the only worker, and ends them when it joins again.

@@ -7,6 +7,7 @@ use std::fmt::Display;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use handfast_brokers::Incoming;
+use handfast_node_base::problem::{Problem, codes};
 use handfast_wire::{self as wire, RawJson};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -14,7 +15,6 @@ use super::{
     message::{digest, field, given_id},
     subscriber::{Subscriber, is},
 };
-use crate::problem::{Problem, codes};
 
 /// The type of the event that the group gets.
 pub(super) const HELD: &str = "MessageHeld";

@@ -3,10 +3,10 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use handfast_brokers::{Meter, ReadProgress};
+use handfast_node_features::events::groups::AtBroker;
 use handfast_runtime::now_ms;
 
 use super::subscriber::Subscriber;
-use crate::events::groups::AtBroker;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// Most measures that the consumer has yet to catch up with.

@@ -4,6 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use handfast_brokers::Incoming;
+use handfast_node_base::template::broker_message::json_as_text;
+use handfast_node_coordinator::checks::Trace;
+use handfast_node_features::events::groups::Seen;
 use handfast_wire::{
     RawJson, StoredEvent,
     template::{Name, Piece, pieces},
@@ -14,9 +17,6 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::converters::{connect_payload, unwrapped};
-use crate::{
-    coordinator::checks::Trace, events::groups::Seen, template::broker_message::json_as_text,
-};
 
 /// How the headers of binary mode begin: in Kafka, in NATS and HTTP, and twice in AMQP.
 const PREFIXES: [&str; 4] = ["ce_", "ce-", "cloudEvents_", "cloudEvents:"];

@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use handfast_node_base::platform::context::Context;
 use handfast_storage::Collection;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use crate::platform::context::Context;
 
 /// What one subscription remembers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@
 //! the same room, however many events it has.
 
 use handfast_core::group::PARKED_MAX;
+use handfast_node_base::problem::Problem;
 use handfast_wire::StoredEvent;
 
 use super::{held, message::field, subscriber::Subscriber};
-use crate::problem::Problem;
 
 /// With that of the shared stream, these are one key fewer than stop a group.
 const OWN_KEYS_MAX: usize = PARKED_MAX - 2;

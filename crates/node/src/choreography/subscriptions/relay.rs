@@ -11,6 +11,12 @@ use std::{
 
 use chrono::{DateTime, SecondsFormat};
 use handfast_brokers::{Broker, Failure, Outgoing};
+use handfast_node_base::{
+    config::subscription_store::SubscriptionStore,
+    platform::backoff::Backoff,
+    template::broker_message::{MessageForm, check_values, uri_reference},
+};
+use handfast_node_features::events::groups::Side;
 use handfast_wire::{StoredEvent, TakenEvent};
 use serde::Serialize;
 
@@ -18,12 +24,6 @@ use super::{
     message::Message,
     pace::Paces,
     subscriber::{NotHandled, Subscriber},
-};
-use crate::{
-    config::subscription_store::SubscriptionStore,
-    events::groups::Side,
-    platform::backoff::Backoff,
-    template::broker_message::{MessageForm, check_values, uri_reference},
 };
 
 const BATCH: usize = 1_000;

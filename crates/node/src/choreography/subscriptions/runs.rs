@@ -1,5 +1,12 @@
 //! Runs a saga for a message, or signals one.
 
+use handfast_node_base::{
+    config::Action,
+    platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::next_try::TryStarter::Subscription;
+use handfast_node_features::events::EVENTS;
 use handfast_wire::{self as wire, ReceiptStatus};
 use serde_json::{Value, json};
 
@@ -9,11 +16,6 @@ use super::{
 };
 use crate::{
     choreography::retried_runs::{Fate, NextStep, RetriedRuns, RunFailure, fate},
-    config::Action,
-    coordinator::next_try::TryStarter::Subscription,
-    events::EVENTS,
-    platform::{backoff::Backoff, context::Unlimited, numbers, retry_gids::TRIES_MAX},
-    problem::{Problem, codes},
     sagas::{Caused, Definitions},
 };
 

@@ -3,22 +3,22 @@
 use std::{sync::Arc, time::Duration};
 
 use handfast_brokers::{Broker, Incoming};
+use handfast_node_base::{
+    config::{Subscription, subscription_store::SubscriptionStore},
+    platform::{backoff::Backoff, context::Context},
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Transactions;
+use handfast_node_features::events::{
+    Events,
+    groups::{Groups, Side},
+};
 use handfast_wire as wire;
 use prometheus_client::metrics::{counter::Counter, family::Family};
 use tokio::sync::oneshot;
 
 use super::{attributes, message::Message, notes::Notes};
-use crate::{
-    config::{Subscription, subscription_store::SubscriptionStore},
-    coordinator::Transactions,
-    events::{
-        Events,
-        groups::{Groups, Side},
-    },
-    platform::{backoff::Backoff, context::Context},
-    problem::{Problem, codes},
-    sagas::Definitions,
-};
+use crate::sagas::Definitions;
 
 /// A failure of the node is shown as trouble once the pauses are this long. Most pass before.
 const PAUSE_OF_TROUBLE: Duration = Duration::from_millis(100);

@@ -2,12 +2,12 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use handfast_brokers::Incoming;
+use handfast_node_base::platform::numbers::exact;
 use handfast_wire::RawJson;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
 use super::message::Message;
-use crate::platform::numbers::exact;
 
 struct Random(u64);
 

@@ -3,6 +3,12 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use handfast_node_base::{
+    config::{Action, subscription_store::SubscriptionStore},
+    platform::backoff::Backoff,
+};
+use handfast_node_coordinator::next_try::TryStarter::Subscription;
+use handfast_node_features::events::groups::Side;
 use handfast_wire::{StoredEvent, TakenEvent};
 
 use super::{
@@ -10,13 +16,7 @@ use super::{
     relay,
     subscriber::{Handled, NotHandled, Subscriber},
 };
-use crate::{
-    choreography::retried_runs::{Fate, RetriedRuns},
-    config::{Action, subscription_store::SubscriptionStore},
-    coordinator::next_try::TryStarter::Subscription,
-    events::groups::Side,
-    platform::backoff::Backoff,
-};
+use crate::choreography::retried_runs::{Fate, RetriedRuns};
 
 const BATCH: usize = 256;
 /// No more events are taken while so many keys are being handled.

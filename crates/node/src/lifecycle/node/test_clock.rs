@@ -1,15 +1,15 @@
 //! Lets tests skip time.
 
-use handfast_wire as wire;
-
-use super::Node;
-use crate::{
+use handfast_node_base::{
     config::Config,
     problem::{
         Problem,
         codes::{BAD_TIME, TEST_CLOCK_OFF},
     },
 };
+use handfast_wire as wire;
+
+use super::Node;
 
 /// The longest step: ten times the longest wait. Whoever asks for more has mistaken the unit.
 const BY_MS_MAX: u64 = 3_660 * 24 * 60 * 60 * 1_000;

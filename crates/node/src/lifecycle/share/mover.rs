@@ -7,19 +7,16 @@ use std::{
 
 use handfast_core::share::{Blocks, Map, Step};
 use handfast_log::LogError;
+use handfast_node_base::platform::{
+    cluster::{held_blocks::Phase, node_calls::Members},
+    context::Context,
+};
+use handfast_node_coordinator::Coordinator;
+use handfast_node_features::keys::Keys;
 use handfast_runtime::NotTaken;
 use handfast_storage::Spread;
 use parking_lot::Mutex;
 use tokio::time::sleep;
-
-use crate::{
-    coordinator::Coordinator,
-    keys::Keys,
-    platform::{
-        cluster::{held_blocks::Phase, node_calls::Members},
-        context::Context,
-    },
-};
 
 /// Time between two looks at the map, and at the blocks that are draining.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -7,10 +7,10 @@ use handfast_events::{
     query::{Filter, Item, Query},
     store::{Position, ReadError},
 };
+use handfast_node_base::problem::{Problem, codes};
 use handfast_wire::{AuditEntry, AuditFilter, AuditPage, AuditResult};
 
 use super::{ENDED, Ending, GIVEN, STREAMS};
-use crate::problem::{Problem, codes};
 
 const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 1_000;

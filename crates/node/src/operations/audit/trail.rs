@@ -1,13 +1,13 @@
 //! The audit trail for a part of a node that takes commands. A share writes it through the owner.
 
+use handfast_node_base::{
+    platform::cluster::node_calls::{Call, Members, To},
+    problem::Problem,
+};
 use handfast_wire::AuditEntry;
 use serde::{Deserialize, Serialize};
 
 use super::{Audit, Ending};
-use crate::{
-    platform::cluster::node_calls::{Call, Members, To},
-    problem::Problem,
-};
 
 /// Where commands are listed. Cheap to clone.
 #[derive(Clone)]

@@ -7,9 +7,9 @@ use handfast_events::{
     query::Filter,
     store::{Append, Change, Command, Position, ReadError, Version},
 };
+use handfast_node_base::problem::{Problem, codes};
 
 use super::COMMANDS;
-use crate::problem::{Problem, codes};
 
 /// A stream is trimmed after so many events.
 pub(super) const EVERY: Version = 256;

@@ -2,9 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use handfast_node_base::platform::scope::Scope;
+use handfast_node_coordinator::FailedRun;
 use handfast_wire::{self as wire, Concern, ConcernKind, Verdict};
-
-use crate::{coordinator::FailedRun, platform::scope::Scope};
 
 /// Most concerns of one kind that are shown.
 pub(super) const CONCERNS_MAX: usize = 20;

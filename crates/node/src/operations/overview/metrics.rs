@@ -7,6 +7,8 @@ use std::{
 };
 
 use handfast_core::id::check_name;
+use handfast_node_base::platform::tasks::Tasks;
+use handfast_node_coordinator::workers::WorkerList;
 use handfast_wire::Concern;
 use prometheus_client::{
     metrics::{
@@ -16,8 +18,6 @@ use prometheus_client::{
     registry::Registry,
 };
 use tokio::sync::watch;
-
-use crate::{coordinator::workers::WorkerList, platform::tasks::Tasks};
 
 /// How long a scrape waits for its check. One that waits for a silent share serves the next scrape.
 const WAIT: Duration = Duration::from_secs(1);

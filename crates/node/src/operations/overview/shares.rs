@@ -9,13 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-
-use super::{History, SAMPLE_EVERY, reading::Reading};
-use crate::{
-    coordinator::{Coordinator, RecentOutcomes},
-    keys::Keys,
+use handfast_node_base::{
     platform::{
         cluster::{
             node_calls::{Call, Members},
@@ -26,6 +20,12 @@ use crate::{
     },
     problem::Problem,
 };
+use handfast_node_coordinator::{Coordinator, RecentOutcomes};
+use handfast_node_features::keys::Keys;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::{History, SAMPLE_EVERY, reading::Reading};
 
 /// Asks a share for its [`Measured`].
 #[derive(Clone, Serialize, Deserialize)]

@@ -5,11 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use handfast_node_base::platform::scope::Scope;
+use handfast_node_features::keys::Keys;
 use handfast_wire::{self as wire, ConcernKind};
 use tokio::sync::watch;
 
 use super::concerns::EXAMPLES;
-use crate::{keys::Keys, platform::scope::Scope};
 
 /// Counting ends with the page on which this many are reached.
 const COUNT_MAX: usize = 1_000;

@@ -2,6 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use handfast_node_base::problem::Problem;
+use handfast_node_coordinator::{
+    Coordinator,
+    workers::{WorkerList, WorkerQueue},
+};
 use handfast_wire::{self as wire, Concern, ConcernKind};
 use prometheus_client::{
     metrics::{family::Family, gauge::Gauge},
@@ -10,13 +15,6 @@ use prometheus_client::{
 use serde::{Deserialize, Serialize};
 
 use super::metrics::{SERIES_MAX, is_label};
-use crate::{
-    coordinator::{
-        Coordinator,
-        workers::{WorkerList, WorkerQueue},
-    },
-    problem::Problem,
-};
 
 /// So long a saga may be without a worker, as during a restart, unless its lease is shorter.
 const NO_WORKER_MS_MAX: u64 = 10_000;
@@ -59,8 +57,9 @@ pub(super) fn known(
     unchecked: &mut Vec<String>,
 ) -> WorkerList {
     let mut list = listed.unwrap_or_else(|problem| {
-        let unchecked = Some(format!("workers: {}", problem.line()));
-        WorkerList { unchecked, ..WorkerList::default() }
+        let mut empty = WorkerList::default();
+        empty.unchecked = Some(format!("workers: {}", problem.line()));
+        empty
     });
     unchecked.extend(list.unchecked.take().filter(|_| uncounted.is_empty()));
     unchecked.extend(uncounted);

@@ -6,26 +6,26 @@ use handfast_core::{
     plan::RestartOf,
     transaction::{Known, NextTry},
 };
-use handfast_wire as wire;
-use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
-
-use super::{input_of, saga_of};
-use crate::{
-    coordinator::{
-        Begin, HolderResponse, Rejected,
-        checks::Trace,
-        encode_response,
-        next_try::restart::{Objection, marked_route, restart_of},
-        starts::keep_terms_of_try,
-    },
+use handfast_node_base::{
     platform::{
         backoff::Backoff, cluster::node_calls::Call, context::Unlimited, retry_gids::without_try,
         scope::Scope,
     },
     problem::{Problem, codes},
-    sagas::{Caused, Definitions, run::RunRequest},
 };
+use handfast_node_coordinator::{
+    Begin, HolderResponse, Rejected,
+    checks::Trace,
+    encode_response,
+    next_try::restart::{Objection, marked_route, restart_of},
+    starts::keep_terms_of_try,
+};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{input_of, saga_of};
+use crate::sagas::{Caused, Definitions, run::RunRequest};
 
 /// How long the first record of a try may take to reach the log.
 const STORED_WITHIN: Duration = Duration::from_secs(10);

@@ -1,14 +1,14 @@
 //! Restarts the aborted runs that a filter selects, one page at a time.
 
 use futures_util::{StreamExt as _, stream};
+use handfast_node_base::{
+    platform::operator_commands,
+    problem::{Problem, codes},
+};
 use handfast_wire as wire;
 
 use super::{RestartResult, RestartRun};
-use crate::{
-    platform::operator_commands,
-    problem::{Problem, codes},
-    sagas::Definitions,
-};
+use crate::sagas::Definitions;
 
 /// The maximum number of runs that are restarted at the same time.
 pub(super) const AT_ONCE: usize = 32;

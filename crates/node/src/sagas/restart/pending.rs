@@ -8,6 +8,11 @@ use std::{collections::BTreeMap, time::Duration};
 use futures_util::{StreamExt as _, stream};
 use handfast_core::transaction::Known;
 use handfast_log::{ListQuery, Position};
+use handfast_node_base::{
+    platform::refusal_after_restore,
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Rejected;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -15,12 +20,7 @@ use tokio::{
 };
 
 use super::bulk::AT_ONCE;
-use crate::{
-    coordinator::Rejected,
-    platform::refusal_after_restore,
-    problem::{Problem, codes},
-    sagas::Definitions,
-};
+use crate::sagas::Definitions;
 
 /// The pause between two attempts for a run doubles between these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
+use handfast_node_base::{
+    platform::{backoff::Backoff, scope::Hide as _},
+    problem::{Problem, codes},
+};
+use handfast_node_coordinator::Rejected;
 use handfast_wire::{self as wire, Outcome, State};
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 
 use super::{input_of, saga_of};
-use crate::{
-    coordinator::Rejected,
-    platform::{backoff::Backoff, scope::Hide as _},
-    problem::{Problem, codes},
-    sagas::run::RunRequest,
-};
+use crate::sagas::run::RunRequest;
 
 /// The longest pause between two looks at the newest try.
 const PAUSE_MAX: Duration = Duration::from_millis(250);

@@ -7,6 +7,15 @@ use handfast_core::{
     vote::{Ack, Cause, Proof, Refusal, Reply, Vote},
     work::{Sql, Work},
 };
+use handfast_node_base::{
+    platform::numbers,
+    problem::{Problem, codes},
+    template,
+};
+use handfast_node_coordinator::{
+    CallKind, Filling, NewOutput, SERVICE_REFUSED, command_input, fault, messages_of, param_value,
+    reply_input, unfilled,
+};
 use handfast_participants::service::check_sendable;
 use handfast_wire::{Branch, Compensation};
 use serde_json::{Value, json, value::RawValue};
@@ -16,15 +25,6 @@ use super::{
     responses::{Exchange, HttpResponse, WantedMeaning},
     run::{RUN, Run},
     scenario::{CallRole, Target, name_of},
-};
-use crate::{
-    coordinator::{
-        CallKind, Filling, NewOutput, SERVICE_REFUSED, command_input, fault, messages_of,
-        param_value, reply_input, unfilled,
-    },
-    platform::numbers,
-    problem::{Problem, codes},
-    template,
 };
 
 /// A call that the machine wants made.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use handfast_core::{transaction::Index, vote::Proof};
+use handfast_node_coordinator::other_values;
 use handfast_saga::{Expression, signals::accepts, template};
 use handfast_wire::{Branch, template::Name};
 use serde_json::{Value, json};
@@ -16,7 +17,6 @@ use super::{
     scenario::Script,
     search::{FreeField, fields_read, search, value_at},
 };
-use crate::coordinator::other_values;
 
 /// The value of an expression as JSON; `None` if it needs a value that is not among `values`.
 fn evaluate(expression: &Expression, values: &Value) -> Result<Option<String>, String> {

@@ -8,6 +8,7 @@ use handfast_core::{
     transaction::{Index, Response},
     vote::Reply,
 };
+use handfast_node_coordinator::{Filling, Received};
 use handfast_participants::{ServiceCall, Settings, service::ServiceResponse};
 use handfast_saga::{Expression, Read};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header::CONTENT_TYPE};
@@ -19,7 +20,6 @@ use super::{
     run::RUN,
     search::{FreeField, fields_read, literals, search, value_at},
 };
-use crate::coordinator::{Filling, Received};
 
 /// What a node's settings say about a service.
 pub(super) struct ServiceSettings {

@@ -17,6 +17,7 @@ use handfast_core::{
     },
     vote::Proof,
 };
+use handfast_node_coordinator::{Begin, Filling, abort_reason, verdict};
 use handfast_saga::{signals::accepts, span};
 use handfast_wire::Branch;
 
@@ -24,7 +25,6 @@ use super::{
     GID, Report, ReportLine, RunEnd, SagaTest, Signal, StartValues, StepResult, StuckBranch,
     scenario::{CallRole, Script, Target, name_of},
 };
-use crate::coordinator::{Begin, Filling, abort_reason, verdict};
 
 pub(super) const RUN: RunId = RunId { epoch: 1, number: 0 };
 /// A call that is not stuck after so many attempts would be tried for ever.

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use handfast_core::transaction::{Index, ItemIndex};
+use handfast_node_base::config::spelling::nearest;
 use handfast_wire::{Branch, SagaDefinition, duration_ms};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{calls_service, responses::HttpResponse};
-use crate::config::spelling::nearest;
 
 /// What happens to a run. A call that it does not name succeeds.
 #[derive(Clone, Debug, Default)]

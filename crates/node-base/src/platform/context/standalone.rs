@@ -1,0 +1,34 @@
+//! The context of one feature that runs without a node, as the keys of a proxy do.
+
+use std::{path::Path, sync::Arc};
+
+use handfast_core::id::Cluster;
+use handfast_log::LogError;
+use handfast_storage::{Directory, Part};
+
+use crate::platform::{cluster::ownership::Ownership, context::Context, tasks::Tasks};
+
+impl Context {
+    /// Opens these parts of a data directory, for a feature that may always act.
+    #[doc(hidden)]
+    pub fn standalone(
+        data_dir: &Path,
+        cluster: &Cluster,
+        parts: &[Part],
+        on_failure: impl FnOnce(LogError) + Send + 'static,
+    ) -> Result<Self, LogError> {
+        let storage = Directory::open_parts(data_dir, cluster.clone(), parts);
+        let storage = Arc::new(storage.map_err(|failed| failed.error)?);
+        Ok(Self { storage, tasks: Tasks::new(on_failure), ownership: Ownership::sole() })
+    }
+
+    /// Closes a [standalone](Context::standalone) context, after its feature has stopped.
+    #[doc(hidden)]
+    pub async fn close(&self) {
+        let storage = Arc::clone(&self.storage);
+        if let Some(Err(error)) = self.tasks.blocking(move || storage.close()).await {
+            tracing::warn!(%error, "the storage was not closed cleanly; nothing is lost");
+        }
+        self.tasks.close().await;
+    }
+}

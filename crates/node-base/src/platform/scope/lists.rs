@@ -1,0 +1,42 @@
+//! Limits a list by name, such as that of locks or streams, to the token's prefixes.
+
+use super::Scope;
+use crate::problem::Problem;
+
+impl Scope {
+    /// The prefixes to list for the parameter `prefix`, as [`Scope::within`].
+    ///
+    /// # Errors
+    /// No name in scope begins with it.
+    pub fn ranges(&self, prefix: &str) -> Result<Vec<String>, Problem> {
+        let ranges = self.within(prefix);
+        if ranges.is_empty() {
+            self.check_name("prefix", prefix)?;
+        }
+        Ok(ranges)
+    }
+
+    /// One page of a list by name. `read` gives at most so many entries that have a prefix, and
+    /// its own `next`.
+    #[doc(hidden)]
+    pub async fn page<T, F: Future<Output = Result<(Vec<T>, Option<String>), Problem>>>(
+        &self,
+        (prefix, limit): (&str, usize),
+        name: fn(&T) -> &str,
+        read: impl Fn(String, usize) -> F,
+    ) -> Result<(Vec<T>, Option<String>), Problem> {
+        let mut all: Vec<T> = Vec::new();
+        for range in self.ranges(prefix)? {
+            if all.len() >= limit {
+                let next = all.last().map(|last| name(last).to_owned());
+                return Ok((all, next));
+            }
+            let (found, next) = read(range, limit - all.len()).await?;
+            all.extend(found);
+            if next.is_some() {
+                return Ok((all, next));
+            }
+        }
+        Ok((all, None))
+    }
+}

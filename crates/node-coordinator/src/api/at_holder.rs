@@ -1,0 +1,107 @@
+//! What a node of a spread cluster asks about one transaction. Its holder answers.
+
+use handfast_node_base::{
+    platform::{
+        cluster::node_calls::{Call, To},
+        context::Unlimited,
+        scope::Scope,
+    },
+    problem::Problem,
+};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use super::{bulk::BulkCommand, scoped::Scoped};
+use crate::{
+    model::checks::Trace,
+    role::{HolderResponse, encode_response},
+};
+
+/// Shows a transaction.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ShowTransaction {
+    pub gid: String,
+    pub scope: Scope,
+    pub with_values: bool,
+}
+
+/// Changes a transaction. It is not sent again by itself: a refusal of the second call would hide
+/// that the first may have been carried out.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ChangeTransaction {
+    gid: String,
+    by: String,
+    #[serde(rename = "word")]
+    command: ForwardedCommand,
+}
+
+/// A request that is forwarded to the holder of a transaction.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ForwardedCommand {
+    Begin {
+        wanted: Box<wire::BeginTransaction>,
+        trace: Trace,
+        #[serde(default)]
+        labels: wire::Labels,
+        #[serde(default)]
+        scope: Scope,
+    },
+    Signal(wire::SendSignal),
+    Reply(wire::SendReply),
+    Bulk {
+        command: Box<BulkCommand>,
+        scope: Scope,
+    },
+}
+
+impl Call for ShowTransaction {
+    const NAME: &'static str = "show-transaction";
+    const MAY_REPEAT: bool = true;
+    type Response = HolderResponse;
+}
+
+impl Call for ChangeTransaction {
+    const NAME: &'static str = "tell-transaction";
+    const MAY_REPEAT: bool = false;
+    type Response = HolderResponse;
+}
+
+impl ForwardedCommand {
+    /// The call that brings it to the holder. Its response is that of the method of the same name.
+    pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
+        (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
+    }
+}
+
+impl ShowTransaction {
+    /// Answers it at a share.
+    pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
+        all.api.role.check_holds([&*self.gid])?;
+        let shown = Scoped { scope: &self.scope, ..all }.show(&self.gid, self.with_values).await;
+        // "No such transaction" would be wrong if the block has left meanwhile.
+        all.api.role.check_holds([&*self.gid])?;
+        encode_response(shown)
+    }
+}
+
+impl ChangeTransaction {
+    /// Carries it out at a share.
+    pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
+        let Self { gid, by, command } = self;
+        all.api.role.check_holds([&*gid])?;
+        match command {
+            ForwardedCommand::Begin { wanted, trace, labels, scope } => {
+                let scoped = Scoped { scope: &scope, ..all };
+                encode_response(scoped.begin_labelled(*wanted, labels, &trace, &Unlimited).await)
+            }
+            ForwardedCommand::Signal(signal) => {
+                encode_response(all.signal(&gid, signal, &by).await)
+            }
+            ForwardedCommand::Reply(reply) => encode_response(all.reply(&gid, reply, &by).await),
+            ForwardedCommand::Bulk { command, scope } => {
+                encode_response(command.give_one(Scoped { scope: &scope, ..all }, &gid, &by).await)
+            }
+        }
+    }
+}

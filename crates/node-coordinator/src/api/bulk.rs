@@ -1,0 +1,293 @@
+//! Bulk commands. They go to all transactions that a filter selects, one page at a time.
+
+use futures_util::{StreamExt, stream};
+use handfast_core::transaction::Command;
+use handfast_node_base::{
+    platform::operator_commands::{self, needed_reason},
+    problem::{Problem, codes},
+};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    at_holder::ForwardedCommand,
+    lists::{lines::without_details, options::ListOptions},
+    scoped::Scoped,
+};
+use crate::model::{check_outcome, checks, view};
+
+/// The maximum number of transactions that get the command at the same time.
+const AT_ONCE: usize = 32;
+
+/// An operator command to one page of the transactions that a filter selects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BulkCommand {
+    /// Commits those that are held or open.
+    Commit(wire::Bulk),
+    /// Aborts those that are not decided.
+    Abort(wire::Bulk),
+    /// Tries their waiting branches again now.
+    Retry(wire::Bulk),
+    /// Gives a branch of each the same new calls.
+    Edit(Box<wire::BulkEdit>),
+    /// Declares how their stuck branches ended.
+    Resolve(wire::BulkResolve),
+    /// Repeats the work of their branches that a database has lost.
+    Rerun(wire::Bulk),
+}
+
+/// The transactions of a bulk command, its checked reason, and whether it is a dry run.
+struct Page {
+    filter: wire::ListFilter,
+    reason: String,
+    dry_run: bool,
+}
+
+impl Scoped<'_> {
+    /// Gives a command to one page of the transactions in scope; `by` is kept for the audit trail.
+    ///
+    /// # Errors
+    /// Nothing has happened.
+    pub async fn bulk(self, command: BulkCommand, by: &str) -> Result<wire::BulkDone, Problem> {
+        self.bulk_selected(command, wire::Selection::default(), by).await
+    }
+
+    /// As [`Scoped::bulk`], for the transactions that also have these labels and times.
+    #[doc(hidden)]
+    pub async fn bulk_selected(
+        self,
+        command: BulkCommand,
+        selection: wire::Selection,
+        by: &str,
+    ) -> Result<wire::BulkDone, Problem> {
+        if let BulkCommand::Edit(edit) = &command {
+            self.scope.check_text(&[], std::slice::from_ref(&edit.branch))?;
+        }
+        self.api.role.ownership().check().await?;
+        run(self, by, &command, &selection).await
+    }
+
+    /// One page of the aborting and aborted transactions that a bulk command selects.
+    #[doc(hidden)]
+    pub async fn list_aborted(
+        self,
+        filter: wire::ListFilter,
+        selection: wire::Selection,
+    ) -> Result<wire::TransactionPage, Problem> {
+        let options = ListOptions { only_aborted: true, ..self.bulk_options(&filter, &selection)? };
+        self.list_with(filter, options).await.map(without_details)
+    }
+
+    /// Checks the filters of a bulk command.
+    fn bulk_options(
+        self,
+        filter: &wire::ListFilter,
+        selection: &wire::Selection,
+    ) -> Result<ListOptions, Problem> {
+        self.check_limit(filter.limit)?;
+        let wire::ListFilter { state, resource, saga, prefix, error, .. } = filter;
+        let texts = [state, resource, saga, prefix, error];
+        let has_no_text = texts.into_iter().flatten().all(String::is_empty);
+        if has_no_text && filter.waiting != Some(true) && selection.is_empty() {
+            let detail = "the filter is empty, and means all of them";
+            return Err(Problem::new(&codes::NO_FILTER, detail));
+        }
+        ListOptions::new(selection, self.api.is_migrated())
+    }
+}
+
+impl BulkCommand {
+    /// At a share, gives the command to one transaction that the owner has selected.
+    pub(crate) async fn give_one(
+        self,
+        to: Scoped<'_>,
+        gid: &str,
+        by: &str,
+    ) -> Result<Option<String>, Problem> {
+        to.check_gid(gid).await?;
+        let (Page { reason, dry_run, .. }, bulk) = self.checked()?;
+        run_one(to, (&reason, by), gid, &bulk, dry_run).await
+    }
+
+    fn checked(self) -> Result<(Page, Bulk), Problem> {
+        let page =
+            |filter, reason, dry_run| Page { filter, reason, dry_run: dry_run == Some(true) };
+        let same = |wire::Bulk { filter, reason, dry_run }, command| {
+            Ok((page(filter, operator_commands::reason(reason)?, dry_run), Bulk::Same(command)))
+        };
+        match self {
+            Self::Commit(wanted) => same(wanted, Command::Commit),
+            Self::Abort(wanted) => same(wanted, Command::Abort),
+            Self::Retry(wanted) => same(wanted, Command::Retry { branch: None, fresh_key: false }),
+            Self::Edit(wanted) => {
+                let wire::BulkEdit { filter, branch, reason, dry_run } = *wanted;
+                let reason = needed_reason(reason)?;
+                let edit = wire::Edit { branch, reason: reason.clone() };
+                Ok((page(filter, reason, dry_run), Bulk::Edit(edit.into())))
+            }
+            Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
+                let (committed, reason) = (checks::seen(outcome)?, needed_reason(reason)?);
+                let (at, error) = (filter.resource.clone(), filter.error.clone());
+                let resolve = Bulk::ResolveStuck { branch, at, error, committed };
+                Ok((page(filter, reason, dry_run), resolve))
+            }
+            Self::Rerun(wire::Bulk { filter, reason, dry_run }) => {
+                check_not_retrying(&filter)?;
+                let rerun =
+                    Bulk::Rerun { at: filter.resource.clone(), error: filter.error.clone() };
+                Ok((page(filter, needed_reason(reason)?, dry_run), rerun))
+            }
+        }
+    }
+}
+
+/// Such a filter selects a transaction for one branch, and the command would go to its others.
+fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
+    if filter.state.as_deref() != Some("retrying") {
+        return Ok(());
+    }
+    let cause = "`state` is `retrying`, but this command is for branches that wait for an operator";
+    Err(Problem::new(&codes::BAD_QUERY, cause).cure("Select them with the state `stuck`."))
+}
+
+/// A bulk command, before the commands for each transaction are known.
+enum Bulk {
+    /// The same command for all.
+    Same(Command),
+    /// Other calls for a branch, if the transaction has it and the calls fit.
+    Edit(Box<wire::Edit>),
+    /// Declares stuck branches: all of them, the one of this name, or those at one resource or with
+    /// one error.
+    ResolveStuck {
+        branch: Option<String>,
+        at: Option<String>,
+        error: Option<String>,
+        committed: bool,
+    },
+    /// Runs lost branches again: all of them, or those at one resource or with one error.
+    Rerun { at: Option<String>, error: Option<String> },
+}
+
+impl Bulk {
+    /// Whether a transaction in this state is already decided as the command wants.
+    fn is_done(&self, state: wire::State) -> bool {
+        use wire::State::{Aborted, Aborting, Committed, Committing};
+        match self {
+            Self::Same(Command::Commit) => matches!(state, Committed | Committing),
+            Self::Same(Command::Abort) => matches!(state, Aborted | Aborting),
+            _ => false,
+        }
+    }
+
+    /// The commands for one transaction.
+    async fn commands(&self, to: Scoped<'_>, gid: &str) -> Result<Vec<Command>, Problem> {
+        let api = to.api;
+        match self {
+            Self::Same(command) => Ok(vec![command.clone()]),
+            Self::Edit(edit) => Ok(vec![to.checked_edit(gid, wire::Edit::clone(edit)).await?.0]),
+            Self::Rerun { at, error } => {
+                let lost = api.lost(gid, at.as_deref()).await?;
+                let lost = api.with_error(gid, lost, error.as_deref()).await?.into_iter();
+                Ok(lost.map(|branch| Command::Rerun { branch: Some(branch) }).collect())
+            }
+            Self::ResolveStuck { branch, at, error, committed } => {
+                let stuck = api.stuck(gid, branch.as_deref(), at.as_deref()).await?;
+                let stuck = api.with_error(gid, stuck, error.as_deref()).await?;
+                let (committed, anyway) = (*committed, false);
+                let resolve = |branch| Command::Resolve { branch, committed, anyway };
+                Ok(stuck.into_iter().map(resolve).collect())
+            }
+        }
+    }
+}
+
+async fn run(
+    to: Scoped<'_>,
+    by: &str,
+    command: &BulkCommand,
+    selection: &wire::Selection,
+) -> Result<wire::BulkDone, Problem> {
+    let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
+    let options = to.bulk_options(&filter, selection)?;
+    let mut page = to.list_with(filter, options).await?;
+    let mut restarted = Vec::new();
+    if matches!(bulk, Bulk::Same(Command::Abort)) {
+        let lines = page.transactions.extract_if(.., |line| line.extra.restarted);
+        restarted.extend(lines.map(|line| line.base.gid));
+    }
+    let page = without_details(page);
+    let (bulk, why) = (&bulk, (reason.as_str(), by));
+    let (next, unchecked) = (page.next, page.unchecked);
+    let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
+    let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
+    let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
+    done.already = already.into_iter().map(|line| line.gid).collect();
+    let results = lines.into_iter().map(|line| async move {
+        let forwarded = |()| {
+            let (command, scope) = (command.clone().into(), to.scope.clone());
+            ForwardedCommand::Bulk { command, scope }.to(&line.gid, by)
+        };
+        let here = |()| run_one(to, why, &line.gid, bulk, dry_run);
+        let result = to.api.role.run_or_forward((), forwarded, here).await;
+        (line.gid, result)
+    });
+    let mut results = stream::iter(results).buffered(AT_ONCE);
+    while let Some((gid, result)) = results.next().await {
+        match result {
+            Ok(warning) => {
+                done.warnings.extend(warning.map(|warning| (gid.clone(), warning)));
+                done.taken.push(gid);
+            }
+            Err(problem) if problem.wire().code == codes::UNKNOWN.name => done.unknown.push(gid),
+            Err(problem) => drop(done.refused.insert(gid, problem.line())),
+        }
+    }
+    // These come last, because the command may have aborted their newest tries too.
+    for gid in restarted {
+        match to.api.check_newest_aborted(&gid, &done.taken).await {
+            Ok(()) => done.already.push(gid),
+            Err(rejected) => drop(done.refused.insert(gid, Problem::from(rejected).line())),
+        }
+    }
+    Ok(done)
+}
+
+/// Gives one transaction its commands, or in a dry run checks whether it would accept them. Returns
+/// the first warning. If one branch refuses, the others still get their commands.
+async fn run_one(
+    to: Scoped<'_>,
+    why: (&str, &str),
+    gid: &str,
+    bulk: &Bulk,
+    dry_run: bool,
+) -> Result<Option<String>, Problem> {
+    let content = to.content_in_scope(gid).await?;
+    to.check_rerun(content.filter(|_| matches!(bulk, Bulk::Rerun { .. })))?;
+    let (mut refused, mut warning) = (None, None);
+    for command in bulk.commands(to, gid).await? {
+        let result = match dry_run {
+            true => to.api.dry_run(gid, command.clone(), why).await.map(|dry| {
+                warning = warning.take().or(dry.warning);
+            }),
+            false => {
+                let wait_ms = to.rules.limits.wait_ms_max;
+                let known = to.api.command(gid, command.clone(), why, wait_ms).await;
+                if known.as_ref().is_ok_and(|known| *known == view::unknown(gid)) {
+                    let detail = "the node stopped, lost its store or gave the transaction away";
+                    return Err(Problem::new(&codes::UNKNOWN, detail));
+                }
+                known.and_then(|known| check_outcome(&command, known.outcome))
+            }
+        };
+        if let Err(rejected) = result {
+            let problem = Problem::from(rejected);
+            refused.get_or_insert(match command.branch() {
+                Some(branch) => problem.branch(branch),
+                None => problem,
+            });
+        }
+    }
+    refused.map_or(Ok(warning), Err)
+}

@@ -1,0 +1,79 @@
+//! Gives a transaction its labels, and reads them with its failures and restarts.
+
+use handfast_core::transaction::{Known, Live, Saved};
+use handfast_node_base::problem::{Problem, codes};
+use handfast_wire as wire;
+
+use super::{Api, scoped::Scoped};
+use crate::model::{Begin, Rejected, replay, view::details};
+
+/// Why labels do not work yet, and the cure.
+pub(super) const NOT_MIGRATED: &str = "the store is not migrated yet: upgrade all nodes, and if \
+    they may not change its schema, run the SQL of `handfast store schema --migrate`";
+
+impl Api {
+    /// Labels are outside the fingerprint, so a repeated request keeps the first ones.
+    pub fn add_labels(&self, begin: &mut Begin, checked: wire::Labels) -> Result<(), Problem> {
+        if checked.is_empty() {
+            return Ok(());
+        }
+        let Some(terms) = &mut begin.terms else {
+            let detail = "`labels`: a transaction whose branches all prepare at once keeps none";
+            let cure = "Give it a `deadline`, so that its start is recorded, or leave them out.";
+            return Err(Problem::new(&codes::BAD_LABEL, detail).cure(cure));
+        };
+        if self.is_migrated() {
+            terms.labels = checked.into_iter().collect();
+        } else {
+            self.dropped_labels_warning.call_once(|| {
+                tracing::warn!("transactions run without their labels, because {NOT_MIGRATED}");
+            });
+        }
+        Ok(())
+    }
+
+    /// The state of a transaction from its machine, or from the log if another node holds it.
+    async fn look_or_replay(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
+        if self.role.holds(gid) {
+            match self.runs.look(gid).await {
+                Err(Rejected::Stopping) if !self.role.holds(gid) => {}
+                looked => return looked,
+            }
+        }
+        let saved = replay(&self.runs.entries(gid).await?).ok_or(Rejected::Damaged)?;
+        let live = details::live_after_restart(&saved);
+        Ok(Some((saved, live)))
+    }
+}
+
+impl Scoped<'_> {
+    /// The labels, failures and restarts of a transaction. One without records has none.
+    #[doc(hidden)]
+    pub async fn details(self, gid: &str) -> Result<wire::TransactionDetails, Problem> {
+        self.scope.check_name("gid", gid)?;
+        let (saved, live) = self.api.look_or_replay(gid).await?.unwrap_or_default();
+        let is_in_scope =
+            |known: &Known| self.scope.has_transaction(gid, known.saga(), known.own_resources());
+        let Some(known) = saved.known.filter(is_in_scope) else {
+            return Ok(wire::TransactionDetails::default());
+        };
+        self.scope.hidden(Ok(details::of_transaction(&known, &live)))
+    }
+}
+
+/// The labels of a request that begins a transaction, without the empty ones.
+pub(super) fn checked_labels(
+    wanted: &wire::BeginTransaction,
+    given: wire::Labels,
+) -> Result<wire::Labels, Problem> {
+    if given.is_empty() {
+        return Ok(given);
+    }
+    let labels = handfast_saga::labels::checked(given)
+        .map_err(|detail| Problem::new(&codes::BAD_LABEL, detail))?;
+    if !labels.is_empty() && wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
+        let detail = "`labels`: a snapshot is not recorded, so it keeps none";
+        return Err(Problem::new(&codes::BAD_LABEL, detail).cure("Leave the labels out."));
+    }
+    Ok(labels)
+}

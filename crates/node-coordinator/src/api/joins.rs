@@ -1,0 +1,121 @@
+//! The requests of a service that has the ticket of another caller's transaction.
+//!
+//! The ticket stands in for the scope's check of the transaction, but not for its list of
+//! resources. The service sees the outcome and its own branches, and nothing else.
+
+use handfast_core::plan::Joiner;
+use handfast_node_base::{
+    platform::{context::Permit, scope::Scope},
+    problem::{Problem, codes},
+};
+use handfast_wire::{self as wire, join::JoinHeader};
+
+use super::{scoped::Scoped, sessions::AddedSession, transactions::OperatorCommand};
+use crate::model::{Present, Rejected, checks, view};
+
+/// One transaction, as one run of a called service may use it. The methods are those of [`Scoped`].
+pub struct Joined<'a> {
+    /// The service's own scope.
+    scope: &'a Scope,
+    unscoped: Scoped<'a>,
+    present: Present,
+    joiner: Joiner,
+}
+
+impl<'a> Scoped<'a> {
+    /// Checks a ticket for the transaction `gid`. `owner` names the run of the service's handler.
+    ///
+    /// # Errors
+    /// The ticket is not that of this transaction, or the node cannot tell now.
+    pub async fn with_ticket(
+        self,
+        gid: &str,
+        header: JoinHeader,
+        owner: &str,
+    ) -> Result<Joined<'a>, Problem> {
+        let bad = |detail: &str| Problem::new(&codes::BAD_TICKET, detail);
+        checks::check_owner(owner)
+            .map_err(|_| bad("`Handfast-Owner` must have 1 to 64 letters, digits and `. _ - :`"))?;
+        let unscoped = Scoped { scope: &Scope::ALL, ..self };
+        unscoped.check_gid(gid).await?;
+        Box::pin(unscoped.await_opening(gid)).await?;
+        // The same answer whether the transaction exists or not.
+        let wrong = || bad("`Handfast-Join` does not have the ticket of this transaction");
+        let present = match self.api.present(gid).await {
+            Err(Rejected::NoSuchTransaction | Rejected::WrongState(_)) => return Err(wrong()),
+            present => present?,
+        };
+        if present.plan.terms.ticket_hash != checks::ticket_hash(&header.ticket) {
+            return Err(wrong());
+        }
+        let joiner = Joiner::new(header.call, owner.into());
+        Ok(Joined { scope: self.scope, unscoped, present, joiner })
+    }
+}
+
+impl Joined<'_> {
+    /// Adds a delivery.
+    pub async fn add(&self, branch: wire::Branch) -> Result<(bool, wire::Transaction), Problem> {
+        self.scope.check_text(&[], std::slice::from_ref(&branch))?;
+        let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
+        checks::check_joined(&self.present, &self.joiner.call, &branch, rules)?;
+        // A start runs with the rights of the service that adds it.
+        let scoped = Scoped { scope: self.scope, ..self.unscoped };
+        let added = scoped.add_to(&self.present, branch, Some(&self.joiner)).await;
+        let (is_added, known) = self.scope.hidden(added)?;
+        Ok((is_added, self.own_part(known)))
+    }
+
+    /// Adds a session.
+    pub async fn add_session(
+        &self,
+        wanted: wire::SessionBranch,
+        permit: &dyn Permit,
+    ) -> Result<AddedSession, Problem> {
+        self.scope.check_resource("resource", &wanted.resource)?;
+        self.unscoped.make_room(&self.present.gid, permit).await?;
+        let added = self.unscoped.add_session_to(&self.present, wanted, Some(&self.joiner)).await;
+        Ok(match self.scope.hidden(added)? {
+            AddedSession::NotTaken(known) => AddedSession::NotTaken(self.own_part(*known).into()),
+            AddedSession::Ready(mut session) => {
+                // A called service has responded before the decision.
+                session.commit.clear();
+                AddedSession::Ready(session)
+            }
+        })
+    }
+
+    /// Aborts the transaction.
+    pub async fn abort(
+        &self,
+        wanted: wire::AbortTransaction,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        // Unlike the owner, a service cannot know that it has not committed in the lost period.
+        if self.unscoped.api.runs.held(&self.present.gid).await?.is_some() {
+            return Ok(self.own_part(view::recorded(&self.present.gid)));
+        }
+        let command = OperatorCommand::AbortWith(wanted);
+        match self.scope.hidden(self.unscoped.command(&self.present.gid, command, by).await) {
+            Ok(known) => Ok(self.own_part(known)),
+            Err(mut problem) => {
+                let known = &mut problem.wire_mut().transaction;
+                *known = known.take().map(|known| self.own_part(*known).into());
+                Err(problem)
+            }
+        }
+    }
+
+    fn own_part(&self, known: wire::Transaction) -> wire::Transaction {
+        let wire::Transaction { gid, outcome, state, mut reason, mut branches, .. } = known;
+        branches.retain(|branch| branch.joined_by.as_ref() == Some(&self.joiner.call));
+        if let Some(reason) = &mut reason
+            && branches.iter().all(|own| Some(&own.name) != reason.branch.as_ref())
+        {
+            (reason.branch, reason.body) = (None, None);
+            reason.message = "the transaction is aborted; its owner can see why".into();
+        }
+        let bare = view::unknown(&gid);
+        wire::Transaction { outcome, state, reason, branches, joinable: true, ..bare }
+    }
+}

@@ -1,0 +1,99 @@
+//! The lines of a list, from memory and from the words in the log.
+
+use handfast_core::{
+    labels,
+    transaction::{Known, Live, Saved, Voting},
+};
+use handfast_log::{Line, LogReader};
+use handfast_node_base::platform::scope::Scope;
+use handfast_runtime::now_ms;
+use handfast_wire as wire;
+
+use crate::model::view::{WAITING, details::recorded_steps, rules, state, stuck, voting_state};
+
+pub(crate) type DetailedLine = wire::Extended<wire::TransactionLine, wire::LineDetails>;
+
+/// The beginning of the saga's part of a label.
+pub(super) const SAGA: &str = "!saga=";
+
+pub(super) fn saga_of(voting: &Voting) -> Option<&String> {
+    voting.plan.as_ref()?.terms.saga.as_ref()
+}
+
+pub(super) fn voting_line(
+    gid: &str,
+    voting: &Voting,
+    since_ms: Option<u64>,
+) -> wire::TransactionLine {
+    let there = voting.branches.iter().map(|voter| voter.resource.clone());
+    let mut resources: Vec<String> = there.collect();
+    resources.sort_unstable();
+    resources.dedup();
+    wire::TransactionLine {
+        gid: gid.into(),
+        state: voting_state(voting),
+        stuck: false,
+        stuck_at: Vec::new(),
+        waiting: Vec::new(),
+        resources,
+        saga: saga_of(voting).cloned(),
+        changed_at_ms: since_ms.unwrap_or_else(now_ms),
+    }
+}
+
+/// The saga of a line, with its version.
+pub(super) fn saga_in(line: &Line) -> Option<&str> {
+    line.label.split(' ').find_map(|word| word.strip_prefix(SAGA))
+}
+
+pub(crate) fn is_in_scope(line: &Line, scope: &Scope) -> bool {
+    let words = || line.label.split(' ');
+    let is_joined = |it| words().any(|word| word.strip_prefix(Known::JOINED) == Some(it));
+    let resources = words().filter(|word| !word.starts_with('!') && !is_joined(*word));
+    scope.has_transaction(&line.name, saga_in(line), resources)
+}
+
+/// It gets its steps only if its records must be read anyway.
+pub(super) fn recorded_line(reader: &dyn LogReader, line: Line, has_steps: bool) -> DetailedLine {
+    let words: Vec<&str> = line.label.split(' ').collect();
+    let resources = words.iter().filter(|word| !word.starts_with('!'));
+    let is_stuck = words.contains(&"!stuck");
+    let has_more = is_stuck || line.state.ends_with(WAITING);
+    let saved = if has_more { recorded(reader, &line.name) } else { Saved::default() };
+    let mut extra = wire::LineDetails::default();
+    extra.labels.extend(words.iter().copied().filter_map(labels::parse));
+    extra.restarted = words.contains(&Known::RESTARTED);
+    if has_steps {
+        extra.steps = recorded_steps(&saved);
+    }
+    let known = saved.known.as_ref();
+    let base = wire::TransactionLine {
+        stuck: is_stuck,
+        stuck_at: known.map(|it| stuck::stuck_at(it, &Live::default())).unwrap_or_default(),
+        waiting: known.map(rules::waiting).unwrap_or_default(),
+        state: state(&line.state),
+        resources: resources.map(|word| (*word).into()).collect(),
+        saga: saga_in(&line).map(String::from),
+        changed_at_ms: line.changed_at_ms,
+        gid: line.name,
+    };
+    DetailedLine { base, extra }
+}
+
+/// A transaction by the log. It is empty if its records cannot be read: the list then still shows
+/// the other transactions.
+pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Saved {
+    stuck::saved(&reader.stream(gid).unwrap_or_default())
+}
+
+pub(crate) fn page_of(lines: Vec<DetailedLine>, next: Option<String>) -> wire::DetailedPage {
+    let mut page = wire::DetailedPage::default();
+    page.transactions = lines;
+    page.next = next;
+    page
+}
+
+pub(crate) fn without_details(page: wire::DetailedPage) -> wire::TransactionPage {
+    let transactions = page.transactions.into_iter().map(|line| line.base).collect();
+    wire::TransactionPage { transactions, next: page.next, unchecked: page.unchecked }
+}

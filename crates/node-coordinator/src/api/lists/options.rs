@@ -1,0 +1,81 @@
+//! What a list selects and shows beyond its [`wire::ListFilter`].
+
+use handfast_core::{labels, transaction::Saved};
+use handfast_node_base::{
+    platform::list_scans::LogSelection,
+    problem::{Problem, codes},
+};
+use handfast_saga::labels::LABELS_MAX;
+use handfast_wire as wire;
+
+use super::lines::DetailedLine;
+use crate::{api::details::NOT_MIGRATED, model::view::details::recorded_steps};
+
+#[derive(Clone, Default)]
+pub(crate) struct ListOptions {
+    pub(crate) selection: LogSelection,
+    /// Whether the lines need their steps, which costs a read for each run that is not in memory.
+    pub(crate) has_steps: bool,
+    /// Whether it lists only transactions that are aborting or aborted.
+    pub(crate) only_aborted: bool,
+}
+
+impl ListOptions {
+    pub(crate) fn new(wanted: &wire::Selection, is_migrated: bool) -> Result<Self, Problem> {
+        let bad_query = |detail: String| Problem::new(&codes::BAD_QUERY, detail);
+        let wire::Selection { ref label, since_ms, until_ms, .. } = *wanted;
+        if since_ms.zip(until_ms).is_some_and(|(since, until)| since > until) {
+            return Err(bad_query("`since_ms` is after `until_ms`".into()).cure("Swap the times."));
+        }
+        if label.len() > LABELS_MAX {
+            let count = label.len();
+            return Err(bad_query(format!(
+                "`label` is given {count} times; the limit is {LABELS_MAX}"
+            )));
+        }
+        if !label.is_empty() && !is_migrated {
+            return Err(bad_query(format!("`label` cannot be used, because {NOT_MIGRATED}")));
+        }
+        let mut words = Vec::new();
+        for filter in label {
+            words.push(label_word(filter).map_err(|why| {
+                bad_query(format!("`label`: {why}")).cure("Write it as in `customer=ann`.")
+            })?);
+        }
+        Ok(Self { selection: LogSelection { words, since_ms, until_ms }, ..Self::default() })
+    }
+
+    /// Whether a line fits that the log has not selected.
+    pub(crate) fn selects(&self, line: &DetailedLine) -> bool {
+        let LogSelection { words, since_ms, until_ms } = &self.selection;
+        let has_label = |word: &String| {
+            line.extra.labels.iter().any(|(name, text)| labels::word(name, text) == *word)
+        };
+        let is_aborted = matches!(line.base.state, wire::State::Aborting | wire::State::Aborted);
+        words.iter().all(has_label)
+            && since_ms.is_none_or(|since_ms| line.base.changed_at_ms >= since_ms)
+            && until_ms.is_none_or(|until_ms| line.base.changed_at_ms < until_ms)
+            && (is_aborted || !self.only_aborted)
+    }
+
+    /// The details of a line whose records have been read.
+    pub(crate) fn details(&self, saved: &Saved) -> wire::LineDetails {
+        let mut details = wire::LineDetails::default();
+        if let Some(known) = &saved.known {
+            details.labels.extend(known.labels().iter().cloned());
+            details.restarted = known.next_try().is_some();
+        }
+        if self.has_steps {
+            details.steps = recorded_steps(saved);
+        }
+        details
+    }
+}
+
+/// The log's word for `NAME=TEXT`. The error never has the text.
+pub(crate) fn label_word(filter: &str) -> Result<String, String> {
+    let pair = filter.split_once('=').filter(|(_, text)| !text.is_empty());
+    let (name, text) = pair.ok_or("it needs a name, `=` and a text")?;
+    handfast_saga::labels::checked(wire::Labels::from([(name.into(), text.into())]))?;
+    Ok(labels::word(name, text))
+}

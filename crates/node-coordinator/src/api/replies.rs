@@ -1,0 +1,136 @@
+//! Consumes the replies to commands, at each broker that has the setting `replies`.
+//!
+//! A batch is acknowledged when each of its replies is on disk, or can never count. A reply that
+//! comes again changes nothing.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use handfast_brokers::{Consumer, Failure, Incoming, Start};
+use handfast_node_base::{platform::scope::Scope, problem::codes};
+
+use super::{Api, scoped::Scoped};
+use crate::{
+    model::{Growing, checks::Rules},
+    resources::brokers::{Publisher, read_reply},
+};
+
+const BATCH_MAX: usize = 256;
+/// The time between two tries, and between two looks at whether this node may still act.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The longest wait before the next subscription.
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// The replies of one resource.
+struct Replies {
+    api: Arc<Api>,
+    rules: Arc<Growing<Rules>>,
+    resource: String,
+    publisher: Arc<Publisher>,
+    from: String,
+    /// The wait after the next failure.
+    pause: Duration,
+}
+
+/// Starts the consumer of a resource, if it has replies. It ends with the node's tasks.
+pub(crate) fn consume(api: &Arc<Api>, rules: &Arc<Growing<Rules>>, resource: &str) {
+    let Some(publisher) = api.resources.publisher(resource).cloned() else { return };
+    let Some(from) = publisher.replies.clone() else { return };
+    let (rules, resource) = (Arc::clone(rules), resource.to_owned());
+    let replies = Replies { api: Arc::clone(api), rules, resource, publisher, from, pause: PAUSE };
+    api.role.tasks().spawn(replies.run());
+}
+
+impl Replies {
+    async fn run(mut self) {
+        let mut last_fault = String::new();
+        loop {
+            while self.check_active().await.is_err() {
+                tokio::time::sleep(PAUSE).await;
+            }
+            let Err(fault) = self.consume().await;
+            if fault != last_fault || self.pause == PAUSE {
+                tracing::warn!(resource = self.resource, fault, "replies are not read for now");
+            }
+            last_fault = fault;
+            tokio::time::sleep(self.pause).await;
+            self.pause = PAUSE_MAX.min(2 * self.pause);
+        }
+    }
+
+    /// Returns why it stopped. The broker then hands out again what was not acknowledged.
+    async fn consume(&mut self) -> Result<Infallible, String> {
+        let cluster = self.api.runs.cluster();
+        // No subscription has such a name. NATS allows no dots in it.
+        let name = format!("handfast_replies-{cluster}-{}", self.resource.replace(['.', ':'], "_"));
+        let subscribed = self.publisher.broker.subscribe(&self.from, &name, Start::Oldest).await;
+        let mut consumer = subscribed.map_err(|why| self.report(&why))?;
+        *self.publisher.replies_fault.lock() = None;
+        loop {
+            let batch = self.next(&mut *consumer).await?;
+            let taken = join_all(batch.iter().map(|message| self.take(message))).await;
+            taken.into_iter().collect::<Result<(), _>>()?;
+            // A node that was replaced does not know the transactions of its successor.
+            let confirmed = self.api.role.ownership().confirm().await;
+            confirmed.map_err(|problem| problem.line())?;
+            consumer.acknowledge().await.map_err(|why| why.to_string())?;
+            self.pause = PAUSE;
+        }
+    }
+
+    async fn next(&self, consumer: &mut dyn Consumer) -> Result<Vec<Incoming>, String> {
+        let mut next = consumer.next(BATCH_MAX);
+        loop {
+            match tokio::time::timeout(PAUSE, &mut next).await {
+                Ok(Err(why @ Failure::Refused(_))) => return Err(self.report(&why)),
+                Ok(batch) => return batch.map_err(|why| why.to_string()),
+                Err(_) => self.check_active().await?,
+            }
+        }
+    }
+
+    /// Returns when the message may be acknowledged. The error says why this node must stop.
+    async fn take(&self, message: &Incoming) -> Result<(), String> {
+        let (resource, place) = (&self.resource, message.place.as_deref());
+        let (gid, reply) = match read_reply(message) {
+            Ok(read) => read,
+            Err(why) => {
+                tracing::warn!(resource, place, why, "a reply cannot be read, and is dropped");
+                return Ok(());
+            }
+        };
+        let by = format!("a reply at {resource}");
+        let all = Scoped::new(&self.api, &self.rules, &Scope::ALL);
+        let mut has_warned = false;
+        while let Err(problem) = all.reply(gid, reply.clone(), &by).await {
+            self.check_active().await?;
+            let (code, why) = (&problem.wire().code, problem.line());
+            let open = [codes::NOT_WRITTEN, codes::NOT_ALONE, codes::UNKNOWN];
+            let is_open = open.iter().any(|open| open.name == code);
+            if code == codes::ON_HOLD.name {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(resource, gid, why, "replies wait for a held transaction");
+                }
+            } else if !problem.wire().retryable && !is_open {
+                let gid = &gid[..gid.floor_char_boundary(256)];
+                tracing::warn!(resource, place, gid, code, why, "a reply does not count");
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Shows a failure with the resource. Otherwise steps would time out at a healthy broker.
+    fn report(&self, why: &Failure) -> String {
+        let fault = format!("the replies in {:?} cannot be read: {why}", self.from);
+        *self.publisher.replies_fault.lock() = Some(fault);
+        why.to_string()
+    }
+
+    /// Open work needs its replies also during a hand-over.
+    async fn check_active(&self) -> Result<(), String> {
+        let ownership = self.api.role.ownership();
+        ownership.check_for_open_work().await.map_err(|problem| problem.line())
+    }
+}

@@ -1,0 +1,395 @@
+//! Signals, replies and cancellations: what a transaction that waits is told from outside.
+
+mod restarted;
+mod same_json;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use handfast_core::{
+    id::BranchId,
+    limits::OUTPUT_BYTES_MAX,
+    transaction::{AckWhen, Answer, Command, Fate, Index, Known, Late, Receipt, Voted},
+    vote::Proof,
+};
+use handfast_node_base::{
+    config::spelling::nearest,
+    problem::{Problem, codes},
+    template::{self, Strictness},
+};
+use handfast_saga::{signals::accepts_with, template::strings_in};
+use handfast_wire::{self as wire, RawJson, ReceiptStatus, ReplyOp, ReplyResult};
+use serde_json::value::RawValue;
+use tokio::time::{Instant, sleep};
+
+use self::same_json::is_same_json;
+use super::{
+    at_holder::ForwardedCommand,
+    scoped::{SagaAndResources, Scoped},
+};
+use crate::{
+    execution::calls,
+    model::{Rejected, command_input, first_run_id, is_output_checked, is_over_before_turn, view},
+    runs::ResponseDetail,
+};
+
+/// How long a cancellation waits for the result of a call that is under way.
+const CANCEL_WAITS: Duration = Duration::from_secs(2);
+/// How often it asks for that result.
+const CANCEL_ASKS_EVERY: Duration = Duration::from_millis(10);
+
+impl Scoped<'_> {
+    /// Sends a signal to the wait that has its name. `by` says who sent it, for the log. After a
+    /// restart, the newest try gets it.
+    ///
+    /// # Errors
+    /// It does not count. After `not_written` it may: send it again.
+    pub async fn signal(
+        self,
+        gid: &str,
+        signal: wire::SendSignal,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        let sent = async {
+            self.check_transaction(gid).await?;
+            let forwarded = |()| ForwardedCommand::Signal(signal.clone()).to(gid, by);
+            let here = |()| self.signal_here(gid, &signal, by);
+            self.api.role.run_or_forward((), forwarded, here).await
+        };
+        match sent.await {
+            Err(refusal) => Box::pin(self.signal_newest_try(gid, &signal, by, refusal)).await,
+            receipt => receipt,
+        }
+    }
+
+    async fn signal_here(
+        self,
+        gid: &str,
+        signal: &wire::SendSignal,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
+        let known = self.api.runs.known(gid).await?;
+        // The machine would take it for a repeat of the signal that this try has got.
+        if known.as_ref().is_some_and(|known| known.next_try().is_some()) {
+            return Err(Problem::new(&codes::TOO_LATE, "the transaction has aborted"));
+        }
+        if let Some(known) = &known
+            && let Some(branch) = ignoring_wait(known, &signal.name, &data)?
+        {
+            tracing::debug!(gid, by, branch, "a signal is ignored");
+            let ignored = receipt(gid, branch, Receipt::Repeated { differs: false });
+            return Ok(wire::Receipt { ignored: true, ..ignored });
+        }
+        self.api.runs.loss().check_signal(gid, known.as_ref())?;
+        if known.is_some_and(|known| misses_its_wait(&known, &signal.name, now_ms)) {
+            return Err(Problem::new(&codes::TOO_LATE, Late::TimedOut.to_string()));
+        }
+        let command =
+            Command::Signal { name: signal.name.clone(), data: Proof(data.clone()), now_ms };
+        let receipt = self.tell(gid, command, ("", by)).await?;
+        self.compare_repeat(receipt, &data, data_of_signal).await
+    }
+
+    /// The machine compares the data of a repeat as text. This compares them as JSON, with those
+    /// that `first` finds in the records.
+    async fn compare_repeat(
+        self,
+        mut receipt: wire::Receipt,
+        data: &str,
+        first: impl Fn(&Known, Index) -> Option<&str>,
+    ) -> Result<wire::Receipt, Problem> {
+        if receipt.differs
+            && let Some(known) = self.api.runs.known(&receipt.gid).await?
+            && let Some(first) = index_of(&known, &receipt.branch).and_then(|at| first(&known, at))
+        {
+            receipt.differs = !is_same_json(first, data);
+        }
+        Ok(receipt)
+    }
+
+    /// Reports how a call ended that a service has accepted. The step is given by its name or id.
+    /// That is the word of the step's resource, so the token needs the resource: who may only run a
+    /// saga cannot say that its payment is done.
+    ///
+    /// # Errors
+    /// It does not count. After `not_written` it may: send it again.
+    pub async fn reply(
+        self,
+        gid: &str,
+        reply: wire::SendReply,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        let content = self.check_transaction(gid).await?;
+        let forwarded = |reply| ForwardedCommand::Reply(reply).to(gid, by);
+        let here = |reply| self.reply_here((gid, content), reply, by);
+        self.api.role.run_or_forward(reply, forwarded, here).await
+    }
+
+    async fn reply_here(
+        self,
+        (gid, content): (&str, Option<SagaAndResources>),
+        reply: wire::SendReply,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        let wire::SendReply { branch, op, result, output, reason } = reply;
+        let known = self.api.runs.known(gid).await?;
+        let branch = known.as_ref().and_then(|known| self.named(known, &branch)).unwrap_or(branch);
+        if let Some(content) = content {
+            let step = content.branches.iter().find(|(name, _)| *name == branch);
+            self.scope.check_resource("branch", &step.ok_or(Rejected::NoSuchBranch)?.1)?;
+        }
+        self.api.runs.loss().check_signal(gid, known.as_ref())?;
+        let plan = known.as_ref().and_then(|known| known.plan.clone());
+        let (output, reason) = (compact(&output), reason.unwrap_or_default());
+        let result = match (result, plan) {
+            (ReplyResult::Refused, _) => Err(refusal(output, &reason)?),
+            (ReplyResult::Done, _) if op == ReplyOp::Undo => Ok(Proof::default()),
+            (ReplyResult::Done, Some(plan)) if output.len() > OUTPUT_BYTES_MAX => {
+                Ok(Proof(template::shorten(&output, &branch, &plan)))
+            }
+            (ReplyResult::Done, _) => Ok(Proof(bounded("output", output)?)),
+        };
+        let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
+        if let (Ok(output), Some(known), false) = (&result, &known, undo)
+            && let Some(at) = index_of(known, &branch)
+            && known.plan.as_ref().is_some_and(|plan| {
+                plan.reply_within_ms(at).is_some() && is_output_checked(plan, at)
+            })
+        {
+            let gid = gid.into();
+            Box::pin(self.api.execution.check_output((&gid, known.run, at), output)).await;
+        }
+        let command = Command::Reply { branch, undo, result: result.clone(), now_ms };
+        let receipt = self.tell(gid, command, ("", by)).await?;
+        match result {
+            Ok(Proof(output)) => self.compare_repeat(receipt, &output, output_of_step).await,
+            Err(reason) => {
+                let compared = self
+                    .compare_repeat(receipt, &reason, |known, at| known.refusal_in_reply(at, undo));
+                compared.await
+            }
+        }
+    }
+
+    /// Cancels a delayed delivery of which no call can have arrived.
+    ///
+    /// # Errors
+    /// It is not cancelled. After `not_written` it may be: send it again.
+    pub async fn cancel(
+        self,
+        gid: &str,
+        wire::CancelDelivery { branch }: wire::CancelDelivery,
+        by: &str,
+    ) -> Result<wire::Receipt, Problem> {
+        self.check_transaction(gid).await?;
+        if self.api.runs.loss().holds_gid(gid) {
+            let detail = "the node's log has lost its end, and the delivery may have left since";
+            let cure = "Look at its receiver. Then let the transaction continue with `:retry`, and \
+                        cancel the delivery again; or resolve it.";
+            return Err(Problem::new(&codes::ON_HOLD, detail).cure(cure));
+        }
+        let (command, end) =
+            (Command::Cancel { branch: branch.clone() }, Instant::now() + CANCEL_WAITS);
+        loop {
+            let answer = self.send_command(gid, command.clone(), ("cancelled", by)).await?;
+            if answer != Some(Answer::CallUnderWay) || Instant::now() >= end {
+                return self.respond(gid, &command, answer);
+            }
+            if let Some(known) = self.api.runs.known(gid).await?
+                && let Some(at) = index_of(&known, &branch)
+            {
+                calls::withdraw(&self.api.execution, gid, &known, at);
+            }
+            sleep(CANCEL_ASKS_EVERY).await;
+        }
+    }
+
+    /// The time against which timeouts are judged. None is over for a transaction that is held
+    /// after a loss: its abort would not undo the steps of the lost part.
+    fn arrival_ms(self, gid: &str) -> u64 {
+        let api = self.api;
+        if api.runs.loss().holds_gid(gid) { 0 } else { api.runs.now_ms() }
+    }
+
+    /// The name of the branch with this id. An id of another run names none, though its gid may be
+    /// the same.
+    pub(crate) fn named(self, known: &Known, id: &str) -> Option<String> {
+        let BranchId { cluster, run, index } = BranchId::parse(id)?;
+        let is_its =
+            cluster == *self.api.runs.cluster() && first_run_id(run) == first_run_id(known.run);
+        Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
+    }
+
+    async fn tell(
+        self,
+        gid: &str,
+        command: Command,
+        reason: (&str, &str),
+    ) -> Result<wire::Receipt, Problem> {
+        let answer = self.send_command(gid, command.clone(), reason).await?;
+        self.respond(gid, &command, answer)
+    }
+
+    /// The machine's answer; `None` if it is not known whether it took the command.
+    pub(super) async fn send_command(
+        self,
+        gid: &str,
+        command: Command,
+        (reason, by): (&str, &str),
+    ) -> Result<Option<Answer>, Problem> {
+        let api = self.api;
+        api.check_begun(gid).await?;
+        let (name, branch) = (command.name(), command.branch());
+        tracing::debug!(gid, by, command = name, branch, "a transaction is told");
+        let waiting = api.runs.callers().wait(ResponseDetail::AnswerOnly);
+        let input = command_input(waiting.request, command, reason, by);
+        let told = api.runs.ask_machine(gid, input, waiting, self.rules.limits.wait_ms_max);
+        Ok(told.await?.map(|told| told.answer))
+    }
+
+    fn respond(
+        self,
+        gid: &str,
+        command: &Command,
+        answer: Option<Answer>,
+    ) -> Result<wire::Receipt, Problem> {
+        let name = command.name();
+        let signal = match command {
+            Command::Signal { name, .. } => name,
+            _ => "",
+        };
+        let problem = match answer {
+            Some(Answer::Receipt { branch, status }) => return Ok(receipt(gid, branch, status)),
+            Some(Answer::CallUnderWay) => {
+                Problem::new(&codes::TOO_LATE, "a call of the delivery is under way")
+                    .cure("If that call cannot connect, cancel again. Otherwise tell its receiver.")
+            }
+            Some(Answer::TooLate(why)) if name == "cancel" => {
+                let cure = "Do not send it again. If the delivery has left, tell its receiver.";
+                Problem::new(&codes::TOO_LATE, why.to_string()).cure(cure)
+            }
+            Some(Answer::TooLate(why)) => Problem::new(&codes::TOO_LATE, why.to_string()),
+            Some(Answer::UnknownSignal(names)) => unknown_signal(signal, &names),
+            other => match other.map(|answer| view::answered(gid, answer, AckWhen::Decided)) {
+                Some(Err(rejected)) => self.explain(rejected),
+                Some(Ok(_)) | None => {
+                    let detail = format!("it is not known whether the {name} was recorded");
+                    Problem::new(&codes::NOT_WRITTEN, detail).cure("Send it again: it counts once.")
+                }
+            },
+        };
+        Err(command.branch().into_iter().fold(problem, |problem, branch| problem.branch(branch)))
+    }
+}
+
+pub(super) fn index_of(known: &Known, branch: &str) -> Option<Index> {
+    (0..).zip(&known.branches).find(|(_, it)| it.name == branch).map(|(at, _)| at)
+}
+
+fn output_of_step(known: &Known, step: Index) -> Option<&str> {
+    let output = known.output(step).filter(|_| known.refusal_in_reply(step, false).is_none());
+    Some(&output?.0)
+}
+
+/// The data of the signal that a wait has got, without its name.
+fn data_of_signal(known: &Known, wait: Index) -> Option<&str> {
+    let Proof(value) = known.signal_data(wait)?;
+    if known.rules(wait)?.signals.is_empty() {
+        return Some(value);
+    }
+    Some(serde_json::from_str::<BTreeMap<&str, &RawValue>>(value).ok()?.get("data")?.get())
+}
+
+/// The waits that a signal ends.
+fn waits_for<'a>(known: &'a Known, signal: &'a str) -> impl Iterator<Item = Index> + 'a {
+    let signals = known.plan.iter().flat_map(|plan| plan.signals());
+    signals.filter(move |(_, name)| *name == signal).map(|(at, _)| at)
+}
+
+/// The name of the wait whose `accept` is false for a signal. All its waits have the same.
+fn ignoring_wait(known: &Known, signal: &str, data: &str) -> Result<Option<String>, Problem> {
+    let Some((at, plan)) = waits_for(known, signal).next().zip(known.plan.as_ref()) else {
+        return Ok(None);
+    };
+    let Some(accept) = plan.rules(at).and_then(|it| it.accepts.as_ref()) else { return Ok(None) };
+    let name = &known.branches[usize::from(at)].name;
+    // To ignore a signal that cannot be judged could lose a payment.
+    let as_texts = Strictness::of_run(&plan.terms) != Strictness::Strict;
+    let is_accepted = accepts_with(accept, (signal, data), &plan.terms.input, as_texts);
+    let is_accepted = is_accepted.map_err(|why| {
+        let detail = format!("`accept`, `{accept}`, fails with this `data`: {why}");
+        let cure = "Send the field, or let `accept` ask first: `has(data.a) && …`.";
+        Problem::new(&codes::BAD_EXPRESSION, detail).cure(cure).branch(name)
+    })?;
+    Ok((!is_accepted).then(|| name.clone()))
+}
+
+/// Whether a first signal comes before the turn of its waits, and after their `until`.
+fn misses_its_wait(known: &Known, signal: &str, now_ms: u64) -> bool {
+    let mut waits = waits_for(known, signal).peekable();
+    waits.peek().is_some() && waits.all(|at| is_missed(known, at, now_ms))
+}
+
+fn is_missed(known: &Known, at: Index, now_ms: u64) -> bool {
+    let wait = &known.branches[usize::from(at)];
+    // A wait that is stuck after its timeout still takes its signal.
+    let is_ahead = matches!(wait.vote, Voted::No | Voted::Unknown) && wait.fate == Fate::Open;
+    is_ahead
+        && known.decision.is_none()
+        && known.waits(at).is_none()
+        && known.signal_data(at).is_none()
+        && is_over_before_turn(known, at, now_ms)
+}
+
+fn receipt(gid: &str, branch: String, status: Receipt) -> wire::Receipt {
+    let (status, differs) = match status {
+        Receipt::Taken => (ReceiptStatus::Taken, false),
+        Receipt::Kept => (ReceiptStatus::Kept, false),
+        Receipt::Repeated { differs } => (ReceiptStatus::Repeated, differs),
+    };
+    wire::Receipt { gid: gid.into(), branch, status, differs, ignored: false }
+}
+
+fn unknown_signal(signal: &str, names: &[String]) -> Problem {
+    let known = match names {
+        [] => "it has none".into(),
+        names => format!("its signals are `{}`", names.join("`, `")),
+    };
+    let shown: String = signal.chars().take(64).collect();
+    let detail = format!("`name` is {shown:?}, which is not a signal of the transaction: {known}");
+    let problem = Problem::new(&codes::UNKNOWN_SIGNAL, detail);
+    match nearest(&shown, names.iter().map(String::as_str)) {
+        Some(near) => problem.cure(format!("Did you mean `{near}`?")),
+        None => problem,
+    }
+}
+
+/// A refusal as a service would have answered it at once: its JSON, or else its reason.
+fn refusal(output: String, reason: &str) -> Result<String, Problem> {
+    match (output.is_empty(), reason) {
+        (false, _) => bounded("output", output),
+        (true, "") => Ok("\"the service gave no reason\"".into()),
+        (true, reason) => bounded("reason", serde_json::Value::from(reason).to_string()),
+    }
+}
+
+fn bounded(field: &str, json: String) -> Result<String, Problem> {
+    if json.len() <= OUTPUT_BYTES_MAX {
+        return Ok(json);
+    }
+    let detail = format!("`{field}` has {} bytes; the limit is {OUTPUT_BYTES_MAX}", json.len());
+    Err(Problem::new(&codes::TOO_MUCH_DATA, detail).cure("Send only what the transaction uses."))
+}
+
+/// The JSON without white space, so that a repeat is equal however it is laid out. Empty for null.
+fn compact(json: &RawJson) -> String {
+    let text = if json.is_null() { "" } else { json.text() };
+    let (mut compact, mut rest) = (String::with_capacity(text.len()), 0);
+    for place in strings_in(text) {
+        compact.extend(text[rest..place.start].split_ascii_whitespace());
+        rest = place.end;
+        compact += &text[place];
+    }
+    compact.extend(text[rest..].split_ascii_whitespace());
+    compact
+}

@@ -1,0 +1,464 @@
+//! The requests about transactions and resources, as the wire has them.
+
+use handfast_core::{
+    plan::Joiner,
+    rules::Rules,
+    transaction::{AckWhen, Command},
+    work::Work,
+};
+use handfast_node_base::{
+    platform::{
+        cluster::node_calls::To,
+        context::Permit,
+        operator_commands::{self, needed_reason},
+        scope::Hide,
+    },
+    problem::{Problem, codes},
+};
+use handfast_wire as wire;
+
+use super::{
+    at_holder::{ForwardedCommand, ShowTransaction},
+    details::checked_labels,
+    leases::caller_abort,
+    lists::{lines::without_details, options::ListOptions},
+    scoped::Scoped,
+};
+use crate::{
+    model::{
+        Begin, Present, Rejected,
+        checks::{self, trace::Trace},
+        is_keyless, is_wanted, publishes,
+        starts::start_of,
+        view,
+    },
+    resources::worker_findings::findings_of_workers,
+};
+
+/// A command to one transaction.
+#[derive(Clone, Debug)]
+pub enum OperatorCommand {
+    /// Commits a transaction that is held or open.
+    Commit(wire::Because),
+    /// Aborts a transaction that is not decided.
+    Abort(wire::Because),
+    /// An application's commit, for a dry run. To carry it out, use [`Scoped::commit`].
+    CommitWith(wire::CommitTransaction),
+    /// As `Abort`, with all that a caller can say.
+    AbortWith(wire::AbortTransaction),
+    /// Tries the waiting branches again now.
+    Retry {
+        /// Which, and why.
+        wanted: wire::RetryNow,
+        /// Sends the call of one branch under a new idempotency key.
+        fresh_key: bool,
+    },
+    /// Gives a branch other calls, and tries it again.
+    Edit(Box<wire::Edit>),
+    /// Declares how a branch ended.
+    Resolve {
+        /// Which, how, and why.
+        wanted: wire::Resolve,
+        /// Also if the branch can still end by itself.
+        anyway: bool,
+    },
+    /// Repeats the work of committed branches that their databases have lost.
+    Rerun(wire::Rerun),
+    /// Moves the time until which a branch waits.
+    Reschedule(wire::Reschedule),
+}
+
+impl Scoped<'_> {
+    /// Runs a transaction. A gid that the node makes begins with the first prefix.
+    pub async fn begin(
+        self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        self.begin_labelled(wanted, wire::Labels::new(), trace, permit).await
+    }
+
+    /// As [`Scoped::begin`], with labels.
+    #[doc(hidden)]
+    pub async fn begin_labelled(
+        self,
+        mut wanted: wire::BeginTransaction,
+        labels: wire::Labels,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<wire::Transaction, Problem> {
+        let begun = async {
+            self.scope.check_begin(&wanted)?;
+            let labels = &checked_labels(&wanted, labels)?;
+            self.api.role.ownership().check().await?;
+            // Boxed, because every request holds this future.
+            let is_new =
+                !self.scope.is_all() && Box::pin(self.fill_gid(&mut wanted, permit)).await?;
+            if wanted.isolation == Some(wire::TransactionIsolation::Snapshot) {
+                return Box::pin(self.read_snapshot(wanted, trace, permit)).await;
+            }
+            let forwarded = |mut wanted: wire::BeginTransaction| {
+                let gid = wanted.gid.get_or_insert_with(|| self.scope.new_gid()).clone();
+                let command = ForwardedCommand::Begin {
+                    wanted: wanted.into(),
+                    trace: trace.clone(),
+                    labels: labels.clone(),
+                    scope: self.scope.clone(),
+                };
+                command.to(&gid, "")
+            };
+            let here = |wanted: wire::BeginTransaction| async move {
+                if wanted.owner.is_some() || wanted.joinable || !wanted.sessions.is_empty() {
+                    return Box::pin(self.open((wanted, is_new), labels, trace, permit)).await;
+                }
+                let gid = wanted.gid.clone();
+                let mut begin = match self.checked_begin(wanted, trace, permit) {
+                    Ok(begin) => begin,
+                    Err(refusal) => {
+                        let explained = self.api.explain_refused_values(gid.as_deref(), refusal);
+                        return Err(Box::pin(explained).await);
+                    }
+                };
+                begin.is_new |= is_new;
+                self.api.add_labels(&mut begin, labels.clone())?;
+                self.fix_starts(&mut begin, 0).await?;
+                self.api.check_and_begin(begin, trace).await
+            };
+            self.api.role.run_or_forward(wanted, forwarded, here).await
+        };
+        self.scope.hidden(begun.await)
+    }
+
+    /// Checks a request to begin a transaction, and prepares it for its wait.
+    #[doc(hidden)]
+    pub fn checked_begin(
+        self,
+        wanted: wire::BeginTransaction,
+        trace: &Trace,
+        permit: &dyn Permit,
+    ) -> Result<Begin, Problem> {
+        let made = wanted.gid.is_none().then(|| permit.made_gid()).flatten();
+        let is_new = made.as_ref().is_some_and(|made| made.is_new);
+        let wanted = wire::BeginTransaction { gid: wanted.gid.or(made.map(|it| it.gid)), ..wanted };
+        let mut begin = self.rules.begin(wanted, trace, self.api.runs.now_ms())?;
+        begin.is_new |= is_new;
+        if !begin.locks.names.is_empty()
+            || begin.wait_ms > 0 && self.api.isolation.needs_locks(&begin)
+        {
+            // Free this request's slot while it waits, so that lock holders can still send their
+            // release.
+            permit.wait()?;
+        }
+        note_gid(&begin.gid);
+        Ok(begin)
+    }
+
+    /// A page of transactions, the newest first.
+    pub async fn list(self, filter: wire::ListFilter) -> Result<wire::TransactionPage, Problem> {
+        self.list_with(filter, ListOptions::default()).await.map(without_details)
+    }
+
+    /// The current state of a transaction; for an operator `with_values`.
+    pub async fn show(self, gid: &str, with_values: bool) -> Result<wire::Transaction, Problem> {
+        self.check_gid(gid).await?;
+        let forwarded = |()| {
+            let show = ShowTransaction { gid: gid.into(), scope: self.scope.clone(), with_values };
+            (To::holder_of(gid), show)
+        };
+        let here = |()| async move {
+            if self.ask_lease(gid, None).await? {
+                return Ok(view::unknown(gid));
+            }
+            self.content_in_scope(gid).await?;
+            self.api.await_own_commits(gid).await;
+            self.scope.hidden(self.api.show(gid, with_values).await.map_err(|it| self.explain(it)))
+        };
+        self.api.role.run_or_forward((), forwarded, here).await
+    }
+
+    /// Adds a branch to an open transaction.
+    pub async fn add(
+        self,
+        gid: &str,
+        branch: wire::Branch,
+    ) -> Result<(bool, wire::Transaction), Problem> {
+        self.scope.check_text(&[], std::slice::from_ref(&branch))?;
+        self.check_transaction(gid).await?;
+        let added = async { self.add_to(&self.api.present(gid).await?, branch, None).await };
+        self.scope.hidden(added.await)
+    }
+
+    /// As [`Scoped::add`], once the caller is known to have the right.
+    pub(super) async fn add_to(
+        self,
+        present: &Present,
+        mut branch: wire::Branch,
+        joined_by: Option<&Joiner>,
+    ) -> Result<(bool, wire::Transaction), Problem> {
+        let (api, execution) = (self.api, &self.api.execution);
+        present.resolve_durations(&mut branch)?;
+        let rules = checks::rules_of(&branch);
+        let mut branch = self.rules.add(present, branch, api.runs.now_ms())?;
+        branch.planned.joined_by = joined_by.cloned().map(Box::new);
+        if present.branches.iter().all(|there| there.name != branch.name) {
+            rules.iter().try_for_each(|rules| api.check_room(rules))?;
+            api.resources.check_functions(std::slice::from_ref(&branch))?;
+            let index = present.plan.branches.len().try_into().unwrap_or(u8::MAX);
+            execution.check_backlog(&branch, index, rules.as_ref(), &present.plan.terms)?;
+            if start_of(&branch.planned.work).is_some() {
+                Box::pin(self.fix_added_start(present, &mut branch, rules.as_ref())).await?;
+            }
+            if publishes(&branch.planned.work) {
+                let values = (&*present.plan.terms.input, &*present.put_out());
+                Box::pin(execution.check_messages_of(&branch, rules.as_ref(), values)).await?;
+            }
+        }
+        Ok(api.add(&present.gid, branch, rules, self.rules.limits.wait_ms_max).await?)
+    }
+
+    /// Lets a request about this transaction wait without taking the place of others.
+    pub async fn make_room(self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
+        self.content_in_scope(gid).await?;
+        if !self.api.isolation.database_locks().is_held_by_others_only(gid) {
+            return Ok(());
+        }
+        match self.api.present(gid).await {
+            Ok(present) if present.plan.terms.serializable && !present.is_decided => permit.wait(),
+            // The request itself reports what is wrong.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Commits a transaction that is held or open.
+    pub async fn commit(
+        self,
+        gid: &str,
+        mut wanted: wire::CommitTransaction,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        let (own, leased) = (std::mem::take(&mut wanted.own_commits), wanted.leased.take());
+        let Some(work) = leased else { return self.commit_known(gid, wanted, &own, by).await };
+        if !wanted.joined.is_empty() || work.is_decide_sent && !own.is_empty() {
+            let detail = "`leased` takes no `joined`, and with `is_decide_sent` no `own_commits`";
+            return Err(Problem::new(&codes::WRONG_SHAPE, detail));
+        }
+        let ended = self.scope.hidden(self.end_leased(gid, (*work, &own), None).await)?;
+        if ended.outcome == wire::Outcome::Committed && own.is_empty() {
+            return Box::pin(self.commit_known(gid, wanted, &own, by)).await;
+        }
+        self.api.until_cuts_pass(&ended).await;
+        Ok(ended)
+    }
+
+    /// `own` are the sessions that the caller commits itself.
+    async fn commit_known(
+        self,
+        gid: &str,
+        mut wanted: wire::CommitTransaction,
+        own: &[String],
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        self.check_transaction(gid).await?;
+        let committed = async {
+            self.note_own_commits(gid, own)?;
+            if !own.is_empty() {
+                wanted.ack = Some(wire::AckWhen::Decided);
+            }
+            let (command, reason) = self.checked_commit(gid, wanted)?;
+            let (api, wait_ms) = (self.api, self.rules.limits.wait_ms_max);
+            let known = match command {
+                Command::CommitWith(commit) if commit.ack == AckWhen::PreparedApplied => {
+                    api.commit_and_await_writes(gid, &commit, (&reason, by), wait_ms).await
+                }
+                Command::CommitWith(commit) => {
+                    api.commit(gid, commit, (&reason, by), wait_ms).await
+                }
+                // A commit without options is what an operator sends, so it is logged.
+                command => api.command(gid, command, (&reason, by), wait_ms).await,
+            };
+            let known = known.map_err(|rejected| self.explain(rejected))?;
+            if !own.is_empty() {
+                api.until_cuts_pass(&known).await;
+            }
+            Ok(known)
+        };
+        self.scope.hidden(committed.await)
+    }
+
+    /// Gives a transaction a command.
+    pub async fn command(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::Transaction, Problem> {
+        if let OperatorCommand::CommitWith(wanted) = command {
+            return Box::pin(self.commit(gid, wanted, by)).await;
+        }
+        if let Some(ended) = Box::pin(self.abort_leased(gid, &command, by)).await? {
+            return Ok(ended);
+        }
+        self.check_command(gid, &command).await?;
+        let given = async {
+            let (command, reason) = self.checked_command(gid, command).await?;
+            let (is_abort, wait_ms) = (command.is_abort(), self.rules.limits.wait_ms_max);
+            let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
+            let known = known.map_err(|rejected| self.explain(rejected))?;
+            if is_abort && known.outcome == wire::Outcome::Committed {
+                return Err(Problem::new(&codes::WRONG_STATE, "it is committed").with(known));
+            }
+            Ok(known)
+        };
+        self.scope.hidden(given.await)
+    }
+
+    /// Aborts a transaction under a leased gid that has no record. `None` if the command is
+    /// another, or its machine must answer it.
+    async fn abort_leased(
+        self,
+        gid: &str,
+        command: &OperatorCommand,
+        by: &str,
+    ) -> Result<Option<wire::Transaction>, Problem> {
+        let (reason, is_retryable, work) = match command {
+            OperatorCommand::Abort(why) => (&why.reason, false, None),
+            OperatorCommand::AbortWith(it) => (&it.reason, it.retryable, it.leased.clone()),
+            _ => return Ok(None),
+        };
+        let why = caller_abort(&operator_commands::reason(reason.clone())?, by, is_retryable);
+        let Some(work) = work else {
+            self.check_gid(gid).await?;
+            return Ok(self.ask_lease(gid, Some(why)).await?.then(|| view::unknown(gid)));
+        };
+        let ended = self.scope.hidden(self.end_leased(gid, (*work, &[]), Some(why)).await)?;
+        Ok((ended.outcome != wire::Outcome::Committed).then_some(ended))
+    }
+
+    /// What a command would do.
+    pub async fn dry_run(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+        by: &str,
+    ) -> Result<wire::DryRun, Problem> {
+        self.check_command(gid, &command).await?;
+        let foreseen = async {
+            let (command, reason) = self.checked_command(gid, command).await?;
+            if command.is_abort() {
+                Box::pin(self.api.check_not_restarted(gid)).await?;
+            }
+            Ok(self.api.dry_run(gid, command, (&reason, by)).await?)
+        };
+        self.scope.hidden(foreseen.await)
+    }
+
+    /// The token's resources.
+    pub async fn resources(self) -> Vec<wire::Resource> {
+        let recovery = &self.api.recovery;
+        let mut resources = recovery.with_shares(recovery.resource_views().await).await;
+        resources.retain(|resource| self.scope.has_resource(&resource.name));
+        resources.iter_mut().for_each(|resource| resource.hide(self.scope));
+        resources
+    }
+
+    /// Checks a resource.
+    pub async fn check_resource(self, name: &str) -> Result<Vec<wire::Finding>, Problem> {
+        self.scope.check_resource("name", name)?;
+        self.api.role.ownership().check().await?;
+        let mut findings = self.api.recovery.check_resource(name).await?;
+        if self.api.resources.get(name).is_some_and(|it| it.workers.is_some()) {
+            findings.extend(findings_of_workers(name, &self.workers().await?));
+        }
+        Ok(findings)
+    }
+
+    /// The machine's command, and its reason.
+    async fn checked_command(
+        self,
+        gid: &str,
+        command: OperatorCommand,
+    ) -> Result<(Command, String), Problem> {
+        Ok(match command {
+            OperatorCommand::Commit(why) => {
+                (Command::Commit, operator_commands::reason(why.reason)?)
+            }
+            OperatorCommand::Abort(why) => (Command::Abort, operator_commands::reason(why.reason)?),
+            OperatorCommand::CommitWith(wanted) => self.checked_commit(gid, wanted)?,
+            OperatorCommand::AbortWith(wanted) => {
+                let command =
+                    if wanted.retryable { Command::AbortRetryable } else { Command::Abort };
+                (command, operator_commands::reason(wanted.reason)?)
+            }
+            OperatorCommand::Retry { wanted: wire::RetryNow { branch, reason }, fresh_key } => {
+                if fresh_key && branch.is_none() {
+                    let detail = "`fresh_key` goes with one `branch`";
+                    return Err(Problem::new(&codes::WRONG_SHAPE, detail).cure("Name the branch."));
+                }
+                (Command::Retry { branch, fresh_key }, operator_commands::reason(reason)?)
+            }
+            OperatorCommand::Edit(edit) => self.checked_edit(gid, *edit).await?,
+            OperatorCommand::Resolve { wanted, anyway } => checks::resolve(wanted, anyway)?,
+            OperatorCommand::Rerun(wire::Rerun { branch, reason }) => {
+                (Command::Rerun { branch }, needed_reason(reason)?)
+            }
+            OperatorCommand::Reschedule(wanted) => self.checked_reschedule(gid, wanted).await?,
+        })
+    }
+
+    fn checked_commit(
+        self,
+        gid: &str,
+        mut wanted: wire::CommitTransaction,
+    ) -> Result<(Command, String), Problem> {
+        let reason = operator_commands::reason(std::mem::take(&mut wanted.reason))?;
+        Ok((self.rules.commit(gid, wanted)?, reason))
+    }
+
+    /// The command for an edit, and its reason. New messages are checked as those of a request.
+    pub(super) async fn checked_edit(
+        self,
+        gid: &str,
+        edit: wire::Edit,
+    ) -> Result<(Command, String), Problem> {
+        let (api, resource) = (self.api, edit.branch.resource.clone());
+        let present = api.present(gid).await?;
+        let (mut command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
+        Box::pin(self.fix_edited_start(&present, &mut command)).await?;
+        if let Command::Edit { branch, work: Work::Calls(calls), .. } = &command {
+            let mut calls = calls.clone();
+            let values = (&*present.plan.terms.input, &*present.put_out());
+            if is_wanted(calls.take_rules(&Rules::default()).as_ref(), values) == Some(false) {
+                return Ok((command, reason));
+            }
+            let mut before = present.branches.iter().zip(&present.plan.branches);
+            let is_keyless = calls.order_key.is_none()
+                && before.any(|(known, planned)| known.name == *branch && is_keyless(planned));
+            let work = Work::Calls(calls);
+            let checked = api.execution.check_work(&resource, &work, is_keyless, values);
+            Box::pin(checked).await.map_err(|problem| problem.branch(branch))?;
+        }
+        Ok((command, reason))
+    }
+
+    pub(super) fn check_limit(self, limit: Option<u32>) -> Result<(), Problem> {
+        let max = self.rules.limits.list_limit_max;
+        match limit {
+            Some(limit) if !(1..=max).contains(&limit) => {
+                let detail = format!("`limit` is {limit}; the range is 1 to {max}");
+                Err(Problem::new(&codes::BAD_QUERY, detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The problem for a refusal, which may be due to a loss.
+    pub(super) fn explain(self, rejected: Rejected) -> Problem {
+        self.api.runs.loss().explain(rejected.into())
+    }
+}
+
+/// From here on, every log line of this request contains the gid.
+pub(super) fn note_gid(gid: &str) {
+    tracing::Span::current().record("gid", gid);
+}

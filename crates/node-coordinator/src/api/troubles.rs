@@ -1,0 +1,215 @@
+//! Counts and lists the open transactions by their states, positions and troubles.
+
+use std::{cmp::Reverse, collections::HashSet, sync::Arc};
+
+use foldhash::fast::RandomState;
+use handfast_core::transaction::{Known, Live, Saved, Transaction};
+use handfast_log::{LogError, LogReader};
+use handfast_node_base::platform::{partition_host::Partition, scope::Scope};
+use handfast_wire as wire;
+
+use super::{
+    Api,
+    lists::{
+        lines::{DetailedLine, page_of},
+        options::ListOptions,
+        page::List,
+    },
+    survey::Survey,
+};
+use crate::{
+    model::{Rejected, view},
+    telemetry::{
+        Census, PositionsByGid, SelectedRuns, TroubleFilter, count_state, has_error, in_memory, sum,
+    },
+};
+
+impl Api {
+    /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
+    /// so one that changes may be counted twice or not at all.
+    pub(crate) async fn census(self: &Arc<Self>) -> Result<Census, Rejected> {
+        let (api, mut next) = (Arc::clone(self), Some(Arc::<str>::from("")));
+        // After a start, the partition evicts machines before it answers.
+        self.runs.ask_unless_store_is_down(|_| ()).await?;
+        let noted = self.role.tasks().blocking(move || api.telemetry.troubles().census());
+        let (mut counts, concerns) = noted.await.ok_or(Rejected::Stopping)?;
+        while let Some(first) = next {
+            let api = Arc::clone(self);
+            let count = move |partition: &mut Partition<Transaction>| {
+                (api.telemetry.troubles().count_others(partition, &first, &mut counts), counts)
+            };
+            (next, counts) = self.runs.ask_unless_store_is_down(count).await?;
+        }
+        counts.waiting = self.telemetry.troubles().waiting.count();
+        Ok((counts, concerns))
+    }
+
+    /// As [`Api::census`], for a scope and all shares, and what was not counted. Only a
+    /// list can tell what is in scope, so this counts a list.
+    pub async fn census_within(
+        self: &Arc<Self>,
+        scope: &Scope,
+    ) -> Result<(Census, Vec<String>), Rejected> {
+        if scope.is_all() {
+            return Ok(sum(self.role.gather(Survey::Census {}, self.census()).await?));
+        }
+        let open = |waiting| {
+            let (state, waiting) = (Some("open".into()), Some(waiting));
+            self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
+        };
+        let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
+        let gids = busy.transactions.iter().filter(|_| scope.resources().is_some());
+        let gids: Vec<_> = gids.map(|line| line.gid.clone()).collect();
+        let survey = Survey::TroublesWithin { scope: scope.clone(), gids: gids.clone() };
+        let all = self.role.gather(survey, self.troubles_within(scope.clone(), gids)).await?;
+        let ((mut counts, concerns), mut unchecked) = sum(all);
+        counts.waiting = waiting.transactions.len() as u64;
+        for line in &busy.transactions {
+            let state = serde_json::to_value(line.state).unwrap_or_default();
+            count_state(&mut counts, state.as_str().unwrap_or_default(), 1);
+        }
+        if unchecked.is_empty() {
+            let too_many = busy.next.map(|_| "transactions: too many are open to count".into());
+            unchecked.extend(busy.unchecked.into_iter().next().or(too_many));
+        }
+        Ok(((counts, concerns), unchecked))
+    }
+
+    /// The troubles in a scope that this coordinator has. If the scope has resources, `gids` are
+    /// its open transactions.
+    pub(super) async fn troubles_within(
+        self: &Arc<Self>,
+        scope: Scope,
+        gids: Vec<String>,
+    ) -> Result<Census, Rejected> {
+        let api = Arc::clone(self);
+        let counted =
+            self.role.tasks().blocking(move || api.telemetry.troubles().within(&scope, &gids));
+        counted.await.ok_or(Rejected::Stopping)
+    }
+
+    /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
+    /// not one moment.
+    pub async fn positions(&self) -> Result<PositionsByGid, Rejected> {
+        let (mut all, mut next) = (PositionsByGid::new(), Some(Arc::<str>::from("")));
+        while let Some(first) = next {
+            let slice;
+            (slice, next) = self
+                .runs
+                .ask_unless_store_is_down(move |partition| in_memory(partition, &first))
+                .await?;
+            all.extend(slice);
+        }
+        let noted = self.telemetry.troubles().positions.evicted();
+        let seen: HashSet<_, RandomState> = all.iter().map(|(gid, _)| Arc::clone(gid)).collect();
+        all.extend(noted.into_iter().filter(|(gid, _)| !seen.contains(gid)));
+        Ok(all)
+    }
+
+    /// A page for a filter that [`is_selected_here`].
+    pub(super) async fn list_troubled(
+        self: &Arc<Self>,
+        filter: wire::ListFilter,
+        options: ListOptions,
+        scope: Scope,
+    ) -> Result<wire::DetailedPage, Rejected> {
+        let (wanted, is_spread) =
+            (TroubleFilter::new(filter.clone())?, self.runs.scans().has_many_writers());
+        let state = filter.state.clone().filter(|state| state != "retrying");
+        List::new(wire::ListFilter { state, ..wire::ListFilter::default() })?;
+        let survey = Survey::Troubled { filter: filter.clone(), scope: scope.clone() };
+        let all = self.role.gather(survey, self.troubled(filter, scope.clone())).await?;
+        let (unchecked, away) = (all.unchecked("failing transactions"), all.missing);
+        let mut found: SelectedRuns = all.found().flatten().collect();
+        let page = self.runs.read_unless_store_is_down(move |reader| {
+            found.sort_unstable_by_key(|(run, _)| Reverse(*run));
+            found.dedup();
+            let has_more = found.len() > wanted.limit;
+            found.truncate(wanted.limit);
+            let next = found.last().filter(|_| has_more).map(|(run, _)| run.to_string());
+            let lines =
+                found.iter().filter_map(|(_, gid)| line(reader, gid, &options, &scope).transpose());
+            let mut transactions: Vec<_> = lines.collect::<Result<_, _>>()?;
+            transactions.retain(|line| options.selects(line));
+            if is_spread {
+                // The runs of different shares say nothing about time.
+                transactions.sort_by_key(|line| Reverse(line.base.changed_at_ms));
+            }
+            Ok(page_of(transactions, next))
+        });
+        let (mut page, all) = (page.await?, List::new(wire::ListFilter::default())?);
+        page.unchecked.extend(unchecked);
+        self.tell_live(&all, &mut page, away).await?;
+        Ok(page)
+    }
+
+    /// Those of a page that this coordinator holds, and one more if there is one.
+    pub(super) async fn troubled(
+        self: &Arc<Self>,
+        filter: wire::ListFilter,
+        scope: Scope,
+    ) -> Result<SelectedRuns, Rejected> {
+        let (wanted, api) = (TroubleFilter::new(filter)?, Arc::clone(self));
+        // A node that was replaced must not answer from its memory.
+        self.runs.ask_unless_store_is_down(|_| ()).await?;
+        self.runs
+            .read_unless_store_is_down(move |_| {
+                Ok(api.telemetry.troubles().select(&wanted, &scope))
+            })
+            .await
+    }
+
+    /// Those of these branches of a transaction that have this error now.
+    pub(super) async fn with_error(
+        &self,
+        gid: &str,
+        mut branches: Vec<String>,
+        error: Option<&str>,
+    ) -> Result<Vec<String>, Rejected> {
+        let Some(error) = error else { return Ok(branches) };
+        let (saved, live) = self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
+        let known = saved.known.ok_or(Rejected::NoSuchTransaction)?;
+        let has_it = |at| has_error(&known, &live, at, error);
+        let with_it = (0..).zip(&known.branches).filter(|(at, _)| has_it(*at));
+        let with_it: Vec<_> = with_it.map(|(_, branch)| &branch.name).collect();
+        branches.retain(|name| with_it.contains(&name));
+        match branches.is_empty() {
+            true => Err(Rejected::WrongState("no such branch of it has this error".into())),
+            false => Ok(branches),
+        }
+    }
+}
+
+/// The line of a transaction, as the log has it.
+fn line(
+    reader: &dyn LogReader,
+    gid: &str,
+    options: &ListOptions,
+    scope: &Scope,
+) -> Result<Option<DetailedLine>, LogError> {
+    let (entries, mut saved) = (reader.stream(gid)?, Saved::default());
+    for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
+        saved.apply(&record);
+    }
+    let line = |known: Known| {
+        let mut resources = Vec::new();
+        for branch in &known.branches {
+            if !branch.resource.is_empty() && !resources.contains(&branch.resource) {
+                resources.push(branch.resource.clone());
+            }
+        }
+        wire::TransactionLine {
+            gid: gid.into(),
+            state: view::state(known.state()),
+            stuck: known.is_stuck(),
+            stuck_at: view::stuck::stuck_at(&known, &Live::default()),
+            waiting: view::rules::waiting(&known),
+            resources,
+            saga: known.saga().map(String::from),
+            changed_at_ms: entries.last().map_or(0, |entry| entry.at_ms),
+        }
+    };
+    let is_in = |known: &Known| scope.has_transaction(gid, known.saga(), known.own_resources());
+    let extra = options.details(&saved);
+    Ok(saved.known.filter(is_in).map(|known| DetailedLine { base: line(known), extra }))
+}

@@ -1,0 +1,490 @@
+//! Calls to services, and local transactions at databases: steps, undos, reservations, deliveries,
+//! and asking back.
+//!
+//! The machine gets exactly one answer for each call, even if its task panics or is stopped.
+
+mod failures;
+mod workers;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use handfast_core::{
+    id::RunId,
+    plan::{self, Verb},
+    transaction::{Index, Input, Known},
+    vote::{Ack, Reply},
+};
+use handfast_node_base::template::PUBLISH;
+use handfast_participants::{
+    Branch, ServiceCall,
+    service::{CallOptions, Service, ServiceResponse},
+};
+use handfast_runtime::stop_point;
+use tokio::sync::OwnedSemaphorePermit;
+
+use self::failures::is_failure;
+use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
+use crate::resources::brokers::ORDER_KEY;
+use crate::{
+    model::{
+        CallKind, Filling, Received, fault, functions::first_line, needs_mark, reply_input,
+        unfilled,
+    },
+    resources::Resource,
+    telemetry::AttemptSpan,
+};
+
+/// The node cannot require the marks by itself, because the earlier SDK may be deployed again.
+const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without today's SDK, so a \
+    run that is started by name, a subscription or a flow takes a maintenance page for a step's \
+    result: let the SDK store a new version";
+
+/// The most redirections that one poll follows.
+const REDIRECTS_MAX: usize = 5;
+
+/// A call to make.
+pub(crate) struct CallRequest {
+    pub(crate) gid: Arc<str>,
+    pub(crate) run: RunId,
+    /// 0 if the caller's service is asked back.
+    pub(crate) branch: Index,
+    pub(crate) verb: Verb,
+    pub(crate) within: Duration,
+    pub(crate) filling: Filling,
+    /// `None` if the call cannot sleep.
+    pub(crate) queue: Option<Arc<TargetQueue>>,
+    /// Its right to wait in memory: first for its turn, then for its target.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Makes a call, unless the resource is down. An ordered delivery first waits for those before it.
+pub(crate) fn call(execution: &Arc<Execution>, resource: &Arc<Resource>, request: CallRequest) {
+    let key = request.lane().map(str::to_owned);
+    let request = match &key {
+        Some(key) => execution.enter_in_order(resource, key, request),
+        None => Some(request),
+    };
+    if let Some(request) = request {
+        leave(execution, resource, request);
+    }
+}
+
+/// Makes a call that waits for no other delivery of its ordered queue, unless it must sleep.
+pub(crate) fn leave(
+    execution: &Arc<Execution>,
+    resource: &Arc<Resource>,
+    mut request: CallRequest,
+) {
+    if !execution.admit_call(resource, &mut request) {
+        return;
+    }
+    match resource.down() {
+        None => CallQueue::call(execution, resource, QueuedCall { request, since: Instant::now() }),
+        Some(fault) => {
+            let since = Instant::now();
+            let mut asked =
+                ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
+            asked.answer(asked.reported(Reply::Unsent(fault), None));
+        }
+    }
+}
+
+/// Answers a call as not sent, if it waits for a worker or in its ordered queue. It keeps its place
+/// in that queue.
+pub(crate) fn withdraw(execution: &Arc<Execution>, gid: &str, known: &Known, branch: Index) {
+    let name = known.branches.get(usize::from(branch)).map(|branch| &branch.resource);
+    let resource = name.and_then(|name| execution.resources.get(name));
+    if let Some(workers) = resource.and_then(|it| it.workers.as_ref()) {
+        workers.withdraw(&gid.into(), branch, None);
+    }
+    if let Some(request) = resource.and_then(|it| execution.withdraw_from_order(it, gid, branch)) {
+        let mut asked = ReplyOnce {
+            execution,
+            resource: None,
+            request,
+            since: Instant::now(),
+            answered: false,
+        };
+        asked.answer(Reply::Unsent("it waited for an earlier delivery".into()));
+    }
+}
+
+/// Answers a call as broken without making it. The branch then waits for an operator.
+pub(crate) fn broken(execution: &Arc<Execution>, why: String, request: CallRequest) {
+    let since = Instant::now();
+    let mut asked = ReplyOnce { execution, resource: None, request, since, answered: false };
+    asked.answer(Reply::Broken(why));
+}
+
+impl CallRequest {
+    /// The order key, if this is an ordered delivery.
+    fn lane(&self) -> Option<&str> {
+        let calls = self.filling.calls(self.branch).filter(|_| self.verb == Verb::Deliver)?;
+        ordered::key(calls)
+    }
+}
+
+/// A request that waits until it may run.
+pub(crate) struct QueuedCall {
+    request: CallRequest,
+    pub(crate) since: Instant,
+}
+
+/// What ends the wait of a call for the resource's pace.
+enum WaitEnd {
+    Turn,
+    Timeout,
+    /// Its run has aborted.
+    Recalled,
+    /// The call gives its place among the running calls to an undo.
+    UndoWaits,
+}
+
+impl QueuedCall {
+    pub(crate) fn gid(&self) -> &str {
+        &self.request.gid
+    }
+
+    pub(super) fn run_id(&self) -> RunId {
+        self.request.run
+    }
+
+    /// Whether it is a step's action or a try.
+    pub(super) fn is_step(&self) -> bool {
+        matches!(self.request.verb, Verb::Do | Verb::Try)
+    }
+
+    /// Whether it is an undo or a cancel.
+    pub(super) fn is_undo(&self) -> bool {
+        matches!(self.request.verb, Verb::Undo | Verb::Cancel)
+    }
+
+    /// Waits until the resource's pace lets the call leave. A step must not wait behind a backlog
+    /// for longer than its caller allows.
+    async fn wait_for_turn(&self, execution: &Execution, resource: &Resource) -> WaitEnd {
+        let CallRequest { run, within, .. } = self.request;
+        let (queue, is_step) = (&execution.queues(resource).calls, self.is_step());
+        let left = within.saturating_sub(self.since.elapsed());
+        if is_step && left.is_zero() {
+            return WaitEnd::Timeout;
+        }
+        tokio::select! {
+            biased;
+            () = queue.until_recalled(execution, run), if is_step => WaitEnd::Recalled,
+            () = resource.pace.turn(self.is_undo()) => WaitEnd::Turn,
+            () = tokio::time::sleep(left), if is_step => WaitEnd::Timeout,
+            () = queue.until_undo_waits(), if !self.is_undo() => WaitEnd::UndoWaits,
+        }
+    }
+
+    pub(crate) async fn run(self, execution: &Arc<Execution>, resource: &Arc<Resource>) {
+        let mut has_waited = false;
+        if resource.pace.is_limited() {
+            let queue = &execution.queues(resource).calls;
+            match Box::pin(self.wait_for_turn(execution, resource)).await {
+                WaitEnd::Turn => has_waited = true,
+                WaitEnd::Timeout | WaitEnd::Recalled => {}
+                WaitEnd::UndoWaits => return queue.put_back(self),
+            }
+        }
+        let Some((Self { request, since }, under_way)) = execution.unless_moving(resource, self)
+        else {
+            return;
+        };
+        let mut asked =
+            ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
+        if let Some(workers) = &resource.workers {
+            return Box::pin(asked.run_function((resource, workers), under_way)).await;
+        }
+        asked.request.permit = None;
+        // A call that began with its last milliseconds would have an unknown result.
+        let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
+        match asked.call(resource, waited).await {
+            Some(reply) => asked.answer(reply),
+            None => asked.accepted(),
+        }
+    }
+}
+
+/// The result of sending a call.
+struct SentCall {
+    /// `None` if the service has accepted the call, and replies later.
+    reply: Option<Reply>,
+    /// The status of a service's response.
+    status: Option<u16>,
+    /// The function that a failed response names.
+    function: Option<String>,
+}
+
+impl From<Reply> for SentCall {
+    fn from(reply: Reply) -> Self {
+        Self { reply: Some(reply), status: None, function: None }
+    }
+}
+
+/// A request that must be answered. If it is dropped first, its result is not known.
+struct ReplyOnce<'a> {
+    execution: &'a Arc<Execution>,
+    resource: Option<&'a Arc<Resource>>,
+    request: CallRequest,
+    since: Instant,
+    answered: bool,
+}
+
+impl ReplyOnce<'_> {
+    /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
+    /// its time.
+    async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
+        let CallRequest { gid, run, branch, verb, within, filling, .. } = &self.request;
+        if resource.can.takes_snapshots
+            && let Some(held) = self.execution.isolation.holds_calls(resource)
+        {
+            Box::pin(held.then(async {})).await;
+            waited = self.since.elapsed();
+        }
+        if let Some(fault) = resource.down() {
+            return Some(self.reported(Reply::Unsent(fault), None));
+        }
+        let is_act = matches!(verb, Verb::Do | Verb::Try);
+        // Before the look at the decision, so that an abort either stops the call or sees it.
+        let _running = is_act.then(|| self.execution.isolation.begin_step_call(gid));
+        if is_act && self.execution.runs.table().is_decided(*run) {
+            return Some(Reply::Unsent("it was decided while the call waited".into()));
+        }
+        let within = resource.call_within.min(*within);
+        let Some(left) = within.checked_sub(waited).filter(|left| !left.is_zero()) else {
+            return Some(Reply::Unsent(match resource.pace.is_limited() {
+                true => "the resource's rate left no room for it in time".into(),
+                false => "all calls that may run there at once were busy".into(),
+            }));
+        };
+        let (as_texts, content_type) = (resource.reads_texts(), resource.content_type());
+        let call = match filling.call_with_type(*verb, *branch, as_texts, content_type.as_deref()) {
+            Ok(call) => call,
+            Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
+        };
+        let kind = CallKind::from(*verb);
+        let shown =
+            if kind == CallKind::Do && filling.is_polled(*branch) { CallKind::Poll } else { kind };
+        self.execution.runs.table().asked(*run, *branch, shown);
+        let calling = resource.calling(kind);
+        stop_point::reach(format_args!("before_{}.{branch}", kind.name()));
+        let mut span =
+            self.execution.telemetry.spans().attempt((*run, *branch), kind, resource.for_span());
+        let SentCall { reply, status, function } = self.send(resource, call, left, &mut span).await;
+        span.replied(reply.as_ref(), status);
+        stop_point::reach(format_args!("after_{}.{branch}", kind.name()));
+        if let Some(item) = filling.item() {
+            stop_point::reach(format_args!("after_{}.{branch}.{item}", kind.name()));
+        }
+        let fault = reply.as_ref().and_then(fault);
+        let (runs, took) = (&self.execution.runs, calling.took());
+        runs.table().answered(*run, *branch, shown, took, fault.as_deref());
+        if let Some(status) = status.filter(|_| fault.is_some()) {
+            runs.table().note_status(*run, *branch, status);
+        }
+        resource.replied(reply.as_ref().unwrap_or(&Reply::InProgress(0)));
+        if let Some(Reply::Done(answer)) = &reply
+            && is_act
+            && filling.is_output_checked(*branch)
+        {
+            let (of, output) = ((gid, *run, *branch), filling.output(*branch, answer.clone()));
+            Box::pin(self.execution.check_output(of, &output)).await;
+        }
+        reply.map(|reply| self.reported(reply, function.as_deref()))
+    }
+
+    async fn send(
+        &self,
+        resource: &Resource,
+        call: plan::Call,
+        within: Duration,
+        span: &mut AttemptSpan,
+    ) -> SentCall {
+        let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
+        let (id, terms) = (
+            self.execution.runs.branch_id(*run, *branch),
+            (within, self.execution.runs.table().epoch),
+        );
+        if let Some(sql) = call.sql {
+            let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
+            return span.observe(resource.participant.run_step(step)).await.into();
+        }
+        let mut call = filling.service_call(gid, id, *verb, call, terms);
+        span.pass_on(&mut call, filling.template(*verb, *branch));
+        call.call.headers.extend(filling.keep_header(*verb, || self.execution.runs.now_ms()));
+        if let Some(key) = self.request.lane().filter(|_| call.call.method == PUBLISH) {
+            call.call.headers.push((ORDER_KEY.into(), key.into()));
+        }
+        match (resource.participant.as_service(), filling.later_reply(*verb, *branch)) {
+            (Some(service), later) => {
+                let has_rules = filling.responses(*verb, *branch).is_some()
+                    || filling.calls(*branch).is_some_and(|calls| calls.act.responses.is_some())
+                    || resource.responses != plan::Responses::default();
+                let is_poll = *verb == Verb::Do && filling.is_polled(*branch);
+                let needs_mark = filling.responses(*verb, *branch).is_some_and(needs_mark);
+                let uses_refusal = filling.rules(*branch).is_some_and(|it| it.continues_on_refusal);
+                let options = CallOptions { later, is_poll, has_rules, needs_mark, uses_refusal };
+                self.request_to(service, resource, call, options).await
+            }
+            (None, None) => resource.participant.call(call).await.into(),
+            (None, Some(later)) => {
+                let reply = resource.participant.call_or_accept(call, later).await;
+                SentCall { reply, status: None, function: None }
+            }
+        }
+    }
+
+    async fn request_to(
+        &self,
+        service: &Service,
+        resource: &Resource,
+        call: ServiceCall,
+        options: CallOptions,
+    ) -> SentCall {
+        let CallRequest { ref gid, run, branch, ref filling, .. } = self.request;
+        let sent_at = tokio::time::Instant::now();
+        let sent = match options.is_poll {
+            true => Box::pin(self.poll(service, resource, call, &options)).await,
+            false => service.send(call, &options).await,
+        };
+        let response = match sent {
+            Ok(response) => response,
+            Err(Reply::Refused(unsendable)) if options.is_poll => {
+                return unfilled(Verb::Do, true, unsendable).into();
+            }
+            Err(reply) => return reply.into(),
+        };
+        let (status, now) = (response.status(), tokio::time::Instant::now());
+        match status {
+            429 => {
+                let retry_after = response.retry_after_ms().map(Duration::from_millis);
+                resource.pace.refused(sent_at, now, retry_after);
+            }
+            _ => resource.pace.taken(now),
+        }
+        if !options.needs_mark
+            && let Some(saga) = filling.saga_of_function(response.verb(), branch)
+            && response.is_marked()
+            && resource.unprotected_sagas.lock().insert(saga.into())
+        {
+            tracing::warn!(saga, gid = &**gid, "{MARKS_NOT_REQUIRED}");
+        }
+        let received = Received { response: &response, branch, filling };
+        let mut meant = received.interpret(&resource.responses, options.later.is_some());
+        if let Some(Reply::Done(output)) = &mut meant.reply
+            && let Some(hidden) = service.without_credentials(&output.0)
+        {
+            warn_of_hidden_output(resource, gid);
+            // Otherwise it is recorded as it is, and only its views lose the credentials.
+            if filling.can_replace_output(branch, &output.0, &hidden) {
+                output.0 = hidden;
+            }
+        }
+        if let Some(response) = meant.record.filter(|_| filling.item().is_none()) {
+            self.execution.runs.send(gid, Input::Responded { run, branch, response });
+        }
+        let failure = meant.reply.as_ref().filter(|reply| is_failure(reply));
+        let function = failure.and_then(|_| response.function());
+        SentCall { reply: meant.reply, status: Some(status), function }
+    }
+
+    /// Sends a poll, and follows its redirections. All of them share the time of one call.
+    async fn poll<'s>(
+        &self,
+        service: &'s Service,
+        resource: &Resource,
+        mut call: ServiceCall,
+        options: &CallOptions,
+    ) -> Result<ServiceResponse<'s>, Reply> {
+        let CallRequest { branch, ref filling, .. } = self.request;
+        let (began, within) = (Instant::now(), call.within);
+        let left = || within.saturating_sub(began.elapsed());
+        let mut response = service.send(call.clone(), options).await?;
+        for _ in 0..REDIRECTS_MAX {
+            let received = Received { response: &response, branch, filling };
+            let Some(path) = received.redirected_poll(&resource.responses) else { break };
+            if resource.pace.is_limited() {
+                let too_late = |_| Reply::Unknown("no time was left to follow a 303".into());
+                tokio::time::timeout(left(), resource.pace.turn(false)).await.map_err(too_late)?;
+            }
+            (call.call.method, call.call.path, call.within) = ("GET".into(), path, left());
+            response = service.send(call.clone(), options).await?;
+        }
+        Ok(response)
+    }
+
+    /// The queue that learns whether its target works. Workers ask for calls, and need no probes.
+    fn probed_queue(&self) -> Option<&TargetQueue> {
+        let is_probed = self.resource.is_some_and(|it| it.workers.is_none());
+        self.request.queue.as_deref().filter(|_| is_probed)
+    }
+
+    fn accepted(&mut self) {
+        self.answered = true;
+        if let Some(queue) = self.probed_queue() {
+            queue.note_success();
+        }
+        let CallRequest { ref gid, run, branch, verb, .. } = self.request;
+        let (undo, now_ms) = (verb == Verb::Undo, self.execution.runs.now_ms());
+        self.execution.runs.send(gid, Input::Accepted { run, branch, undo, now_ms });
+    }
+
+    fn answer(&mut self, reply: Reply) {
+        self.answered = true;
+        let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
+        if let Some(queue) = self.probed_queue() {
+            queue.note_reply(*run, &reply);
+        }
+        if let Some(fault) = fault(&reply) {
+            let (gid, name) = (&**gid, verb.name());
+            let has_workers = self.resource.is_some_and(|it| it.workers.is_some());
+            let said = if has_workers { first_line(&fault) } else { &fault };
+            tracing::debug!(gid, branch, verb = name, fault = said, "a call was not done");
+            if let (Verb::Ask, Reply::Broken(_)) = (verb, &reply) {
+                let answer = &*fault;
+                tracing::warn!(
+                    gid,
+                    answer,
+                    "its caller's service cannot be asked; it is tried again"
+                );
+            }
+        }
+        let (run, branch, took) = (*run, *branch, self.since.elapsed());
+        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let reply = match (verb, reply) {
+            (Verb::Ask, Reply::Refused(refusal)) => Reply::Refused(filling.asked_back(refusal)),
+            (_, Reply::Done(answer)) => Reply::Done(filling.output(branch, answer)),
+            (_, reply) => filling.with_least_wait(reply),
+        };
+        let input = reply_input(*verb, run, (branch, filling.item()), reply, took_ms);
+        let is_finished = matches!(input, Input::Acked { ack: Ack::Finished, .. });
+        self.execution.runs.send(gid, input);
+        if let (true, Some(resource), Some(key)) = (is_finished, self.resource, self.request.lane())
+        {
+            self.execution.finish_in_order(resource, key, &self.request);
+        }
+    }
+}
+
+impl Drop for ReplyOnce<'_> {
+    fn drop(&mut self) {
+        if !self.answered {
+            self.answer(Reply::Unknown("the call was stopped before it answered".into()));
+        }
+    }
+}
+
+fn warn_of_hidden_output(resource: &Resource, gid: &str) {
+    resource.hidden_output_warning.call_once(|| {
+        tracing::warn!(
+            resource = &*resource.name,
+            gid,
+            "an output repeats a credential of its resource, so callers get `[hidden]` in its \
+             place; if that is a header and no secret, name it in `public_headers`"
+        );
+    });
+}

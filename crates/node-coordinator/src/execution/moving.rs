@@ -1,0 +1,134 @@
+//! Knows which calls are under way in each block of a share, and holds new ones back while a block
+//! is about to leave.
+
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
+
+use handfast_core::share::{Blocks, block};
+use handfast_node_base::platform::cluster::held_blocks::{HeldBlocks, Phase};
+use parking_lot::Mutex;
+
+use super::{Execution, branches::TELL_WITHIN, call_queue::CallQueue, calls::QueuedCall};
+use crate::{model::Rejected, resources::Resource};
+
+pub(super) struct MovingBlocks {
+    holding: Arc<HeldBlocks>,
+    state: Arc<Mutex<BlockCalls>>,
+}
+
+#[derive(Default)]
+struct BlockCalls {
+    /// How many [`BlockPin`]s each block has.
+    under_way: BTreeMap<u8, usize>,
+    /// The blocks that leave as soon as nothing is under way, and so begin no calls of services.
+    quiet: Blocks,
+    /// Since when each of them is quiet.
+    quiet_since: BTreeMap<u8, Instant>,
+    /// The calls of quiet blocks. They are made after all if their block is needed again.
+    parked: Vec<(Arc<Resource>, QueuedCall)>,
+    /// When each block left last. A call that was queued before then is its next holder's to make.
+    left_at: BTreeMap<u8, Instant>,
+}
+
+/// Keeps a block from leaving until it is dropped.
+pub(crate) struct BlockPin {
+    state: Arc<Mutex<BlockCalls>>,
+    block: u8,
+}
+
+impl Drop for BlockPin {
+    fn drop(&mut self) {
+        self.state.lock().under_way.entry(self.block).and_modify(|count| *count -= 1);
+    }
+}
+
+impl MovingBlocks {
+    pub(super) fn new(holding: Arc<HeldBlocks>) -> Self {
+        Self { holding, state: Arc::default() }
+    }
+
+    fn enter(&self, state: &mut BlockCalls, block: u8) -> BlockPin {
+        *state.under_way.entry(block).or_default() += 1;
+        BlockPin { state: Arc::clone(&self.state), block }
+    }
+}
+
+impl Execution {
+    /// Keeps the block of a gid here, unless it has begun to leave already. So check that
+    /// afterwards, or call this on the partition's thread.
+    pub(crate) fn under_way(&self, gid: &str) -> Option<BlockPin> {
+        let moving = self.moving.as_ref()?;
+        Some(moving.enter(&mut moving.state.lock(), block(gid)))
+    }
+
+    /// Keeps the block of a new transaction here. It may have begun to leave while that waited.
+    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockPin>, Rejected> {
+        let under_way = self.under_way(gid);
+        if self.role.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
+    }
+
+    /// Returns a call whose turn has come, unless its block is about to leave, or has left since
+    /// the call was queued. The machine's restart then makes it again.
+    pub(super) fn unless_moving(
+        &self,
+        resource: &Arc<Resource>,
+        call: QueuedCall,
+    ) -> Option<(QueuedCall, Option<BlockPin>)> {
+        let Some(moving) = &self.moving else { return Some((call, None)) };
+        let (block, mut state) = (block(call.gid()), moving.state.lock());
+        let has_left = state.left_at.get(&block).is_some_and(|at| call.since <= *at);
+        if has_left || moving.holding.phase(block) == Phase::Away {
+            return None;
+        }
+        if state.quiet.contains(block) {
+            state.parked.push((Arc::clone(resource), call));
+            return None;
+        }
+        Some((call, Some(moving.enter(&mut state, block))))
+    }
+
+    /// Whether a block has waited so long for its calls that its next holder must tell the
+    /// branches. Otherwise the retries of calls that hang could overlap for ever.
+    pub(super) fn is_overdue(&self, gid: &str) -> bool {
+        let since =
+            |moving: &MovingBlocks| moving.state.lock().quiet_since.get(&block(gid)).copied();
+        self.moving.as_ref().and_then(since).is_some_and(|at| at.elapsed() > TELL_WITHIN)
+    }
+
+    /// Makes exactly these blocks quiet, and returns those of them in which nothing is under way.
+    pub(crate) fn make_quiet(self: &Arc<Self>, quiet: Blocks) -> Blocks {
+        let Some(moving) = &self.moving else { return quiet };
+        let mut state = moving.state.lock();
+        let wakes = !state.quiet.without(quiet).is_empty();
+        state.quiet = quiet;
+        state.quiet_since.retain(|block, _| quiet.contains(*block));
+        for block in quiet.iter() {
+            state.quiet_since.entry(block).or_insert_with(Instant::now);
+        }
+        let busy = state.under_way.iter().filter(|(_, count)| **count > 0);
+        let idle = quiet.without(busy.map(|(block, _)| *block).collect());
+        if wakes {
+            let woken = state.parked.extract_if(.., |(_, call)| !quiet.holds(call.gid()));
+            let woken: Vec<_> = woken.collect();
+            drop(state);
+            for (resource, mut call) in woken {
+                // This wait does not count against its time limit.
+                call.since = Instant::now();
+                CallQueue::call(self, &resource, call);
+            }
+        }
+        idle
+    }
+
+    /// Forgets the calls that these blocks have queued.
+    pub(crate) fn drop_calls(&self, blocks: Blocks) {
+        self.lanes.iter().for_each(|lanes| lanes.dropped(blocks));
+        self.drop_sleepers(blocks);
+        let Some(moving) = &self.moving else { return };
+        let (mut state, now) = (moving.state.lock(), Instant::now());
+        state.left_at.extend(blocks.iter().map(|block| (block, now)));
+        state.parked.retain(|(_, call)| !blocks.holds(call.gid()));
+        state.parked.shrink_to_fit();
+        state.quiet = state.quiet.without(blocks);
+        state.quiet_since.retain(|block, _| !blocks.contains(*block));
+    }
+}

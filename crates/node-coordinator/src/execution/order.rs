@@ -1,0 +1,164 @@
+//! The order of deliveries with one key. Its queues are in memory, or at a share in the store.
+
+use std::sync::Arc;
+
+use handfast_core::{
+    id::RunId,
+    machine::Queued,
+    transaction::{Index, QueuedFor},
+};
+use handfast_log::Position;
+
+use super::{
+    Execution,
+    calls::{self, CallRequest},
+    ordered::Released,
+};
+use crate::resources::Resource;
+
+impl Execution {
+    /// Returns a delivery if it may be called now, and else keeps it or lets it sleep until then.
+    pub(super) fn enter_in_order(
+        &self,
+        resource: &Arc<Resource>,
+        key: &str,
+        request: CallRequest,
+    ) -> Option<CallRequest> {
+        let queues = self.queues(resource);
+        // This runs under the lock of the order, so the machine is told before it can be woken.
+        let hold = |mut request: CallRequest, is_read_ahead: bool| {
+            if request.queue.is_none() {
+                return Some(request);
+            }
+            let permits =
+                if is_read_ahead { &queues.read_ahead_permits } else { &queues.order_permits };
+            request.permit = Arc::clone(permits).try_acquire_owned().ok();
+            if request.permit.is_none() {
+                self.answer_queued(&request, QueuedFor::Order);
+                return None;
+            }
+            Some(request)
+        };
+        match &self.lanes {
+            Some(lanes) => lanes.enter(resource, key, request, |request| hold(request, false)),
+            None => queues.ordered.enter(key, request, hold),
+        }
+    }
+
+    /// Whether a further delivery with this key would sleep.
+    pub(super) fn is_order_full(&self, resource: &Resource, key: &str) -> bool {
+        let queues = self.queues(resource);
+        let has_earlier = || match &self.lanes {
+            Some(lanes) => lanes.has_deliveries(resource, key),
+            None => queues.ordered.has_deliveries(key),
+        };
+        queues.order_permits.available_permits() == 0 && has_earlier()
+    }
+
+    /// Gives deliveries their places at a start, by the log positions at which they got them. It
+    /// must precede the first call, which could otherwise overtake a run that is not loaded yet.
+    pub(crate) fn restore_order(&self, mut places: Vec<(Position, Arc<str>, RunId, Queued)>) {
+        places.sort_unstable_by_key(|(position, _, run, place)| (*position, *run, place.branch));
+        for (_, gid, run, place) in places {
+            // This reverses `Known::lane`. The name of a resource has no space.
+            if let Some((name, key)) = place.key.split_once(' ')
+                && let Some(resource) = self.resources.get(name)
+            {
+                self.reserve_in_order(resource, key, &gid, (run, place.branch));
+            }
+        }
+    }
+
+    fn release(self: &Arc<Self>, resource: &Arc<Resource>, delivery: Released) {
+        match delivery {
+            Released::Held(request) => calls::leave(self, resource, *request),
+            Released::Asleep(gid, run, branch) => self.wake_call(&gid, run, branch),
+        }
+    }
+
+    /// Keeps a position for a delivery, and returns whether it did. The store has got that with
+    /// the record.
+    pub(super) fn reserve_in_order(
+        &self,
+        resource: &Resource,
+        key: &str,
+        gid: &Arc<str>,
+        delivery: (RunId, Index),
+    ) -> bool {
+        self.lanes
+            .is_none()
+            .then(|| self.queues(resource).ordered.reserve(key, gid, delivery))
+            .is_some()
+    }
+
+    /// Takes back the request of a delivery that waits for its turn. It keeps its position.
+    pub(super) fn withdraw_from_order(
+        &self,
+        resource: &Resource,
+        gid: &str,
+        branch: Index,
+    ) -> Option<CallRequest> {
+        match &self.lanes {
+            Some(lanes) => lanes.withdraw(gid, branch),
+            None => self.queues(resource).ordered.withdraw(gid, branch),
+        }
+    }
+
+    /// Calls the next delivery after one that is finished. The store's order follows the records.
+    pub(super) fn finish_in_order(
+        self: &Arc<Self>,
+        resource: &Arc<Resource>,
+        key: &str,
+        done: &CallRequest,
+    ) {
+        let queues = self.queues(resource);
+        let Some(next) = queues.ordered.finished(key, done) else { return };
+        self.release(resource, next);
+        // The second is read from the log while the first is called.
+        if queues.read_ahead_permits.available_permits() > 0
+            && let Some(second) = queues.ordered.wake_second(key)
+        {
+            self.release(resource, second);
+        }
+    }
+
+    /// Removes the deliveries of a transaction that no longer wait, and calls those behind them.
+    pub(super) fn settle_order(
+        self: &Arc<Self>,
+        resource: &Arc<Resource>,
+        gid: &str,
+        still_waits: impl Fn(RunId, Index, &str) -> bool,
+    ) {
+        for next in self.queues(resource).ordered.settle(gid, still_waits) {
+            self.release(resource, next);
+        }
+    }
+
+    /// The gid of the first in a delivery's queue, if that is another one.
+    pub(super) fn delivered_before(
+        &self,
+        resource: &Resource,
+        key: &str,
+        gid: &str,
+        delivery: (RunId, Index),
+    ) -> Option<Arc<str>> {
+        match &self.lanes {
+            Some(lanes) => lanes.first_before(gid, delivery.1),
+            None => self.queues(resource).ordered.first_before(gid, delivery, key),
+        }
+    }
+
+    /// The gid of the second in a delivery's queue, if this one is the first.
+    pub(crate) fn delivered_after(
+        &self,
+        resource: &Resource,
+        key: &str,
+        gid: &str,
+        delivery: (RunId, Index),
+    ) -> Option<Arc<str>> {
+        match &self.lanes {
+            Some(lanes) => lanes.second_after(gid, delivery.1),
+            None => self.queues(resource).ordered.second_after(gid, delivery, key),
+        }
+    }
+}

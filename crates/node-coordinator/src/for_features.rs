@@ -1,0 +1,162 @@
+//! What the node's other features may use of the coordinator.
+//!
+//! They get the parts that take requests or report. The parts that change runs (`runs`,
+//! `isolation`, `execution`, `recovery`, `lifecycle`) are reached only by the methods here.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::{id::BranchId, share::Blocks, transaction::Saved};
+use handfast_log::{LogError, LogReader};
+use handfast_node_base::{platform::cluster::node_calls::Members, problem::Problem};
+use handfast_node_features::events::Events;
+use handfast_runtime::NotTaken;
+use handfast_wire as wire;
+use prometheus_client::registry::Registry;
+
+use super::{
+    Coordinator, Rejected, api::Api, brief_failures, model::view::details::live_after_restart,
+    resources::Resources, role::Role, runs::Loss, telemetry::Telemetry,
+};
+
+impl Coordinator {
+    #[doc(hidden)]
+    pub fn api(&self) -> &Arc<Api> {
+        self.0.api()
+    }
+
+    #[doc(hidden)]
+    pub fn role(&self) -> &Role {
+        self.0.role()
+    }
+
+    /// The time that transactions see, in ms since 1970. It follows the test clock.
+    #[doc(hidden)]
+    pub fn transaction_time_ms(&self) -> u64 {
+        self.0.runs().now_ms()
+    }
+
+    #[doc(hidden)]
+    pub fn telemetry(&self) -> &Telemetry {
+        self.0.telemetry()
+    }
+
+    #[doc(hidden)]
+    pub fn participants(&self) -> &Resources {
+        self.0.resources()
+    }
+}
+
+/// For the overview, and the counts of sagas.
+impl Coordinator {
+    #[doc(hidden)]
+    pub fn open_and_stuck(&self) -> (u64, u64) {
+        self.0.runs().open_and_stuck()
+    }
+
+    /// The last failures of a run that was read from the log, without their stacks.
+    #[doc(hidden)]
+    pub fn recorded_failures(saved: &Saved) -> Vec<wire::StepFailure> {
+        let failures = |known| brief_failures(known, &live_after_restart(saved));
+        saved.known.as_ref().map(failures).unwrap_or_default()
+    }
+
+    /// The gids of some damaged transactions.
+    #[doc(hidden)]
+    pub fn damaged_examples(&self, limit: usize) -> Vec<String> {
+        self.0.runs().damaged_examples(limit)
+    }
+
+    /// The numbers of damaged transactions, and of those that the queue has refused lately.
+    #[doc(hidden)]
+    pub fn damaged_and_refused(&self) -> (u64, u64) {
+        (self.0.runs().damaged(), self.0.isolation().refused_lately())
+    }
+
+    /// The last known state of the resources at this node. It calls nobody.
+    #[doc(hidden)]
+    pub fn local_resources(&self) -> Vec<wire::Resource> {
+        self.0.recovery().resources_now()
+    }
+
+    #[doc(hidden)]
+    pub fn has_abandoned_branches(&self, resource: &str) -> bool {
+        self.0.recovery().has_abandoned_branches(resource)
+    }
+
+    /// The last known state of the resources at all shares.
+    #[doc(hidden)]
+    pub async fn cluster_resources(&self) -> Vec<wire::Resource> {
+        self.0.recovery().with_shares(self.local_resources()).await
+    }
+
+    /// Reads the log, unless its store is down. `read` is told whether the log has several writers.
+    #[doc(hidden)]
+    pub async fn read_log<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn LogReader, bool) -> Result<T, LogError> + Send + 'static,
+    ) -> Result<T, Rejected> {
+        let has_many_writers = self.0.runs().scans().has_many_writers();
+        self.0.runs().read_unless_store_is_down(move |log| read(log, has_many_writers)).await
+    }
+}
+
+/// For the report of a loss.
+impl Coordinator {
+    #[doc(hidden)]
+    pub fn loss(&self) -> &Loss {
+        self.0.runs().loss()
+    }
+
+    /// Reads the held transactions again, and adds the resources' findings to `report`.
+    #[doc(hidden)]
+    pub async fn complete_loss_report(
+        &self,
+        report: impl FnOnce() -> wire::Loss,
+    ) -> Result<wire::Loss, Rejected> {
+        self.0.runs().read_held().await?;
+        let mut loss = report();
+        self.0.recovery().add_lost(&mut loss).await?;
+        Ok(loss)
+    }
+
+    #[doc(hidden)]
+    pub async fn end_lost_branches(
+        &self,
+        branch: BranchId,
+        (commits, anyway): (bool, bool),
+        reason: String,
+    ) -> Result<wire::EndedBranches, Problem> {
+        self.0.recovery().end_lost(branch, (commits, anyway), reason).await
+    }
+}
+
+/// For the life cycle of a node or a share.
+impl Coordinator {
+    /// As [`Coordinator::register`], with the metrics of cuts and spans.
+    #[doc(hidden)]
+    pub fn register_all(&self, registry: &mut Registry) {
+        self.register(registry);
+        self.0.isolation().register_cuts(registry);
+        self.0.telemetry().spans().register(registry);
+    }
+
+    #[doc(hidden)]
+    pub fn erase_deleted_events(&self, events: &Events) {
+        self.0.runs().erase_deleted_events(events);
+    }
+
+    #[doc(hidden)]
+    pub async fn adopt(&self, members: &Members, blocks: Blocks) -> Result<(), NotTaken> {
+        self.0.adopt(members, blocks).await
+    }
+
+    #[doc(hidden)]
+    pub async fn drain(
+        &self,
+        members: &Members,
+        blocks: Blocks,
+        grace: Duration,
+    ) -> Result<Blocks, NotTaken> {
+        self.0.drain(members, blocks, grace).await
+    }
+}

@@ -1,0 +1,82 @@
+//! Dispatches each call from another node about transactions to the part that responds to it.
+
+use std::future::ready;
+
+use handfast_node_base::{
+    platform::cluster::node_calls::{Call as _, Members, no_such_call, serve},
+    problem::Problem,
+};
+use handfast_node_features::events::{AskEvents, ChangeEvents};
+
+use super::{
+    api::{
+        ChangeTransaction, ExchangeWithWorker, ListWorkers, ReadSnapshot, ShowTransaction, Survey,
+        WaitForWorker,
+    },
+    execution::{PeerMessages, WakeLanes},
+    isolation::{AskLocks, CutStep, GiveWay, KeepLocks, PollLocks, ReportWaits},
+    leases::{AskLease, CheckLeased, RecordLeased},
+    recovery::{Differences, EndedBranches, Inquire, ListOpenRuns, ListResources, ServerChanged},
+    transactions::Transactions,
+};
+
+impl Transactions {
+    #[doc(hidden)]
+    pub async fn answer_at_owner(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
+        let parts = &self.coordinator().0;
+        let (isolation, resources, recovery) =
+            (parts.isolation(), parts.resources(), parts.recovery());
+        match name {
+            ReadSnapshot::NAME => serve(body, |it| self.unscoped().read_for_share(it)).await,
+            AskLocks::NAME => serve(body, |it| isolation.grant_locks(it)).await,
+            KeepLocks::NAME => serve(body, |it| isolation.keep_locks(it)).await,
+            ReportWaits::NAME => serve(body, |it: ReportWaits| it.at(isolation)).await,
+            CheckLeased::NAME => serve(body, |it| isolation.leases().check_here(it)).await,
+            AskLease::NAME => serve(body, |it| isolation.leases().ask_lease_here(it)).await,
+            AskEvents::NAME => serve(body, |it| resources.ask_events(it)).await,
+            ChangeEvents::NAME => serve(body, |it| resources.change_events(it)).await,
+            ServerChanged::NAME => serve(body, |it| ready(Ok(recovery.server_changed(&it)))).await,
+            _ => Err(no_such_call(name)),
+        }
+    }
+
+    #[doc(hidden)]
+    pub async fn answer_at_share(
+        &self,
+        members: &Members,
+        name: &str,
+        body: &[u8],
+    ) -> Result<Vec<u8>, Problem> {
+        let parts = &self.coordinator().0;
+        let (isolation, execution, recovery) =
+            (parts.isolation(), parts.execution(), parts.recovery());
+        match name {
+            CutStep::NAME => serve(body, |it| isolation.take_cut_step(it)).await,
+            PollLocks::NAME => serve(body, |it| isolation.list_locks(it)).await,
+            GiveWay::NAME => serve(body, |it: GiveWay| it.at(isolation)).await,
+            RecordLeased::NAME => serve(body, |it| isolation.leases().record_here(it)).await,
+            WakeLanes::NAME => serve(body, |it: WakeLanes| it.at(execution)).await,
+            PeerMessages::NAME => serve(body, |it| execution.peer_messages(it)).await,
+            Inquire::NAME => serve(body, |it| recovery.inquired(it)).await,
+            EndedBranches::NAME => serve(body, |it| recovery.ended_branches(it)).await,
+            Differences::NAME => serve(body, |it| recovery.differences(it)).await,
+            ListOpenRuns::NAME => serve(body, |it| ready(Ok(recovery.open_runs(&it)))).await,
+            ListResources::NAME => {
+                serve(body, |_: ListResources| ready(Ok(recovery.seen_resources()))).await
+            }
+            ShowTransaction::NAME => {
+                serve(body, |it: ShowTransaction| it.at(self.unscoped())).await
+            }
+            ChangeTransaction::NAME => {
+                serve(body, |it: ChangeTransaction| it.at(self.unscoped())).await
+            }
+            ExchangeWithWorker::NAME => {
+                serve(body, |it: ExchangeWithWorker| it.at(parts.api())).await
+            }
+            WaitForWorker::NAME => serve(body, |it: WaitForWorker| it.at(parts.api())).await,
+            ListWorkers::NAME => serve(body, |it: ListWorkers| it.at(parts.api(), members)).await,
+            Survey::NAME => serve(body, |it: Survey| it.at(parts.api(), members)).await,
+            _ => Err(no_such_call(name)),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The types of requests, their checks, and the views of transactions. Nothing here does I/O.
+
+mod attempts;
+pub mod checks;
+mod conditions;
+mod convert;
+mod decider;
+mod filling;
+pub(super) mod functions;
+mod growing;
+mod items;
+mod marked_calls;
+mod messages;
+pub mod next_try;
+mod records;
+mod replies;
+pub(super) mod requests;
+mod responses;
+pub mod starts;
+pub(super) mod trace_id;
+pub(super) mod view;
+
+pub use self::{
+    attempts::CallKind,
+    conditions::verdict,
+    filling::{Filling, other_values},
+    marked_calls::require_marks,
+    messages::{NewOutput, messages_of},
+    records::known_from,
+    replies::{SERVICE_REFUSED, fault, refusal, reply_input, unfilled},
+    requests::{Begin, Rejected, command_input},
+    responses::Received,
+};
+pub(crate) use self::{
+    attempts::{Attempt, Attempts},
+    conditions::is_over_before_turn,
+    decider::Decider,
+    growing::{GROWTHS_MAX, Growing},
+    marked_calls::needs_mark,
+    messages::{Values, is_keyless, is_output_checked, is_wanted, publishes},
+    records::{first_run_id, marked_run, parse_run, replay},
+    replies::unasked,
+    requests::{Present, WantedLocks, bad_query, check_outcome, reason_and_caller},
+    responses::rules_of as response_rules,
+    trace_id::is_made_for,
+};

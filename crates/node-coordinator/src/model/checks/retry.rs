@@ -1,0 +1,113 @@
+//! Retries of branches.
+
+use handfast_core::{plan::Patience, retry};
+use handfast_node_base::problem::{Problem, codes};
+use handfast_wire::{self as wire, BranchKind, Retry};
+
+use super::plan::kind;
+use crate::model::functions::runs_function;
+
+const ATTEMPTS_MAX: u32 = 1000;
+/// The highest time limit for one call of a service.
+const CALL_MS_MAX: u64 = 60_000;
+/// The highest wait, and the highest time limit for all attempts: a day.
+const WAIT_MS_MAX: u64 = 24 * 3_600_000;
+
+/// The time limit of a function in a worker, if its branch sets none.
+const FUNCTION_MS: u64 = 600_000;
+/// A function is tried again for so long, besides the time of one attempt.
+const FUNCTION_RETRIES_MS: u64 = 900_000;
+
+/// Retries of the decision at a database or shard: the same as without a plan.
+const DATABASE: Patience = Patience {
+    attempts: None,
+    within_ms: None,
+    first_ms: retry::FIRST_MS,
+    cap_ms: retry::CAP_MS,
+    call_ms: Patience::UNTIL_DONE.call_ms,
+};
+
+/// The retries of the branch itself, and those of its undo, confirm, cancel or delivery.
+/// `must_succeed`: it is the point of no return, or comes after it.
+pub(super) fn patience(
+    branch: &wire::Branch,
+    must_succeed: bool,
+) -> Result<(Patience, Patience), Problem> {
+    // A call must not end before the time that its statements were given.
+    let given_ms = branch.statement_timeout_ms.max(branch.lock_timeout_ms).unwrap_or(0);
+    let over = |field, asked: Option<&Retry>, usual: Patience| match runs_function(branch) {
+        true => over(field, asked, of_function(usual, asked), WAIT_MS_MAX),
+        false => {
+            let call_ms = usual.call_ms.max(given_ms);
+            let within_ms = usual.within_ms.map(|ms| ms.max(given_ms));
+            over(field, asked, Patience { call_ms, within_ms, ..usual }, CALL_MS_MAX)
+        }
+    };
+    let wire::Branch { retry, undo_retry, .. } = branch;
+    let is_called = branch.sql.is_none() && branch.keys.is_none();
+    match kind(branch) {
+        BranchKind::Prepare if !is_called => Ok((Patience::STEP, DATABASE)),
+        BranchKind::Prepare | BranchKind::Step if !must_succeed => Ok((
+            over("retry", retry.as_ref(), Patience::STEP)?,
+            over("undo_retry", undo_retry.as_ref(), Patience::UNTIL_DONE)?,
+        )),
+        BranchKind::Prepare | BranchKind::Step | BranchKind::Deliver => {
+            Ok((Patience::STEP, over("retry", retry.as_ref(), Patience::UNTIL_DONE)?))
+        }
+    }
+}
+
+/// The defaults of a function in a worker. What ends after some time has no limit of attempts,
+/// which would end it much earlier.
+fn of_function(usual: Patience, asked: Option<&Retry>) -> Patience {
+    let call_ms = asked.and_then(|retry| retry.call_ms).unwrap_or(FUNCTION_MS);
+    let within_ms = usual.within_ms.map(|_| FUNCTION_RETRIES_MS.saturating_add(call_ms));
+    let is_timed = within_ms.is_some() || asked.is_some_and(|retry| retry.within_ms.is_some());
+    Patience { attempts: usual.attempts.filter(|_| !is_timed), within_ms, call_ms, ..usual }
+}
+
+fn in_range(field: &str, number: Option<u64>, max: u64) -> Result<Option<u64>, Problem> {
+    match number {
+        Some(number) if !(1..=max).contains(&number) => Err(Problem::new(
+            &codes::RETRY_OUT_OF_RANGE,
+            format!("`{field}` is {number}; the range is 1 to {max}"),
+        )),
+        _ => Ok(number),
+    }
+}
+
+/// Checks a wait, or a time limit for all attempts.
+pub(super) fn checked_ms(field: &str, ms: Option<u64>) -> Result<Option<u64>, Problem> {
+    in_range(field, ms, WAIT_MS_MAX)
+}
+
+/// The given values, and the defaults for the others.
+fn over(
+    field: &str,
+    asked: Option<&Retry>,
+    mut patience: Patience,
+    call_ms_max: u64,
+) -> Result<Patience, Problem> {
+    let Some(Retry { attempts, within_ms, first_ms, cap_ms, call_ms }) = asked.copied() else {
+        return Ok(patience);
+    };
+    let check = |name: &str, number, max| in_range(&format!("{field}.{name}"), number, max);
+    check("attempts", attempts.map(u64::from), u64::from(ATTEMPTS_MAX))?;
+    patience.attempts = attempts.or(patience.attempts);
+    patience.within_ms = check("within_ms", within_ms, WAIT_MS_MAX)?.or(patience.within_ms);
+    let first_ms = check("first_ms", first_ms, WAIT_MS_MAX)?;
+    let cap_ms = check("cap_ms", cap_ms, WAIT_MS_MAX)?;
+    // If only one is given, the default of the other one is adjusted to it.
+    (patience.first_ms, patience.cap_ms) = match (first_ms, cap_ms) {
+        (Some(first_ms), Some(cap_ms)) => (first_ms, cap_ms),
+        (Some(first_ms), None) => (first_ms, patience.cap_ms.max(first_ms)),
+        (None, Some(cap_ms)) => (patience.first_ms.min(cap_ms), cap_ms),
+        (None, None) => (patience.first_ms, patience.cap_ms),
+    };
+    patience.call_ms = check("call_ms", call_ms, call_ms_max)?.unwrap_or(patience.call_ms);
+    if patience.cap_ms < patience.first_ms {
+        let detail = format!("`{field}.cap_ms` is less than `{field}.first_ms`");
+        return Err(Problem::new(&codes::RETRY_OUT_OF_RANGE, detail));
+    }
+    Ok(patience)
+}

@@ -1,0 +1,242 @@
+//! Deliveries that start a saga, and the terms that are fixed when they are added.
+//!
+//! These terms are a header of the planned call, so the log needs no field for them. A request can
+//! give a start no header of its own choice, and no view shows its headers.
+
+use std::collections::BTreeMap;
+
+use handfast_core::{
+    plan::{Call, Planned},
+    rules::Rules,
+    transaction::Known,
+    vote::Proof,
+    work::Work,
+};
+use handfast_node_base::{
+    platform::scope::Scope,
+    problem::{Problem, codes},
+    template,
+};
+use handfast_saga::{REASON, START};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::{
+    checks::hex,
+    filling::other_values,
+    items,
+    messages::{Values, is_wanted},
+    requests::Begin,
+};
+
+/// The header with the [`StartTerms`]. They are JSON in hexadecimal, which is never a template.
+const TERMS: &str = "start-terms";
+/// The header with the prefix of the route whose responses the caller's SDK marks.
+pub(super) const MARKED_ROUTE: &str = "start-route";
+
+/// What is fixed when a start is added, so that a later deployment changes nothing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct StartTerms {
+    pub version: u32,
+    /// Whether another version was the last one then.
+    pub is_older: bool,
+    /// The length of the chain of starts that ends with this one.
+    pub depth: u32,
+    /// That of the token that has added the start.
+    pub scope: Scope,
+}
+
+impl StartTerms {
+    pub(crate) fn of(call: &Call) -> Option<Self> {
+        let text = header(call, TERMS)?;
+        let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+        let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
+        serde_json::from_slice(&bytes?).ok()
+    }
+
+    pub(crate) fn write_to(&self, work: &mut Work) {
+        let Work::Calls(calls) = work else { return };
+        let json = serde_json::to_vec(self).expect("text keys only");
+        calls.act.headers.retain(|(name, _)| name != TERMS);
+        calls.act.headers.push((TERMS.into(), hex(&json)));
+    }
+}
+
+/// A start whose templates are filled in.
+#[derive(Clone, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct SagaStart {
+    pub saga: String,
+    pub gid: String,
+    /// As JSON, so that it has the same digits at every node.
+    pub input: Option<String>,
+    /// The version as the caller has written it.
+    pub version: Option<u32>,
+    pub labels: wire::Labels,
+    pub marked_route: Option<String>,
+    pub terms: StartTerms,
+}
+
+#[derive(Deserialize)]
+struct StartBody {
+    gid: Json,
+    input: Option<Box<serde_json::value::RawValue>>,
+    version: Option<u32>,
+    labels: Option<Json>,
+}
+
+impl StartBody {
+    fn of(call: &Call) -> Result<Self, Problem> {
+        serde_json::from_str(&call.body).map_err(|why| bad_start(format!("`do.body`: {why}")))
+    }
+}
+
+impl SagaStart {
+    /// Reads a filled call of the transaction `parent`.
+    pub(crate) fn of(call: &Call, parent: &str) -> Result<Self, Problem> {
+        let terms = StartTerms::of(call).ok_or_else(|| {
+            Problem::new(&codes::WRONG_STATE, "the start was not checked when it was added")
+                .cure("Give the branch again with `handfast tx edit`.")
+        })?;
+        let StartBody { gid, input, version, labels } = StartBody::of(call)?;
+        let gid = as_text(gid).ok_or_else(|| bad_start("`do.body.gid` is no text".into()))?;
+        if gid == parent {
+            return Err(bad_start("`do.body.gid` is the gid of this transaction".into()));
+        }
+        Ok(Self {
+            saga: saga_of(call).into(),
+            gid,
+            input: input.map(|input| input.get().to_owned()),
+            version,
+            labels: labels.map(labels_of).transpose()?.unwrap_or_default(),
+            marked_route: header(call, MARKED_ROUTE).map(String::from),
+            terms,
+        })
+    }
+}
+
+fn bad_start(detail: String) -> Problem {
+    Problem::new(&codes::BAD_CALL, detail).cure("Give the run a `gid` of its own, as a text.")
+}
+
+/// A string that is only a template has become its value, which may be a number.
+fn as_text(value: Json) -> Option<String> {
+    match value {
+        Json::String(text) => Some(text),
+        Json::Number(number) if !number.is_f64() => Some(number.to_string()),
+        Json::Bool(truth) => Some(truth.to_string()),
+        _ => None,
+    }
+}
+
+fn labels_of(labels: Json) -> Result<wire::Labels, Problem> {
+    let bad = || Problem::new(&codes::BAD_LABEL, "`do.body.labels` is no object of texts");
+    let labels: BTreeMap<String, Json> = serde_json::from_value(labels).map_err(|_| bad())?;
+    let given = labels.into_iter().filter(|(_, value)| !value.is_null());
+    given.map(|(name, value)| Ok((name, as_text(value).ok_or_else(bad)?))).collect()
+}
+
+fn header<'a>(call: &'a Call, wanted: &str) -> Option<&'a str> {
+    call.headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+}
+
+/// The call of a branch, if it is a start.
+pub(crate) fn start_of(work: &Work) -> Option<&Call> {
+    match work {
+        Work::Calls(calls) if calls.act.method == START => Some(&calls.act),
+        _ => None,
+    }
+}
+
+pub(crate) fn has_starts(begin: &Begin) -> bool {
+    begin.branches.iter().any(|branch| start_of(&branch.planned.work).is_some())
+}
+
+pub(crate) fn saga_of(start: &Call) -> &str {
+    start.path.trim_start_matches('/')
+}
+
+pub(crate) fn written_version(start: &Call) -> Option<u32> {
+    StartBody::of(start).ok()?.version
+}
+
+/// Gives a start the terms of an earlier one, if both name the same saga and version.
+pub(crate) fn keep_terms(work: &mut Work, earlier: &Work) {
+    if let Some((new, old)) = start_of(work).zip(start_of(earlier))
+        && new.path == old.path
+        && written_version(new) == written_version(old)
+        && let Some(terms) = StartTerms::of(old)
+    {
+        terms.write_to(work);
+    }
+}
+
+/// Gives the starts of a restarted run the terms that they had in its earlier try.
+pub fn keep_terms_of_try(begin: &mut Begin, earlier: &Known) {
+    let Some(plan) = &earlier.plan else { return };
+    for (old, planned) in earlier.branches.iter().zip(&plan.branches) {
+        if let Some(new) = begin.branches.iter_mut().find(|new| new.name == old.name) {
+            keep_terms(&mut new.planned.work, &planned.work);
+        }
+    }
+}
+
+/// No view shows the marked route, so an edit that starts the same saga keeps it.
+pub(super) fn keep_route(work: &mut Work, earlier: &Call) {
+    if let Work::Calls(calls) = work
+        && calls.act.method == START
+        && calls.act.path == earlier.path
+        && header(&calls.act, MARKED_ROUTE).is_none()
+        && let Some(route) = header(earlier, MARKED_ROUTE)
+    {
+        calls.act.headers.push((MARKED_ROUTE.into(), route.into()));
+    }
+}
+
+/// The filled calls of a start that is known to be made: one, or one for each item. All outputs
+/// that it uses must be among the values.
+pub(crate) fn filled_starts(
+    planned: &Planned,
+    rules: Option<&Rules>,
+    values: Values<'_>,
+) -> Result<Vec<Call>, String> {
+    let Work::Calls(calls) = &planned.work else { return Ok(Vec::new()) };
+    // An abort brings its reason, and may leave outputs missing.
+    let needs_abort = rules.is_some_and(|rules| rules.on_abort)
+        && (!planned.uses.is_empty()
+            || calls.act.body.split("{{").skip(1).any(|it| it.contains(REASON)));
+    if needs_abort || is_wanted(rules, values) != Some(true) {
+        return Ok(Vec::new());
+    }
+    let (input, outputs) = values;
+    let fill = |outputs: &[(String, Proof)]| match template::render(&calls.act, input, outputs) {
+        Ok(call) => Ok(Some(call)),
+        // The value may be one that is not recorded yet, such as a header of a response.
+        Err(_) => template::foresee(&calls.act, input, outputs).map(|_| None),
+    };
+    let Some(for_each) = rules.and_then(|rules| rules.for_each.as_ref()) else {
+        return fill(outputs).map(Vec::from_iter);
+    };
+    let list = items::of(&for_each.list, Some(&**calls), values)?.unwrap_or_default();
+    let mut filled = Vec::new();
+    for (index, item) in list.iter().enumerate() {
+        let mut outputs = outputs.to_vec();
+        outputs.extend(items::values(index, item.clone()));
+        filled.extend(fill(&outputs)?);
+    }
+    Ok(filled)
+}
+
+/// The output of a start that is done. The log has none for a delivery, so it is derived.
+pub(super) fn output(start: &Call, input: &str, parent: &wire::Transaction) -> Option<Json> {
+    let output_of = |branch: &wire::BranchView| {
+        let json = branch.output_json.clone().or(branch.output.as_ref().map(Json::to_string))?;
+        Some((branch.name.clone(), Proof(json)))
+    };
+    let outputs = parent.branches.iter().filter_map(output_of);
+    let outputs = Vec::from_iter(outputs.chain(other_values(&parent.gid, None)));
+    let gid = template::text(StartBody::of(start).ok()?.gid.as_str()?, input, &outputs).ok()?;
+    Some(json!({ "gid": gid }))
+}

@@ -1,0 +1,410 @@
+//! Reconciliation: compares the data of a database, or of the event store, with the log.
+//!
+//! A standby that took over, or a restored copy, may lack the last transactions that were committed
+//! at the old server. Each branch left a mark with its work, so where the mark is missing, the work
+//! is missing. The node looks for missing marks at its start and after every change of the server.
+//! It starts with the newest transaction and goes back until nothing is missing on a page, because
+//! a loss always affects the newest ones.
+
+pub(super) mod shares;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use handfast_core::{
+    id::{BranchId, RunId},
+    transaction::{Index, Input, Known, Live, Saved},
+    vote::Proof,
+};
+use handfast_log::{ListQuery, LogError, LogReader, Position};
+use handfast_participants::Mark;
+use handfast_runtime::{TURN_MAX, now_ms};
+use handfast_wire as wire;
+use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
+
+use self::shares::ServerChanged;
+use super::Recovery;
+use crate::{
+    model::{Rejected, replay},
+    resources::Resource,
+};
+
+/// Most transactions on a page.
+const PAGE: usize = 500;
+/// A comparison ends after so many pages in a row without a branch that has prepared. A database
+/// that only takes SQL steps would otherwise have the whole log read at each start.
+const EMPTY_PAGES_MAX: usize = 100;
+/// Most time for a database to look up the marks of a page.
+const WITHIN: Duration = Duration::from_secs(30);
+/// How long a change of the server may go unnoticed. What was committed in that time is at the new
+/// server, and proves nothing about what was committed before.
+const UNNOTICED_MS: u64 = 15_000;
+/// A branch that has ended within this time still has its mark: marks are kept for a day.
+const RECENT_MS: u64 = 20 * 3_600_000;
+
+/// The servers that answered last, by resource.
+pub(crate) struct Servers {
+    /// When this process started, in ms since 1970.
+    started_at_ms: u64,
+    all: Mutex<BTreeMap<String, Server>>,
+}
+
+#[derive(Default)]
+struct Server {
+    /// `None` until its data was compared.
+    name: Option<String>,
+    /// When it last answered this process.
+    seen_at_ms: Option<u64>,
+    is_compared: bool,
+    /// Its last comparison has found all that it lost, unless it came before this time.
+    covers_from_ms: u64,
+}
+
+impl Servers {
+    pub(crate) fn new() -> Self {
+        Self { started_at_ms: now_ms(), all: Mutex::default() }
+    }
+
+    /// Notes that a server answers. If it is another one than before, and its data is not being
+    /// compared yet, returns when the previous one last answered, or else when this process
+    /// started.
+    pub(super) fn changed(&self, resource: &str, server: &str) -> Option<u64> {
+        let mut all = self.lock();
+        let last = all.entry(resource.into()).or_default();
+        if last.name.as_deref() == Some(server) {
+            last.seen_at_ms = Some(now_ms());
+            return None;
+        }
+        let since_ms = last.seen_at_ms.unwrap_or(self.started_at_ms);
+        (!std::mem::replace(&mut last.is_compared, true)).then_some(since_ms)
+    }
+
+    /// Ends a comparison; `server` is `None` if the comparison failed.
+    fn compared(&self, resource: &str, server: Option<&str>) {
+        if let Some(last) = self.lock().get_mut(resource) {
+            last.is_compared = false;
+            if let Some(server) = server {
+                let since_ms = last.seen_at_ms.unwrap_or(self.started_at_ms);
+                last.covers_from_ms = if last.name.is_some() { 0 } else { since_ms };
+                (last.name, last.seen_at_ms) = (Some(server.into()), Some(now_ms()));
+            }
+        }
+    }
+
+    fn has_seen_one(&self, resource: &str) -> bool {
+        self.lock().get(resource).is_some_and(|last| last.name.is_some())
+    }
+
+    /// Whether this server's data were compared back to a time. If not, a later search does that.
+    fn compare_back_to(&self, resource: &str, server: &str, seen_at_ms: u64) -> bool {
+        let mut all = self.lock();
+        let last = all.get_mut(resource).filter(|last| last.name.as_deref() == Some(server));
+        let Some(last) = last.filter(|last| !last.is_compared) else { return false };
+        if last.covers_from_ms > seen_at_ms {
+            (last.name, last.seen_at_ms) = (None, Some(seen_at_ms));
+        }
+        last.name.is_some()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Server>> {
+        self.all.lock()
+    }
+}
+
+/// Compares a resource's data with the log, because another server answers than before, or the
+/// server was restarted.
+pub(super) async fn after_change(recovery: Arc<Recovery>, changed: ServerChanged) {
+    let ServerChanged { resource: name, server, seen_at_ms } = changed;
+    let compared = newest(&recovery, &recovery.resources[&name], seen_at_ms).await;
+    recovery.servers.compared(&name, compared.is_ok().then_some(&*server));
+    match compared {
+        Ok((0, asked)) => tracing::debug!(resource = name, server, asked, "nothing is lost"),
+        Ok((found, asked)) => tracing::error!(
+            resource = name,
+            server,
+            asked,
+            found,
+            "the server has changed, and its data are not what was committed there: \
+             `handfast tx ls --state mixed` lists what is lost"
+        ),
+        Err(why) => tracing::warn!(resource = name, server, %why, "its data were not compared yet"),
+    }
+}
+
+/// Compares from the newest transaction back. Ends with a page without differences that goes back
+/// to a time when the previous server was known to answer. Returns how many branches differ, and
+/// how many were compared.
+async fn newest(
+    recovery: &Arc<Recovery>,
+    resource: &Arc<Resource>,
+    seen_at_ms: u64,
+) -> Result<(usize, u64), Rejected> {
+    let (mut query, mut certain_ms) = (PageQuery::default(), None);
+    let (mut found, mut asked, mut empty_pages) = (0, 0, 0);
+    loop {
+        let page = compare(recovery, resource, &query).await?;
+        found += page.found.len();
+        asked += page.asked;
+        // The last change before that time proves that the node was running then, and would have
+        // noticed another server.
+        let before = page.changed_ms.iter().find(|at_ms| **at_ms <= seen_at_ms);
+        certain_ms = certain_ms.or(before.map(|at_ms| at_ms.saturating_sub(UNNOTICED_MS)));
+        let is_certain = page.changed_ms.last().is_some_and(|at_ms| Some(*at_ms) < certain_ms);
+        empty_pages = if page.asked == 0 { empty_pages + 1 } else { 0 };
+        let is_telling = page.asked > 0 || empty_pages >= EMPTY_PAGES_MAX;
+        let is_whole = is_telling && page.found.is_empty() && is_certain;
+        query.before = page.next;
+        if query.before.is_none() || is_whole {
+            return Ok((found, asked));
+        }
+    }
+}
+
+/// Which transactions are compared, and how.
+#[derive(Clone, Default)]
+struct PageQuery {
+    /// Only what changed before this position.
+    before: Option<Position>,
+    /// Only what changed at this time or later, in ms since 1970.
+    since_ms: u64,
+    /// Differences are not recorded.
+    is_dry: bool,
+}
+
+/// The result of a page.
+struct ComparedPage {
+    found: Vec<wire::Differing>,
+    asked: u64,
+    untold: u64,
+    /// When its transactions changed last, newest first.
+    changed_ms: Vec<u64>,
+    next: Option<Position>,
+}
+
+/// A branch that is finished, as far as the node knows.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FinishedBranch {
+    gid: String,
+    run: RunId,
+    branch: Index,
+    name: String,
+    proof: Proof,
+    committed: bool,
+    at_ms: u64,
+}
+
+/// How a branch has ended, by the data of its resource.
+#[derive(Clone, Serialize, Deserialize)]
+struct Difference {
+    gid: String,
+    run: RunId,
+    branch: Index,
+    committed: bool,
+}
+
+/// A transaction of a page.
+struct LoggedTransaction {
+    gid: String,
+    at_ms: u64,
+    /// The recorded state; `None` if only memory knows the progress of the branches.
+    saved: Option<Saved>,
+}
+
+impl Recovery {
+    /// Compares one page of the transactions that ended at a resource with the resource's data,
+    /// from the newest back. Transactions that differ become mixed, unless it is a dry run.
+    pub(crate) async fn reconcile(
+        self: &Arc<Self>,
+        resource: &str,
+        wanted: &wire::Reconcile,
+    ) -> Result<wire::Reconciled, Rejected> {
+        let found = self.resources.find(resource)?;
+        let before = wanted.after.as_ref().map(|after| {
+            after.parse().map_err(|_| Rejected::WrongState(format!("`{after}` is no page")))
+        });
+        let query = PageQuery {
+            before: before.transpose()?,
+            since_ms: wanted.since_ms.unwrap_or_default(),
+            is_dry: wanted.dry_run,
+        };
+        let ComparedPage { found, asked, untold, next, .. } = compare(self, found, &query).await?;
+        let next = next.map(|position| position.to_string());
+        Ok(wire::Reconciled { dry_run: query.is_dry, asked, untold, found, next })
+    }
+}
+
+/// Compares a page. The finished branches are read first and their marks after that, so that no
+/// mark is missing only because its commit was under way.
+async fn compare(
+    recovery: &Arc<Recovery>,
+    resource: &Arc<Resource>,
+    query: &PageQuery,
+) -> Result<ComparedPage, Rejected> {
+    let (node, name, wanted) = (Arc::clone(recovery), resource.name.clone(), query.clone());
+    let read =
+        recovery.runs.read(move |reader| page(reader, &name, &wanted, || node.role.is_stopping()));
+    let (lines, next) = read.await?;
+    if recovery.role.is_stopping() {
+        return Err(Rejected::Stopping);
+    }
+    let changed_ms = lines.iter().map(|line| line.at_ms).collect();
+    let ended = ended(recovery, &resource.name, lines).await?;
+    let asked = ended.iter().map(|one| {
+        let (cluster, run, index) = (recovery.runs.cluster().clone(), one.run, one.branch);
+        (BranchId { cluster, run, index }, one.proof.clone())
+    });
+    let asked: Vec<_> = asked.collect();
+    let marks = match asked.is_empty() {
+        true => Vec::new(),
+        false => {
+            let marks = tokio::time::timeout(WITHIN, resource.participant.marks(asked)).await;
+            let late = || Rejected::NoAnswer(format!("no answer within {WITHIN:?}"));
+            marks.map_err(|_| late())?.map_err(|fault| Rejected::NoAnswer(fault.0))?
+        }
+    };
+    let untold = marks.iter().filter(|mark| **mark == Mark::Unknown).count() as u64;
+    warn_of_unproved_commits(resource, &ended, &marks);
+    let (mut found, mut differences) = (Vec::new(), Vec::new());
+    for (one, mark) in ended.iter().zip(&marks) {
+        let committed = *mark == Mark::Present;
+        if *mark == Mark::Unknown || committed == one.committed {
+            continue;
+        }
+        let (gid, run, branch) = (one.gid.clone(), one.run, one.branch);
+        differences.push(Difference { gid, run, branch, committed });
+        found.push(wire::Differing {
+            gid: one.gid.clone(),
+            branch: one.name.clone(),
+            committed,
+            changed_at_ms: one.at_ms,
+        });
+    }
+    if !query.is_dry && !found.is_empty() {
+        shares::tell(recovery, differences).await?;
+    }
+    Ok(ComparedPage { asked: marks.len() as u64, untold, found, changed_ms, next })
+}
+
+/// A database that was restored without its marker table, or to a time before that, proves no loss.
+fn warn_of_unproved_commits(resource: &Resource, ended: &[FinishedBranch], marks: &[Mark]) {
+    let since_ms = now_ms().saturating_sub(RECENT_MS);
+    let unknown = ended.iter().zip(marks).filter(|(_, mark)| **mark == Mark::Unknown);
+    let mut unproved = unknown.filter(|(one, _)| one.committed && one.at_ms >= since_ms);
+    let is_database = resource.participant.leasing().is_some();
+    if is_database && let Some((first, _)) = unproved.next() {
+        let count = unproved.count() + 1;
+        tracing::warn!(
+            resource = resource.name,
+            count,
+            such_as = first.gid,
+            "committed branches have no mark, and may be lost although they are not mixed: if the \
+             database was restored without its marker table, compare its data by hand"
+        );
+    }
+}
+
+/// Returns when the partition has taken them, so that a list of mixed transactions shows them.
+async fn record(recovery: &Recovery, differences: &[Difference]) -> Result<(), Rejected> {
+    for Difference { gid, run, branch, committed } in differences.iter().cloned() {
+        let detail = match committed {
+            true => "its mark is in the database's data",
+            false => "its mark is missing: the database's data are without it",
+        };
+        recovery
+            .runs
+            .send(&gid.into(), Input::Seen { run, branch, committed, detail: detail.into() });
+    }
+    recovery.runs.ask(|_| ()).await
+}
+
+/// The transactions of a page, and where the next one begins. It is cut short when the node stops,
+/// because a hand-over waits for it, and each line is a round trip to the store.
+fn page(
+    reader: &dyn LogReader,
+    resource: &str,
+    query: &PageQuery,
+    is_stopping: impl Fn() -> bool,
+) -> Result<(Vec<LoggedTransaction>, Option<Position>), LogError> {
+    let label = Some(resource.to_owned());
+    let wanted = ListQuery { label, before: query.before, limit: PAGE, ..ListQuery::default() };
+    let page = reader.list(&wanted)?;
+    let is_last = page.lines.last().is_some_and(|line| line.changed_at_ms < query.since_ms);
+    let lines = page.lines.into_iter().filter(|line| line.changed_at_ms >= query.since_ms);
+    // No branch has ended before the decision, and a million runs may wait for theirs.
+    let lines = lines.filter(|line| line.state != "running-waiting");
+    let line = |line: handfast_log::Line| {
+        // A damaged transaction is left out; the others are compared all the same.
+        let read = || replay(&reader.stream(&line.name).ok()?);
+        let saved = if line.open { None } else { read() };
+        LoggedTransaction { gid: line.name, at_ms: line.changed_at_ms, saved }
+    };
+    let lines = lines.take_while(|_| !is_stopping());
+    Ok((lines.map(line).collect(), page.next.filter(|_| !is_last)))
+}
+
+/// The finished branches of these transactions at one resource.
+async fn ended(
+    recovery: &Arc<Recovery>,
+    resource: &str,
+    lines: Vec<LoggedTransaction>,
+) -> Result<Vec<FinishedBranch>, Rejected> {
+    let mut all = Vec::new();
+    let (closed, open): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.saved.is_some());
+    for line in closed {
+        let known = line.saved.as_ref().and_then(|saved| saved.known.as_ref());
+        all.extend(known.into_iter().flat_map(|known| {
+            ended_of(known, &Live::default(), resource, (&line.gid, line.at_ms))
+        }));
+    }
+    let open: Vec<_> = open.into_iter().map(|line| (line.gid, line.at_ms)).collect();
+    all.extend(shares::ended(recovery, resource, open).await?);
+    Ok(all)
+}
+
+/// The same for open transactions, each with the time of its last change.
+async fn ended_in_memory(
+    recovery: &Recovery,
+    resource: &str,
+    open: &[(String, u64)],
+) -> Result<Vec<FinishedBranch>, Rejected> {
+    let mut all = Vec::new();
+    for some in open.chunks(TURN_MAX) {
+        let (some, name) = (some.to_vec(), resource.to_owned());
+        let found = recovery.runs.ask(move |partition| {
+            let mut found = Vec::new();
+            for (gid, at_ms) in some {
+                let Ok(Some((saved, live))) = partition.look(&gid) else { continue };
+                let Some(known) = &saved.known else { continue };
+                found.extend(ended_of(known, &live, &name, (&gid, at_ms)));
+            }
+            found
+        });
+        all.extend(found.await?);
+    }
+    Ok(all)
+}
+
+fn ended_of(
+    known: &Known,
+    live: &Live,
+    resource: &str,
+    (gid, at_ms): (&str, u64),
+) -> Vec<FinishedBranch> {
+    let here = (0..)
+        .zip(&known.branches)
+        .filter(|(at, branch)| branch.resource == resource && !known.is_called(*at));
+    let ended = here.filter_map(|(at, branch)| {
+        Some(FinishedBranch {
+            gid: gid.into(),
+            run: known.run,
+            branch: at,
+            name: branch.name.clone(),
+            proof: branch.proof.clone(),
+            committed: known.ended(live, at)?,
+            at_ms,
+        })
+    });
+    ended.collect()
+}

@@ -1,0 +1,158 @@
+//! Claims one resource: by a session, by an epoch, or, as a share, by reading the owner's claim.
+
+use std::time::Instant;
+
+use handfast_core::id::BranchId;
+use handfast_node_base::platform::cluster::ownership::ClusterRole;
+use handfast_participants::{
+    Claim, Epoch, EpochClaim, Finding, InDoubt, Level, Preparer, Unreachable,
+};
+
+use super::{Resource, within};
+
+/// Most attempts of one claim by epoch. Each but the last finds epochs that it may replace.
+const EPOCH_TRIES: usize = 4;
+
+impl Resource {
+    /// Claims it for this node, or renews the claim.
+    pub(crate) async fn claim(&self) -> Result<(), Unreachable> {
+        self.claim_now(&self.claiming.lock().await).await
+    }
+
+    pub(super) async fn claim_now(
+        &self,
+        _one: &tokio::sync::MutexGuard<'_, ()>,
+    ) -> Result<(), Unreachable> {
+        let since = Instant::now();
+        let was_ours = self.seen().claimed.is_some();
+        let members = self.role.ownership().members();
+        if let Some((members, sharing)) = members.zip(self.participant.sharing()) {
+            sharing.know_epochs(members.spread.map().last_epoch);
+        }
+        let is_share = matches!(self.role.ownership().role(), ClusterRole::Share(_));
+        let claim = match self.role.ownership().epoch() {
+            Some(_) if is_share => self.read_claim(was_ours).await?,
+            None => within(self.participant.claim()).await?,
+            Some(epoch) => self.claim_epoch(epoch, was_ours).await?,
+        };
+        let is_ours = claim == Claim::Ours;
+        // A service has nothing to report here, and need not answer before its first call.
+        let is_first = is_ours && !was_ours && !self.can.takes_calls && !self.is_at_owner();
+        if is_first || self.role.ownership().is_news(&self.name, &claim) {
+            let found = self.check_start().await?;
+            self.role.ownership().told(&self.name, claim, found.server, was_ours);
+        }
+        if is_ours {
+            self.seen().claimed = Some(since);
+        }
+        Ok(())
+    }
+
+    /// Fences the node if a start has worked here that its log does not know.
+    async fn check_start(&self) -> Result<InDoubt, Unreachable> {
+        let mut found = within(self.participant.in_doubt()).await?;
+        let mut known = 0;
+        // The start may be that of a share which has joined a moment ago.
+        while let Some(sharing) = self.role.ownership().members().and(self.participant.sharing())
+            && let Some(later) = found.later.filter(|later| *later > known)
+        {
+            let map = self.role.ownership().confirmed_map().await;
+            known = map.map_err(|problem| Unreachable(problem.line()))?.last_epoch;
+            if later > known {
+                break;
+            }
+            sharing.know_epochs(known);
+            found = within(self.participant.in_doubt()).await?;
+        }
+        if let Some(later) = found.later {
+            // It may be that of a successor.
+            self.role.ownership().confirm().await.map_err(|problem| Unreachable(problem.line()))?;
+            self.role.ownership().lacks_log(&self.name, later);
+        }
+        Ok(found)
+    }
+
+    /// Who has prepared a branch. A participant takes the row of a start that it does not know for
+    /// the trace of a second node. It may be that of a share which has joined a moment ago, so this
+    /// asks until the participant knows all of them.
+    pub(crate) async fn preparer(&self, branch: BranchId) -> Result<Preparer, Unreachable> {
+        let ownership = self.role.ownership();
+        let mut known_epoch = None;
+        loop {
+            let told = self.participant.preparer(branch.clone()).await?;
+            let sharing = ownership.members().and(self.participant.sharing());
+            let Some(sharing) = sharing.filter(|_| told == Preparer::Node) else { return Ok(told) };
+            let map = ownership.confirmed_map().await.map_err(|why| Unreachable(why.line()))?;
+            if known_epoch.replace(map.last_epoch) == Some(map.last_epoch) {
+                return Ok(told);
+            }
+            sharing.know_epochs(map.last_epoch);
+        }
+    }
+
+    /// Replaces the epochs of earlier owners, which also ends their work here.
+    async fn claim_epoch(&self, ours: Epoch, was_ours: bool) -> Result<Claim, Unreachable> {
+        if !was_ours && self.can.keeps_claims {
+            // First, because a node with a wrong store must leave no trace.
+            self.check_start().await?;
+        }
+        let mut replaces = Vec::new();
+        for _ in 0..EPOCH_TRIES {
+            if self.role.ownership().is_fenced() {
+                break;
+            }
+            match within(self.participant.claim_epoch(ours, replaces.clone())).await? {
+                EpochClaim::Ours => return Ok(Claim::Ours),
+                EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
+                EpochClaim::Others(others) => {
+                    for other in others {
+                        self.role.ownership().check_earlier(&self.name, other).await?;
+                        replaces.push(other);
+                    }
+                }
+            }
+        }
+        Err(Unreachable("it is claimed by another owner".into()))
+    }
+
+    /// Checks that the store knows whoever has claimed the resource. That owner need not live.
+    async fn read_claim(&self, was_ours: bool) -> Result<Claim, Unreachable> {
+        let Some(sharing) = self.participant.sharing() else { return Ok(Claim::Ours) };
+        if !was_ours && self.can.keeps_claims {
+            self.check_start().await?;
+        }
+        let kept = match within(sharing.read_claim()).await? {
+            EpochClaim::Ours => Vec::new(),
+            EpochClaim::Session(holder) => return Ok(Claim::Others(holder)),
+            EpochClaim::Others(kept) => kept,
+        };
+        let known = self.seen().owners.clone();
+        for owner in kept.iter().filter(|one| !known.contains(&(one.number, one.id))) {
+            self.role.ownership().check_earlier(&self.name, *owner).await?;
+        }
+        self.seen().owners = kept.iter().map(|owner| (owner.number, owner.id)).collect();
+        Ok(Claim::Ours)
+    }
+
+    /// Whether a share reaches it only through the owner, who may be away.
+    pub(crate) fn is_at_owner(&self) -> bool {
+        matches!(self.receiver, Some(super::MessageReceiver::RemoteStore(_)))
+    }
+
+    /// The warning about a shard that does not show the owner's claim, and so has only one floor.
+    pub(crate) async fn old_shard(&self) -> Option<Finding> {
+        let is_shard = self.seen().peer.is_some();
+        let sharing =
+            self.role.ownership().members().and(self.participant.sharing().filter(|_| is_shard))?;
+        self.claim().await.ok()?;
+        (sharing.read_claim().await.ok()? == EpochClaim::Ours).then(|| Finding {
+            level: Level::Warning,
+            code: "shard_too_old",
+            message:
+                "it does not know that several nodes work at once: after 100,000 branches, it \
+                      refuses those of all nodes but the newest"
+                    .into(),
+            cure: "upgrade the shard".into(),
+        })
+    }
+}

@@ -1,0 +1,148 @@
+//! The built-in resource `sagas`, whose deliveries start runs.
+
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use handfast_core::{
+    id::BranchId,
+    vote::{Ack, Cause, Proof, Refusal, Reply, RetryAfter},
+    work::Work,
+};
+use handfast_node_base::{
+    platform::scope::{Hide as _, Scope},
+    problem::{Problem, codes},
+};
+use handfast_participants::{
+    Asked, Branch, Capabilities, Finding, InDoubt, Participant, Pending, Prepared, ServiceCall,
+};
+
+use crate::model::{
+    Begin,
+    checks::Trace,
+    starts::{SagaStart, StartTerms},
+};
+
+const ONLY_STARTS: &str = "this resource only starts sagas";
+/// The longest chain of runs that start each other.
+const DEPTH_MAX: u32 = 100;
+/// The least pause before a start that has to wait is tried again.
+const PAUSE_MS: u64 = 250;
+
+/// The stored sagas, which are above the coordinator.
+pub trait SagaStarter: Send + Sync {
+    /// The terms of a start that a token adds now.
+    fn terms<'a>(
+        &'a self,
+        saga: &'a str,
+        version: Option<u32>,
+        scope: &'a Scope,
+        depth: u32,
+    ) -> BoxFuture<'a, Result<StartTerms, Problem>>;
+
+    /// The run that a start would begin. The starts of that run are not checked.
+    fn check(&self, start: SagaStart) -> BoxFuture<'_, Result<Begin, Problem>>;
+
+    /// Returns when the log has the run, whatever its outcome.
+    fn start(&self, start: SagaStart, trace: Trace) -> BoxFuture<'_, Result<(), Problem>>;
+}
+
+/// The participant that takes starts. The starter holds the coordinator, so this link is weak.
+#[derive(Default)]
+pub struct Starts(OnceLock<Weak<dyn SagaStarter>>);
+
+impl Starts {
+    pub fn install(&self, starter: &Arc<dyn SagaStarter>) {
+        self.0.get_or_init(|| Arc::downgrade(starter));
+    }
+
+    pub(crate) fn starter(&self) -> Result<Arc<dyn SagaStarter>, Problem> {
+        let starter = self.0.get().and_then(Weak::upgrade);
+        starter.ok_or_else(|| Problem::new(&codes::NOT_READY, "the node's sagas are not open"))
+    }
+
+    async fn deliver(&self, call: ServiceCall) -> Result<(), Reply> {
+        // Recovery delivers before the sagas are open.
+        let starter = self.starter().map_err(|problem| waiting(&problem))?;
+        let start = SagaStart::of(&call.call, &call.gid).map_err(|problem| reply(&problem))?;
+        if start.terms.depth > DEPTH_MAX {
+            return Err(Reply::Broken(format!(
+                "{DEPTH_MAX} runs have started each other, which is the limit; if that is no \
+                 loop, `handfast tx edit` begins a new chain"
+            )));
+        }
+        let context = format!("the run `{}`: ", start.gid);
+        let scope = start.terms.scope.clone();
+        let trace = Trace::of_texts(Some(&call.trace), Some(&call.trace_state));
+        starter.start(start, trace).await.map_err(|mut problem| {
+            problem.hide(&scope);
+            problem.wire_mut().detail.insert_str(0, &context);
+            reply(&problem)
+        })
+    }
+}
+
+/// A wait is no failure, so it does not slow the other starts in its queue.
+fn waiting(cause: &Problem) -> Reply {
+    Reply::RetryAfter(RetryAfter {
+        detail: cause.line(),
+        after_ms: PAUSE_MS,
+        may_be_done: false,
+        is_worked_on: true,
+    })
+}
+
+fn reply(problem: &Problem) -> Reply {
+    match problem.wire().status {
+        429 | 503 => Reply::Unsent(problem.line()),
+        500.. => Reply::Unknown(problem.line()),
+        _ if problem.wire().retryable => waiting(problem),
+        _ => Reply::Broken(problem.line()),
+    }
+}
+
+impl Participant for Starts {
+    fn kind(&self) -> &'static str {
+        "sagas"
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        let mut can = Capabilities::NONE;
+        can.takes_calls = true;
+        can
+    }
+
+    fn call(&self, call: ServiceCall) -> Pending<'_, Reply> {
+        Box::pin(async move {
+            if call.call.method != handfast_saga::START {
+                return Reply::Broken(ONLY_STARTS.into());
+            }
+            self.deliver(call).await.err().unwrap_or_else(|| Reply::Done(Proof::default()))
+        })
+    }
+
+    fn prepare(&self, _: Branch, _: Work, _: Duration) -> Pending<'_, Prepared> {
+        let code = codes::WRONG_WORK.name.into();
+        let refusal = Refusal { code, message: ONLY_STARTS.into(), cause: Cause::Request };
+        Box::pin(async { Prepared::no(refusal) })
+    }
+
+    fn commit(&self, _: BranchId, _: Proof) -> Pending<'_, Ack> {
+        Box::pin(async { Ack::Broken(ONLY_STARTS.into()) })
+    }
+
+    fn abort(&self, _: BranchId, _: Proof) -> Pending<'_, Ack> {
+        Box::pin(async { Ack::Broken(ONLY_STARTS.into()) })
+    }
+
+    /// It is never down.
+    fn in_doubt(&self) -> Asked<'_, InDoubt> {
+        Box::pin(async { Ok(InDoubt::default()) })
+    }
+
+    fn check(&self) -> Pending<'_, Vec<Finding>> {
+        Box::pin(async { Vec::new() })
+    }
+}

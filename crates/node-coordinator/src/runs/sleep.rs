@@ -1,0 +1,223 @@
+//! Runs that only wait leave memory, and are woken as after a restart.
+//!
+//! So a million of them cost a gid and a timer each, and a start need not read their records before
+//! the node is ready: the log's labels tell which they are.
+//!
+//! A run whose call is queued or paused leaves memory too. It is only evicted, and wakes without a
+//! restart, so it keeps its tries, its time, and whether a call may have arrived.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use handfast_core::{
+    id::RunId,
+    share::Blocks,
+    transaction::{Activity, Input, Known, Live, Timer, Transaction},
+};
+use handfast_log::{Line, LogError, NodeLog, Position};
+use handfast_node_base::platform::partition_host::Partition;
+use handfast_runtime::{Armed, NotTaken};
+
+use super::{Runs, backlog::read_progress_times, loss::Loss, table::RunTable};
+use crate::{
+    model::{Rejected, marked_run},
+    telemetry::Troubles,
+};
+
+/// A shorter wait is not worth a restart of the machine.
+const SLEEP_MS_MIN: u64 = 5_000;
+/// So many sleeping runs are loaded before the node is ready, so that most nodes know all by then.
+const LOADED_FIRST: usize = 2_048;
+/// How many of the others are loaded in one turn.
+const LOADED_AT_ONCE: usize = 256;
+/// The wait before the partition is asked again.
+const AGAIN: Duration = Duration::from_millis(5);
+/// An input that changes nothing, because no run has this id.
+const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
+
+/// The part of a [`Line`] that a start needs. A backlog may have millions.
+#[derive(Clone)]
+pub(super) struct OpenStream {
+    pub(super) gid: Arc<str>,
+    pub(super) last_position: Position,
+    pub(super) changed_at_ms: u64,
+    pub(super) has_failed: bool,
+    decided_run: Option<RunId>,
+}
+
+impl From<Line> for OpenStream {
+    fn from(line: Line) -> Self {
+        let is_decided = matches!(&*line.state, "deciding" | "committing" | "aborting");
+        Self {
+            decided_run: marked_run(&line.label).filter(|_| is_decided),
+            has_failed: line.label.split(' ').any(|word| word == Known::FAILED),
+            gid: line.name.into(),
+            last_position: line.last_position,
+            changed_at_ms: line.changed_at_ms,
+        }
+    }
+}
+
+/// The open transactions of a log.
+pub(crate) struct UnfinishedTransactions {
+    /// Those to load now.
+    pub(super) first: Vec<OpenStream>,
+    /// The gids of those that sleep, the latest to wake first.
+    pub(crate) later: Vec<Arc<str>>,
+}
+
+impl UnfinishedTransactions {
+    /// Reads the labels, and adds the runs that sleep to `table`. [`load`] must follow.
+    pub(crate) fn read(
+        visit_open: impl FnOnce(&mut dyn FnMut(Line)) -> Result<(), LogError>,
+        table: &RunTable,
+        loss: &Loss,
+    ) -> Result<Self, LogError> {
+        table.loading.fetch_add(1, Ordering::AcqRel);
+        let (mut first, mut asleep) = (Vec::new(), Vec::new());
+        visit_open(&mut |line| match (marked_run(&line.label), asleep_until(&line)) {
+            (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
+                asleep.push((until_ms, run, Arc::<str>::from(line.name)));
+            }
+            _ => first.push(OpenStream::from(line)),
+        })?;
+        first.sort_unstable_by_key(|stream| stream.last_position);
+        asleep.sort_unstable_by_key(|(until_ms, run, _)| std::cmp::Reverse((*until_ms, *run)));
+        table.insert_asleep(asleep.iter().map(|(_, run, gid)| (*run, Arc::clone(gid), None)));
+        Ok(Self { first, later: asleep.iter().map(|(.., gid)| Arc::clone(gid)).collect() })
+    }
+
+    /// The streams to load before the node is ready.
+    pub(crate) fn take_first(&mut self) -> Vec<Arc<str>> {
+        let soonest = self.later.drain(self.later.len().saturating_sub(LOADED_FIRST)..).rev();
+        self.first.iter().map(|stream| Arc::clone(&stream.gid)).chain(soonest).collect()
+    }
+
+    /// Restores since when transactions of an earlier process fail, and are in doubt. Those with
+    /// failures are read, or each recorded failure would make its run seem new.
+    pub(crate) fn date(
+        &self,
+        of: Blocks,
+        log: &mut dyn NodeLog,
+        table: &RunTable,
+        troubles: &Troubles,
+    ) -> Result<(), LogError> {
+        let streams = || self.first.iter().filter(|stream| of.holds(&stream.gid));
+        let failed = Vec::from_iter(streams().filter(|stream| stream.has_failed).cloned());
+        let times = read_progress_times(log, &failed)?;
+        let others = streams().filter(|it| !it.has_failed).map(|it| (it, it.changed_at_ms));
+        for (stream, since_ms) in failed.iter().zip(times).chain(others) {
+            troubles.date(&stream.gid, since_ms);
+            if let Some(run) = stream.decided_run {
+                table.began(run, since_ms);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn asleep_until(line: &Line) -> Option<u64> {
+    line.label.split(' ').find_map(|word| word.strip_prefix(Known::ASLEEP))?.parse().ok()
+}
+
+/// Follows which runs of a partition wait, and lets them sleep.
+pub(crate) fn watch(runs: &Arc<Runs>, partition: &mut Partition<Transaction>) {
+    let [for_change, for_evict, for_wake] = [(); 3].map(|()| Arc::clone(runs));
+    partition.on_change(Arc::new(move |_, saved, live, is_evicted| {
+        let Some(known) = &saved.known else { return };
+        if known.only_waits() {
+            for_change.table.rests(known.run);
+        } else if live.progress.iter().any(|branch| branch.activity == Activity::Waiting)
+            && (is_evicted || is_queued_or_paused(known, live))
+            && known.may_sleep(live)
+        {
+            for_change.table.count_as_waiting(known.run);
+        }
+    }));
+    partition.on_evict(Arc::new(move |gid, saved, live| {
+        let Some(known) = &saved.known else { return false };
+        let useless = for_evict.fall_asleep(gid, known, live);
+        let will_restart = useless.is_some();
+        let useless = useless.or_else(|| for_evict.sleep_evicted(gid, known, live));
+        useless.into_iter().flatten().for_each(|armed| for_evict.driver.disarm(armed));
+        will_restart
+    }));
+    partition.on_wake(Arc::new(move |_, saved, _| {
+        if let Some(armed) = saved.known.as_ref().and_then(|known| for_wake.table.wake(known.run)) {
+            for_wake.driver.disarm(armed);
+        }
+    }));
+}
+
+fn is_queued_or_paused(known: &Known, live: &Live) -> bool {
+    (0..).take(known.branches.len()).any(|at| live.queued(at).is_some() || known.is_paused(at))
+}
+
+/// Wakes each run once, the earliest first: that arms its timer, and counts it.
+pub(crate) async fn load(runs: Arc<Runs>, mut gids: Vec<Arc<str>>) {
+    while !gids.is_empty() {
+        for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
+            runs.send(&gid, Input::Fired(NUDGE));
+        }
+        if runs.after_turn(|| ()).await.is_err() {
+            return;
+        }
+    }
+    runs.table.loading.fetch_sub(1, Ordering::AcqRel);
+}
+
+impl Runs {
+    /// Returns the timers to disarm; `None` if a restart would lose something, or comes too soon.
+    fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
+        let until_ms = known.asleep_until()?;
+        let has_caller = !live.waiters.is_empty()
+            || !live.adders.is_empty()
+            || live.voting.as_ref().is_some_and(|voting| voting.hold || voting.open);
+        let is_long = until_ms > self.now_ms().saturating_add(SLEEP_MS_MIN);
+        let may_sleep = is_long && !has_caller;
+        (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
+        self.table
+            .fall_asleep(known.run, until_ms)
+            .inspect(|_| self.telemetry.spans().forget(known.run))
+    }
+
+    /// Shrinks the entry of an evicted run that waits for a queue or an operator. Returns the
+    /// timers to disarm.
+    fn sleep_evicted(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
+        let may_sleep = is_queued_or_paused(known, live) && known.may_sleep(live);
+        (may_sleep && !self.loss.holds(gid, known.run)).then_some(())?;
+        self.table
+            .sleep_evicted(known.run, known.decision.is_some())
+            .inspect(|_| self.telemetry.spans().forget(known.run))
+    }
+
+    /// Runs `job` on the partition's thread after the next turn. Waits for room in its queue.
+    async fn after_turn<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Clone + Send + 'static,
+    ) -> Result<T, NotTaken> {
+        loop {
+            let job = job.clone();
+            match self.driver.ask(move |_| job()).await {
+                Err(NotTaken::Full) => tokio::time::sleep(AGAIN).await,
+                done => return done,
+            }
+        }
+    }
+
+    /// Moves the clock forward, and returns its time when the timers that are due have fired.
+    pub(crate) async fn skip(self: &Arc<Self>, ms: u64) -> Result<u64, Rejected> {
+        // Inputs that came before must arm their timers by the old time.
+        self.ask_unless_store_is_down(|_| ()).await?;
+        self.driver.skip(ms);
+        let for_job = Arc::clone(self);
+        let is_done =
+            move || for_job.table.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
+        while !self.after_turn(is_done.clone()).await? {
+            tokio::time::sleep(AGAIN).await;
+        }
+        Ok(self.now_ms())
+    }
+}

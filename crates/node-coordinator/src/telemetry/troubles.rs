@@ -1,0 +1,305 @@
+//! The open transactions that fail or are evicted, by what is wrong with them.
+//!
+//! The last answers of branches are only in memory, and an evicted machine cannot be looked at
+//! without reading the log. So the partition's thread notes both here after each turn. Transactions
+//! with equal troubles share one [`FailureSignature`]. One that goes well has no entry, and takes
+//! no lock while the table is empty. Neither has one that only waits: see [`WaitCounts`].
+
+pub(super) mod list;
+pub(super) mod pattern;
+pub(super) mod summary;
+mod waiting;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use foldhash::fast::RandomState;
+use handfast_core::{
+    id::RunId,
+    share::Blocks,
+    transaction::{Activity, Fate, Index, Known, Live, Saved, Transaction},
+};
+use handfast_node_base::platform::partition_host::Partition;
+use handfast_runtime::Clock;
+use handfast_wire::{self as wire, ConcernKind};
+use parking_lot::{Mutex, MutexGuard};
+
+use self::{pattern::pattern, waiting::WaitCounts};
+use super::{positions::Positions, stuck_log};
+use crate::model::{functions::without_stack, view};
+pub use waiting::WaitingRuns;
+
+/// A branch is retrying after this many failed calls. Fewer are the usual noise of a network.
+const FAILED_CALLS_MIN: u32 = 3;
+
+/// Most entries that are copied, or machines that are counted, while a turn may wait.
+const AT_ONCE: usize = 1_024;
+
+/// Bounded by the number of open transactions.
+#[derive(Default)]
+pub struct Troubles {
+    /// The cluster's time, since the times of shares are compared.
+    clock: Clock,
+    has_entries: AtomicBool,
+    table: Mutex<Table>,
+    pub waiting: WaitCounts,
+    pub(crate) positions: Positions,
+}
+
+#[derive(Default)]
+struct Table {
+    entries: BTreeMap<Arc<str>, TroubledRun>,
+    /// The evicted runs without a trouble. A backlog may have millions, so nothing walks them.
+    untroubled: BTreeMap<Arc<str>, Arc<FailureSignature>>,
+    shapes: HashMap<Arc<FailureSignature>, TransactionsOfSignature, RandomState>,
+}
+
+#[derive(Clone)]
+struct TroubledRun {
+    run: RunId,
+    /// When it got this entry; for one from before this process, when it last changed.
+    since_ms: u64,
+    shape: Arc<FailureSignature>,
+}
+
+/// All that counts and filters need to know of a transaction.
+#[derive(PartialEq, Eq, Hash)]
+struct FailureSignature {
+    state: &'static str,
+    /// Without its version.
+    saga: Option<String>,
+    /// Sorted, and each once.
+    troubles: Vec<Trouble>,
+    /// A bit for each step that is paused.
+    paused_steps: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Trouble {
+    kind: ConcernKind,
+    resource: String,
+    /// The [`pattern`] of the answer.
+    error: String,
+}
+
+/// The transactions of a shape.
+struct TransactionsOfSignature {
+    count: u64,
+    /// For each trouble, a recent answer.
+    answers: Vec<String>,
+}
+
+/// The kind of a trouble, its resource, and the answer.
+type FailingCall<'a> = (ConcernKind, &'a str, &'a str);
+
+impl Troubles {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, ..Self::default() }
+    }
+
+    /// Follows the machines of a partition from now on.
+    pub(crate) fn watch(self: &Arc<Self>, partition: &mut Partition<Transaction>) {
+        for (gid, saved, live) in partition.machines() {
+            self.note(gid, saved, live, false);
+        }
+        let troubles = Arc::clone(self);
+        partition.on_change(Arc::new(move |gid, saved, live, is_evicted| {
+            troubles.note(gid, saved, live, is_evicted);
+        }));
+    }
+
+    /// Notes a machine that may have changed.
+    pub(crate) fn note(&self, gid: &Arc<str>, saved: &Saved, live: &Live, is_evicted: bool) {
+        let only_waits = saved.known.as_ref().is_some_and(|known| {
+            let only_waits = self.waiting.note(gid, known);
+            self.positions.note(gid, known, live, is_evicted || only_waits);
+            only_waits
+        });
+        let known = saved.known.as_ref().filter(|known| !known.finished && !only_waits);
+        let Some(known) = known.filter(|known| is_evicted || found(known, live).next().is_some())
+        else {
+            if self.has_entries.load(Ordering::Relaxed) {
+                let mut table = self.table.lock();
+                table.remove(gid);
+                self.has_entries.store(!table.shapes.is_empty(), Ordering::Relaxed);
+            }
+            return;
+        };
+        let (shape, answers) = shape(known, live);
+        let mut table = self.table.lock();
+        let shape = table.share(shape, answers);
+        let before = table.remove(gid);
+        self.has_entries.store(true, Ordering::Relaxed);
+        if shape.troubles.is_empty() {
+            table.untroubled.insert(Arc::clone(gid), shape);
+            return;
+        }
+        let paused_before = before.as_ref().map_or(0, |entry| entry.shape.paused_steps);
+        let newly_paused = shape.paused_steps & !paused_before;
+        let since_ms = before.map_or_else(|| self.clock.now_ms(), |entry| entry.since_ms);
+        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
+        drop(table);
+        for at in branches(known).filter(|at| newly_paused & (1 << *at) != 0) {
+            stuck_log::warn_of_pause(gid, known, at);
+        }
+    }
+
+    /// Forgets a transaction that has moved to another node.
+    pub(crate) fn forget(&self, gid: &Arc<str>, run: RunId) {
+        self.waiting.forget(gid, run);
+        self.positions.forget(gid);
+        self.table.lock().remove(gid);
+    }
+
+    /// A copy of the entries. The partition's thread gets the lock between its pieces.
+    fn entries(&self) -> Vec<(Arc<str>, TroubledRun)> {
+        let mut all = Vec::<(Arc<str>, TroubledRun)>::new();
+        loop {
+            all.reserve(AT_ONCE);
+            let after =
+                all.last().map_or(Bound::Unbounded, |it| Bound::Excluded(Arc::clone(&it.0)));
+            let (before, table) = (all.len(), self.table.lock());
+            let piece = table.entries.range((after, Bound::Unbounded)).take(AT_ONCE);
+            all.extend(piece.map(|(gid, entry)| (Arc::clone(gid), entry.clone())));
+            MutexGuard::unlock_fair(table);
+            if all.len() - before < AT_ONCE {
+                return all;
+            }
+        }
+    }
+
+    /// The first runs of these blocks that have a trouble.
+    pub(crate) fn gids(&self, blocks: Blocks, limit: usize) -> Vec<Arc<str>> {
+        let table = self.table.lock();
+        table.entries.keys().filter(|gid| blocks.holds(gid)).take(limit).cloned().collect()
+    }
+
+    /// Tells since when a transaction from before this process waits.
+    pub(crate) fn date(&self, gid: &str, at_ms: u64) {
+        if let Some(entry) = self.table.lock().entries.get_mut(gid) {
+            entry.since_ms = entry.since_ms.min(at_ms);
+        }
+    }
+}
+
+impl Table {
+    fn share(&mut self, shape: FailureSignature, answers: Vec<String>) -> Arc<FailureSignature> {
+        let before = self.shapes.remove_entry(&shape).map(|(shape, them)| (shape, them.count));
+        let (shape, count) = before.unwrap_or_else(|| (Arc::new(shape), 0));
+        self.shapes
+            .insert(Arc::clone(&shape), TransactionsOfSignature { count: count + 1, answers });
+        shape
+    }
+
+    /// Returns the entry, if the run had a trouble.
+    fn remove(&mut self, gid: &str) -> Option<TroubledRun> {
+        let entry = self.entries.remove(gid);
+        let shape = match &entry {
+            Some(entry) => Arc::clone(&entry.shape),
+            None => self.untroubled.remove(gid)?,
+        };
+        let sharers = self.shapes.get_mut(&shape)?;
+        sharers.count -= 1;
+        if sharers.count == 0 {
+            self.shapes.remove(&shape);
+        }
+        if self.shapes.is_empty() {
+            // Frees the memory that an outage needed.
+            *self = Self::default();
+        }
+        entry
+    }
+
+    fn contains(&self, gid: &str) -> bool {
+        self.entries.contains_key(gid) || self.untroubled.contains_key(gid)
+    }
+}
+
+fn branches(known: &Known) -> impl Iterator<Item = Index> {
+    (0..).take(known.branches.len())
+}
+
+fn shape(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
+    let trouble = |(kind, resource, answer): FailingCall| {
+        let trouble = Trouble { kind, resource: resource.into(), error: pattern(answer) };
+        (trouble, view::stuck::short_answer(answer))
+    };
+    let mut all: Vec<_> = found(known, live).map(trouble).collect();
+    all.sort_unstable();
+    all.dedup_by(|one, other| one.0 == other.0);
+    let (troubles, answers) = all.into_iter().unzip();
+    let saga = known.saga().and_then(|saga| saga.rsplit_once('@')).map(|(name, _)| name.into());
+    let paused_steps =
+        branches(known).filter(|at| known.is_paused(*at)).map(|at| 1_u64 << at).sum();
+    (FailureSignature { state: state(Some(known), live), saga, troubles, paused_steps }, answers)
+}
+
+/// The name of the state of an open transaction.
+fn state(known: Option<&Known>, live: &Live) -> &'static str {
+    match known {
+        _ if live.voting.as_ref().is_some_and(|voting| voting.is_held()) => "held",
+        Some(known) => known.state(),
+        None => "preparing",
+    }
+}
+
+fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = FailingCall<'a>> {
+    branches(known).filter_map(|at| of_branch(known, live, at)).chain(of_question(known, live))
+}
+
+fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingCall<'a>> {
+    let branch = &known.branches[usize::from(at)];
+    let (kind, answer) = match &branch.fate {
+        Fate::Heuristic(found) => (ConcernKind::Mixed, found.as_str()),
+        // It stays stuck in the log until its transaction ends.
+        Fate::Stuck(_) if live.activity(at) == Activity::Finished => return None,
+        Fate::Stuck(_) => (ConcernKind::Stuck, known.needs_operator(live, at)?),
+        Fate::Open | Fate::Applied | Fate::Resolved { .. } | Fate::Rerun(_) => {
+            let progress = live.progress.get(usize::from(at))?;
+            let goes_on = progress.activity == Activity::Waiting || progress.activity.is_called();
+            let fails =
+                goes_on && progress.calls() >= FAILED_CALLS_MIN && known.waits(at).is_none();
+            (ConcernKind::Retrying, progress.last_answer.as_deref().filter(|_| fails)?)
+        }
+    };
+    Some((kind, &branch.resource, without_stack(known, at, answer)))
+}
+
+/// The service that is asked whether its caller's local transaction has committed.
+fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<FailingCall<'a>> {
+    let answer = live.ask_answer.as_ref().or(known.ask_stuck.as_ref())?;
+    let ask = known.plan.as_ref().filter(|_| known.decision.is_none())?.terms.ask.as_ref()?;
+    let kind = match known.ask_stuck {
+        Some(_) => ConcernKind::Stuck,
+        None => (live.asks > FAILED_CALLS_MIN).then_some(ConcernKind::Retrying)?,
+    };
+    Some((kind, &ask.resource, answer))
+}
+
+impl Trouble {
+    /// A wait has none.
+    fn resource(&self) -> Option<String> {
+        Some(self.resource.clone()).filter(|resource| !resource.is_empty())
+    }
+
+    /// The filter that selects the transactions with this trouble.
+    fn filter(&self) -> wire::ListFilter {
+        let state = match self.kind {
+            ConcernKind::Mixed => "mixed",
+            ConcernKind::Stuck => "stuck",
+            _ => "retrying",
+        };
+        wire::ListFilter {
+            state: Some(state.into()),
+            resource: self.resource(),
+            error: Some(self.error.clone()),
+            ..wire::ListFilter::default()
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! The groups of subscriptions, whose only worker is the node itself.
+
+use handfast_node_base::{
+    platform::context::Unlimited,
+    problem::{Problem, codes},
+};
+use handfast_wire as wire;
+
+use super::{Groups, checks, troubles::Reading};
+
+/// A part of a subscription. One may go on working while another fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+pub enum Side {
+    /// It takes the events of its group.
+    Group,
+    /// It reads a broker, or publishes.
+    Broker,
+    /// It acts on a message.
+    Action,
+}
+
+/// How far a subscription has read its broker.
+#[derive(Clone, Copy, Debug, Default)]
+#[doc(hidden)]
+pub struct AtBroker {
+    /// The messages that wait there; `None` if the broker does not tell.
+    pub waiting: Option<u64>,
+    /// It has handled or held all that the broker had at this time.
+    pub read_up_to_ms: u64,
+}
+
+impl Groups {
+    /// How far a subscription has read its broker.
+    #[doc(hidden)]
+    pub fn at_broker(&self, name: &str) -> AtBroker {
+        self.0.at_brokers.lock().get(name).copied().unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    pub fn set_at_broker(&self, name: &str, at: AtBroker) {
+        self.0.at_brokers.lock().insert(name.into(), at);
+    }
+
+    pub(super) fn add_broker_lag(&self, group: &mut wire::ConsumerGroup) {
+        group.broker_lag = self.at_broker(&group.name).waiting;
+        group.lag += group.broker_lag.unwrap_or(0);
+    }
+
+    /// From now on, nobody else takes this group's events or deletes it.
+    #[doc(hidden)]
+    pub fn reserve(&self, name: &str, is_reserved: bool) {
+        let mut reserved = self.0.reserved.lock();
+        match is_reserved {
+            true => reserved.insert(name.into()),
+            false => reserved.remove(name),
+        };
+    }
+
+    /// Whether it is the group of a subscription.
+    #[doc(hidden)]
+    pub fn is_reserved(&self, name: &str) -> bool {
+        self.0.reserved.lock().contains(name)
+    }
+
+    /// Whether the node has subscriptions.
+    #[doc(hidden)]
+    pub fn has_reserved(&self) -> bool {
+        !self.0.reserved.lock().is_empty()
+    }
+
+    /// Refuses a request that would take messages from a subscription.
+    pub(super) fn check_not_reserved(&self, name: &str) -> Result<(), Problem> {
+        if !self.is_reserved(name) {
+            return Ok(());
+        }
+        let detail = format!("`{name}` is the group of a subscription, and the node is its worker");
+        let cure = "Use another group, or remove the subscription from the settings and restart.";
+        Err(Problem::new(&codes::BAD_GROUP, detail).cure(cure))
+    }
+
+    /// As [`Groups::create`], for the subscription itself.
+    #[doc(hidden)]
+    pub async fn create_reserved(
+        &self,
+        name: &str,
+        settings: wire::GroupSettings,
+    ) -> Result<(), Problem> {
+        self.0.events.ownership().check().await?;
+        self.add(&checks::name(name)?, settings).await.map(drop)
+    }
+
+    /// As [`Groups::take`], for the subscription itself.
+    #[doc(hidden)]
+    pub async fn take_reserved(
+        &self,
+        name: &str,
+        take: wire::TakeEvents,
+    ) -> Result<wire::TakenEvents, Problem> {
+        self.0.events.ownership().check().await?;
+        let taken = self.lease(&checks::name(name)?, take, &Unlimited).await?;
+        self.0.events.ownership().check().await?;
+        Ok(taken)
+    }
+
+    /// Shows why a subscription does not go on, or that it does again.
+    #[doc(hidden)]
+    pub fn set_trouble(&self, name: &str, side: Side, why: Option<String>) {
+        let (troubles, reading) = (&self.0.troubles, Reading::Subscription(side));
+        let Some(why) = why else { return troubles.succeeded(name, reading) };
+        if troubles.put(&name.into(), reading, why.clone()).as_ref() != Some(&why) {
+            tracing::warn!(subscription = name, why, "a subscription is stalled");
+        }
+    }
+
+    /// Why a subscription does not go on. It may have no group yet.
+    #[doc(hidden)]
+    pub fn trouble_of(&self, name: &str) -> Option<String> {
+        self.0.troubles.of(name)
+    }
+
+    /// The names of all subscriptions that do not go on, each with the reason.
+    #[doc(hidden)]
+    pub fn troubled_subscriptions(&self) -> Vec<(String, String)> {
+        let reserved = self.0.reserved.lock();
+        reserved.iter().filter_map(|name| Some((name.clone(), self.trouble_of(name)?))).collect()
+    }
+}

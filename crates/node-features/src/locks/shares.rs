@@ -1,0 +1,164 @@
+//! The calls by which shares take and release the locks of their transactions, as the owner answers
+//! them. The owner releases none by itself: only the holder of a gid knows whether it runs.
+
+use std::{sync::Arc, time::Duration};
+
+use handfast_core::share::{BLOCKS, Blocks, block};
+use handfast_node_base::{platform::cluster::node_calls::Call, problem::Problem};
+use handfast_wire as wire;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Locks, Refused,
+    transactions::{Asker, Held},
+};
+
+/// An answer to [`ListLocks`] gets no further block once it has so many locks.
+const LISTED_MAX: usize = 4_096;
+
+/// Takes the locks of a transaction that is about to begin.
+#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct TakeLocks {
+    pub gid: String,
+    pub asker: Asker,
+    pub names: Vec<Arc<str>>,
+    pub wait: Duration,
+}
+
+/// The answer to [`TakeLocks`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[doc(hidden)]
+pub enum Took {
+    All(Vec<Held>),
+    Held(wire::LockHeld),
+    Deadlock(String),
+    Busy(Arc<str>),
+    Damaged(Arc<str>),
+    /// The owner is going. Its successor may find some of the locks granted.
+    Interrupted,
+}
+
+impl Call for TakeLocks {
+    const NAME: &'static str = "take-locks";
+    /// A second try would wait for the locks of the first.
+    const MAY_REPEAT: bool = false;
+    type Response = Took;
+}
+
+impl TakeLocks {
+    pub async fn at(self, locks: &Locks) -> Result<Took, Problem> {
+        let ownership = locks.ownership();
+        ownership.check().await?;
+        locks.check_hold()?;
+        let taking = locks.take(&self.gid, self.asker, &self.names, self.wait);
+        Ok(match ownership.unless_stopping(taking).await {
+            Some(Ok(taken)) => Took::All(taken.hand_out()),
+            Some(Err(Refused::Held(held))) => Took::Held(held),
+            Some(Err(Refused::Deadlock(cycle))) => Took::Deadlock(cycle),
+            Some(Err(Refused::Damaged(lock))) => Took::Damaged(lock),
+            Some(Err(Refused::Busy(lock))) if ownership.check().await.is_ok() => Took::Busy(lock),
+            Some(Err(Refused::Busy(_))) | None => Took::Interrupted,
+        })
+    }
+}
+
+/// Locks with the gids of their transactions.
+pub type ByGid = Vec<(Box<str>, Vec<Held>)>;
+
+/// Releases leases. Each is named by its token, so a late call cannot release the locks of a later
+/// run of the same gid.
+#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct ReleaseLocks {
+    pub held: ByGid,
+}
+
+impl Call for ReleaseLocks {
+    const NAME: &'static str = "release-locks";
+    const MAY_REPEAT: bool = true;
+    type Response = ();
+}
+
+impl ReleaseLocks {
+    pub async fn at(self, locks: &Locks) -> Result<(), Problem> {
+        locks.ownership().check().await?;
+        self.held.iter().for_each(|(gid, held)| locks.release_of(gid, held));
+        Ok(())
+    }
+}
+
+/// Lists the locks of transactions.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[doc(hidden)]
+pub enum ListLocks {
+    Of(Box<str>),
+    In(Blocks),
+}
+
+/// The answer to [`ListLocks`].
+#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Listed {
+    pub held: ByGid,
+    /// The blocks that did not fit.
+    pub rest: Blocks,
+    /// Whether no lock is granted, because of a loss.
+    pub is_on_hold: bool,
+}
+
+impl Call for ListLocks {
+    const NAME: &'static str = "list-locks";
+    const MAY_REPEAT: bool = true;
+    type Response = Listed;
+}
+
+impl ListLocks {
+    pub async fn at(self, locks: &Locks) -> Result<Listed, Problem> {
+        locks.ownership().check().await?;
+        let (all, is_on_hold) = (locks.holders().lock(), locks.hold().is_on());
+        let (held, rest) = match self {
+            Self::Of(gid) => {
+                (Vec::from_iter(all.get(&gid).map(|held| (gid, held.clone()))), Blocks::NONE)
+            }
+            Self::In(blocks) => {
+                let mut counts = vec![0; BLOCKS];
+                all.iter().for_each(|(gid, held)| counts[usize::from(block(gid))] += held.len());
+                let page = first_page(blocks, &counts);
+                let held = all.iter().filter(|(gid, _)| page.holds(gid));
+                (
+                    held.map(|(gid, held)| (gid.clone(), held.clone())).collect(),
+                    blocks.without(page),
+                )
+            }
+        };
+        Ok(Listed { held, rest, is_on_hold })
+    }
+}
+
+/// The first of these blocks, and those after it that fit into one answer.
+fn first_page(blocks: Blocks, counts: &[usize]) -> Blocks {
+    let mut listed = 0;
+    let fits = |block: &u8| {
+        let before = listed;
+        listed += counts[usize::from(*block)];
+        before < LISTED_MAX
+    };
+    blocks.iter().take_while(fits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_has_whole_blocks_and_at_least_one() {
+        let mut counts = [0; BLOCKS];
+        assert_eq!(first_page(Blocks::ALL, &counts), Blocks::ALL);
+        (counts[3], counts[7]) = (LISTED_MAX - 1, 2 * LISTED_MAX);
+        assert_eq!(first_page(Blocks::ALL, &counts), (0..=7).collect());
+        assert_eq!(first_page((7..9).collect(), &counts), (7..=7).collect());
+    }
+}

@@ -1,6 +1,0 @@
-//! A node among others: whether it may act, which blocks it holds, and how it calls the others.
-
-pub(crate) mod held_blocks;
-pub mod node_calls;
-pub mod ownership;
-pub(crate) mod scatter_gather;
