@@ -4,7 +4,6 @@
 //! spread cluster. They tell `state` who does what. `relay` gets each request there, and `calls`
 //! each call of a node. docs/internals/cluster.md has the reasons.
 
-mod aim;
 mod calls;
 mod commands;
 mod contact;
@@ -20,6 +19,7 @@ mod share;
 mod state;
 mod status;
 mod subject;
+mod target_block;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

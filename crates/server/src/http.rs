@@ -8,10 +8,10 @@ pub mod listen;
 pub mod openapi;
 pub mod room;
 
-pub(crate) mod asked;
 pub(crate) mod body;
 pub(crate) mod errors;
 mod memory;
 pub(crate) mod path_param;
+pub(crate) mod query_params;
 
 pub use handfast_node::problem::{Problem, codes};

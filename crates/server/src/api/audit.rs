@@ -11,10 +11,10 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::Asked,
         auth::{Caller, Role::Read, Scope},
         body::Json,
         door::Routes,
+        query_params::QueryParams,
     },
 };
 
@@ -42,7 +42,7 @@ async fn list(
     State(api): State<Api>,
     Extension(Caller(token)): Extension<Caller>,
     Extension(scope): Extension<Scope>,
-    Asked(filter): Asked<wire::AuditFilter>,
+    QueryParams(filter): QueryParams<wire::AuditFilter>,
 ) -> Result<Json<wire::AuditPage>, Problem> {
     Ok(Json(api.audit().list(filter, &token, &scope).await?))
 }

@@ -26,11 +26,11 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::Asked,
         auth::{Caller, Role::Operate},
         codes,
         door::Routes,
         listen::Endless,
+        query_params::QueryParams,
     },
 };
 
@@ -49,7 +49,7 @@ pub(crate) fn routes_of<S: Clone + Send + Sync + 'static>(
     context: fn(&S) -> &Context,
 ) -> Routes<S> {
     let places = Arc::new(Semaphore::new(RUNNING_MAX));
-    let handler = move |State(state): State<S>, Extension(Caller(by)), Asked(wanted)| {
+    let handler = move |State(state): State<S>, Extension(Caller(by)), QueryParams(wanted)| {
         backup(context(&state).clone(), Arc::clone(&places), wanted, by)
     };
     Routes::default().on(Method::GET, "/v1/backup", Operate, handler)

@@ -10,10 +10,10 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::Role::Write,
         body::{self, Json},
         door::Routes,
+        query_params::NoQuery,
     },
 };
 

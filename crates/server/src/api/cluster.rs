@@ -9,11 +9,11 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::Role::{Operate, Read},
         body::Json,
         codes,
         door::Routes,
+        query_params::NoQuery,
     },
 };
 

@@ -5,7 +5,7 @@ use handfast_client::wire;
 
 use crate::{
     api::Api,
-    http::{Problem, asked::NoQuery, auth::Role::Operate, body::Json, door::Routes},
+    http::{Problem, auth::Role::Operate, body::Json, door::Routes, query_params::NoQuery},
     reload::{PATH, Reloader, not_from_files},
 };
 

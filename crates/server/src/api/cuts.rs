@@ -11,11 +11,11 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{Role::Write, Scope},
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -17,7 +17,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::{Asked, NoQuery},
         auth::{
             Caller,
             Role::{Operate, Read, Write},
@@ -25,8 +24,9 @@ use crate::{
         },
         body::{self, Bound, Json},
         codes,
-        door::{Access, Place, Routes},
+        door::{Access, RequestPermit, Routes},
         path_param::PathParam,
+        query_params::{NoQuery, QueryParams},
     },
 };
 
@@ -111,9 +111,9 @@ async fn append(
 async fn read(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     headers: HeaderMap,
-    Asked(filter): Asked<wire::EventFilter>,
+    QueryParams(filter): QueryParams<wire::EventFilter>,
 ) -> Result<Response, Problem> {
     if filter.follow || follow::is_accepted(&headers) {
         return follow::follow(&node.events().within(&scope), place, &headers, filter).await;
@@ -138,7 +138,7 @@ fn json(mut text: Vec<u8>) -> Response {
 async fn list(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
-    Asked(filter): Asked<wire::StreamFilter>,
+    QueryParams(filter): QueryParams<wire::StreamFilter>,
 ) -> Result<Json<wire::StreamList>, Problem> {
     node.events().within(&scope).streams(filter).await.map(Json)
 }
@@ -158,7 +158,7 @@ async fn read_stream(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
-    Asked(asked): Asked<wire::ReadStream>,
+    QueryParams(asked): QueryParams<wire::ReadStream>,
 ) -> Result<Response, Problem> {
     node.events().within(&scope).read_stream(name, asked).await.map(json)
 }

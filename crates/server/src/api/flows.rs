@@ -14,7 +14,6 @@ use crate::{
     },
     http::{
         Problem,
-        asked::{Asked, NoQuery},
         auth::{
             Caller,
             Role::{Operate, Read},
@@ -23,6 +22,7 @@ use crate::{
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
+        query_params::{NoQuery, QueryParams},
     },
 };
 
@@ -64,7 +64,7 @@ async fn apply(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
-    Asked(how): Asked<wire::ApplyFlow>,
+    QueryParams(how): QueryParams<wire::ApplyFlow>,
     request: Request,
 ) -> Result<Json<wire::Flow>, Problem> {
     let mut definition: wire::FlowDefinition = body::json(request).await?;
@@ -132,7 +132,7 @@ async fn list_runs(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
-    Asked(filter): Asked<wire::FlowRunFilter>,
+    QueryParams(filter): QueryParams<wire::FlowRunFilter>,
 ) -> Result<Json<wire::FlowRunList>, Problem> {
     Ok(Json(api.flows().within(&scope).list_runs(&name, filter).await?))
 }

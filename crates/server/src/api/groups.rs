@@ -13,7 +13,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::{Asked, NoQuery},
         auth::{
             Caller,
             Role::{Operate, Read, Write},
@@ -21,8 +20,9 @@ use crate::{
         },
         body::{self, Json},
         codes,
-        door::{Access, Place, Routes},
+        door::{Access, RequestPermit, Routes},
         path_param::PathParam,
+        query_params::{NoQuery, QueryParams},
     },
 };
 
@@ -56,7 +56,7 @@ async fn tell(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(Caller(by)): Extension<Caller>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
@@ -113,7 +113,7 @@ async fn create(
 async fn list(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
-    Asked(filter): Asked<wire::GroupFilter>,
+    QueryParams(filter): QueryParams<wire::GroupFilter>,
 ) -> Result<Json<wire::GroupPage>, Problem> {
     node.groups().within(&scope).list(filter).await.map(Json)
 }
@@ -132,7 +132,7 @@ async fn show(
     State(node): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
-    Asked(filter): Asked<wire::FailingFilter>,
+    QueryParams(filter): QueryParams<wire::FailingFilter>,
 ) -> Result<Json<wire::ConsumerGroup>, Problem> {
     node.groups().within(&scope).show(&name, filter).await.map(Json)
 }
@@ -174,7 +174,7 @@ async fn delete(
 ))]
 async fn take(
     groups: &Groups,
-    place: &Place,
+    place: &RequestPermit,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {

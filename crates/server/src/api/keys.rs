@@ -13,7 +13,6 @@ use serde::Deserialize;
 use super::{Api, credentials::HasHeaders as _};
 use crate::http::{
     Problem,
-    asked::{Asked, NoQuery},
     auth::{
         Caller,
         Role::{Operate, Read, Write},
@@ -21,8 +20,9 @@ use crate::http::{
     },
     body::{self, Bound, Json},
     codes,
-    door::{Access, Place, Routes, Unchanged},
+    door::{Access, RequestPermit, Routes, Unchanged},
     path_param::PathParam,
+    query_params::{NoQuery, QueryParams},
 };
 
 /// Longest body of a request with a response. JSON takes up to six bytes for each byte of the
@@ -82,7 +82,7 @@ struct Name {
 async fn tell<S: HasKeys>(
     State(state): State<S>,
     Extension(by): Extension<Caller>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     Extension(allowed): Extension<Scope>,
     PathParam(Name { scope, key: key_and_verb }): PathParam<Name>,
     _: NoQuery,
@@ -125,7 +125,7 @@ async fn tell<S: HasKeys>(
 ))]
 async fn begin(
     keys: &Keys,
-    place: &Place,
+    place: &RequestPermit,
     scope: &str,
     key: &str,
     request: Request,
@@ -250,7 +250,7 @@ async fn show<S: HasKeys>(
 async fn list<S: HasKeys>(
     State(state): State<S>,
     Extension(allowed): Extension<Scope>,
-    Asked(filter): Asked<wire::KeyFilter>,
+    QueryParams(filter): QueryParams<wire::KeyFilter>,
 ) -> Result<Json<wire::KeyPage>, Problem> {
     if allowed.within(&filter.scope).is_empty() {
         allowed.check_name("scope", &filter.scope)?;

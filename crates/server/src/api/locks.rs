@@ -12,7 +12,6 @@ use handfast_node::locks::Locks;
 use super::Api;
 use crate::http::{
     Problem,
-    asked::{Asked, NoQuery},
     auth::{
         Caller,
         Role::{Operate, Read, Write},
@@ -20,8 +19,9 @@ use crate::http::{
     },
     body::{self, Json},
     codes,
-    door::{Access, Place, Routes},
+    door::{Access, RequestPermit, Routes},
     path_param::PathParam,
+    query_params::{NoQuery, QueryParams},
 };
 
 /// The routes, and the roles that they need.
@@ -53,7 +53,7 @@ async fn tell(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
@@ -84,7 +84,7 @@ async fn tell(
 ))]
 async fn acquire(
     locks: &Locks,
-    place: &Place,
+    place: &RequestPermit,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -195,7 +195,7 @@ async fn show(
 async fn list(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
-    Asked(filter): Asked<wire::LockFilter>,
+    QueryParams(filter): QueryParams<wire::LockFilter>,
 ) -> Result<Json<wire::LockPage>, Problem> {
     Ok(Json(api.locks().within(&scope).list(filter).await?))
 }

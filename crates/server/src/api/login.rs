@@ -12,11 +12,11 @@ use handfast_client::wire;
 
 use crate::http::{
     Problem,
-    asked::NoQuery,
     auth::{Auth, Rights, Role, cookie, jwt},
     body::{self, Bound, Json},
     codes,
     door::{Access, Routes},
+    query_params::NoQuery,
 };
 
 const PATH: &str = "/v1/login";

@@ -11,13 +11,13 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Caller,
             Role::{Operate, Read},
         },
         body::{self, Json},
         door::Routes,
+        query_params::NoQuery,
     },
 };
 

@@ -12,11 +12,11 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::Asked,
         auth::{Role::Read, Scope},
         body::Json,
         door::Routes,
         errors::Shown,
+        query_params::QueryParams,
     },
 };
 
@@ -60,7 +60,7 @@ async fn overview(
     Extension(scope): Extension<Scope>,
     errors: Shown,
     headers: HeaderMap,
-    Asked(filter): Asked<wire::OverviewFilter>,
+    QueryParams(filter): QueryParams<wire::OverviewFilter>,
 ) -> Result<Json<OverviewWithWorkers>, Problem> {
     // Only the Rust client of 0.3.0 asks like this, and it fails on a kind that it does not know.
     let is_old_client = filter.after_ms.is_some() && !headers.contains_key(USER_AGENT);

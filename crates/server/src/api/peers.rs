@@ -13,11 +13,11 @@ use crate::{
     api::Part,
     http::{
         Problem,
-        asked::NoQuery,
         auth::Role::{Operate, Read},
         body::{self, Json},
         door::{Access, Routes},
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -11,7 +11,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Role::{Operate, Read, Write},
             Scope,
@@ -19,6 +18,7 @@ use crate::{
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -13,7 +13,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Role::{Operate, Read},
             Scope,
@@ -22,6 +21,7 @@ use crate::{
         codes,
         door::{Access, Routes},
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -20,7 +20,6 @@ use crate::{
     },
     http::{
         Problem,
-        asked::{Asked, NoQuery},
         auth::{
             Auth, Caller,
             Role::{self, Operate, Read, Write},
@@ -28,8 +27,9 @@ use crate::{
         },
         body::{self, Json},
         codes,
-        door::{Access, OF_DATABASE, Place, Routes, may_quote_database},
+        door::{Access, OF_DATABASE, RequestPermit, Routes, may_quote_database},
         path_param::PathParam,
+        query_params::{NoQuery, QueryParams},
     },
 };
 
@@ -157,7 +157,7 @@ async fn delete(
     State(api): State<Api>,
     Extension(Caller(by)): Extension<Caller>,
     PathParam(name): PathParam,
-    Asked(Deletion { dry_run }): Asked<Deletion>,
+    QueryParams(Deletion { dry_run }): QueryParams<Deletion>,
 ) -> Result<Json<wire::SagaLine>, Problem> {
     let one_version = name.split_once('@').and_then(|(saga, it)| Some((saga, it.parse().ok()?)));
     Ok(Json(match (one_version, dry_run) {
@@ -190,7 +190,7 @@ async fn show(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     PathParam(name): PathParam,
-    Asked(Which { version }): Asked<Which>,
+    QueryParams(Which { version }): QueryParams<Which>,
 ) -> Result<Json<wire::Saga>, Problem> {
     Ok(Json(api.sagas().within(&scope).show(&name, version).await?.without_credentials()))
 }
@@ -232,7 +232,7 @@ async fn tell(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     Extension(role): Extension<Role>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     PathParam(name_and_verb): PathParam,
     _: NoQuery,
     request: Request,
@@ -295,7 +295,7 @@ async fn compare(
 ))]
 async fn run(
     sagas: Definitions,
-    place: &Place,
+    place: &RequestPermit,
     name: &str,
     request: Request,
 ) -> Result<Response, Problem> {

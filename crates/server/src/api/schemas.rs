@@ -12,7 +12,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Role::{Operate, Read},
             Scope,
@@ -20,6 +19,7 @@ use crate::{
         body::{self, Json},
         door::Routes,
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -7,10 +7,10 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::Asked,
         auth::{Rights, Role::Read},
         body::Json,
         door::Routes,
+        query_params::QueryParams,
     },
 };
 
@@ -38,7 +38,7 @@ pub(crate) struct Document;
 async fn search(
     State(api): State<Api>,
     Extension(rights): Extension<Rights>,
-    Asked(wire::Search { q }): Asked<wire::Search>,
+    QueryParams(wire::Search { q }): QueryParams<wire::Search>,
 ) -> Result<Json<wire::Searched>, Problem> {
     Ok(Json(match rights.sees_payloads {
         true => api.search_with_labels(&q, &rights.scope).await?,

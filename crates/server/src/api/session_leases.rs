@@ -11,10 +11,10 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{Role::Write, Scope},
         body::{self, Json},
         door::Routes,
+        query_params::NoQuery,
     },
 };
 

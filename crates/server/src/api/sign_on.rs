@@ -20,11 +20,11 @@ use sha2::{Digest as _, Sha256};
 use super::login;
 use crate::http::{
     Problem,
-    asked::{Asked, NoQuery},
     auth::Auth,
     body::{self, Bound, Json},
     codes,
     door::{Access, Routes},
+    query_params::{NoQuery, QueryParams},
 };
 
 const PATH: &str = "/v1/sign-on";
@@ -59,7 +59,7 @@ struct ReturnAddress {
 async fn begin(
     Extension(auth): Extension<Arc<Auth>>,
     headers: HeaderMap,
-    Asked(ReturnAddress { redirect_uri }): Asked<ReturnAddress>,
+    QueryParams(ReturnAddress { redirect_uri }): QueryParams<ReturnAddress>,
 ) -> Result<Response, Problem> {
     auth.check_origin(&headers)?;
     let mut begun = wire::SignOn::default();

@@ -11,7 +11,6 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Caller,
             Role::{Operate, Read},
@@ -21,6 +20,7 @@ use crate::{
         codes,
         door::{Access, Routes},
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 

@@ -24,7 +24,6 @@ use crate::{
     },
     http::{
         Problem,
-        asked::{Asked, How, NoQuery},
         auth::{
             Caller,
             Role::{self, Operate, Read, Write},
@@ -32,8 +31,9 @@ use crate::{
         },
         body::{self, Json},
         codes,
-        door::{Access, Gid, Place, Routes},
+        door::{Access, Gid, RequestPermit, Routes},
         path_param::PathParam,
+        query_params::{How, NoQuery, QueryParams},
     },
     transactions::{confirmed, outcome},
 };
@@ -138,7 +138,7 @@ pub(crate) struct Document;
 async fn begin(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -217,7 +217,7 @@ async fn add(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
     PathParam(gid): PathParam,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     _: NoQuery,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -308,7 +308,7 @@ async fn tell(
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
     PathParam(gid_and_verb): PathParam,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Response, Problem> {
     let (gid, verb) = gid_and_verb.rsplit_once(':').unwrap_or((&gid_and_verb, ""));
@@ -375,7 +375,7 @@ impl ToOne<'_> {
     )
 ))]
 async fn commit(to: ToOne<'_>, body: Request) -> Result<Response, Problem> {
-    let place = body.extensions().get::<Place>().cloned();
+    let place = body.extensions().get::<RequestPermit>().cloned();
     let wanted: wire::CommitTransaction = body::json_or_empty(body).await?;
     if let Some(place) = place.as_ref().filter(|_| wanted.leased.is_none()) {
         to.transactions.make_room(to.gid, place).await?;

@@ -11,15 +11,15 @@ use crate::{
     api::{Api, Part},
     http::{
         Problem,
-        asked::NoQuery,
         auth::{
             Role::{Read, Write},
             Scope,
         },
         body::{self, Json},
         codes,
-        door::{Access, Place, Routes},
+        door::{Access, RequestPermit, Routes},
         path_param::PathParam,
+        query_params::NoQuery,
     },
 };
 
@@ -70,7 +70,7 @@ async fn list(
 async fn poll(
     State(api): State<Part>,
     Extension(scope): Extension<Scope>,
-    Extension(place): Extension<Place>,
+    Extension(place): Extension<RequestPermit>,
     PathParam(resource_and_verb): PathParam,
     _: NoQuery,
     request: Request,

@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use super::{
     peer::Peer,
     repeat::{Cause, Refusal, until_taken},
-    state::{Seat, State},
+    state::{ForwardTarget, State},
 };
 use crate::http::{
     Problem,
@@ -106,12 +106,18 @@ struct Call<'a> {
 
 impl Call<'_> {
     async fn attempt(&self) -> Result<Answer, Refusal<Answer>> {
-        let answer = match self.state.seat_of(self.to) {
-            Seat::Here(part, _) => part.answer(self.name, &self.body).await,
-            Seat::Elsewhere(peer) => self.forward(&peer).await?,
-            Seat::Closed => return Ok(Err(Problem::new(&codes::STOPPING, "it has ended"))),
-            Seat::Opening => return Err(Refusal::new(Cause::Starting, "this node is starting")),
-            Seat::Vacant => return Err(Refusal::new(Cause::Away, "no node has taken over")),
+        let answer = match self.state.target_for(self.to) {
+            ForwardTarget::Here(part, _) => part.answer(self.name, &self.body).await,
+            ForwardTarget::Elsewhere(peer) => self.forward(&peer).await?,
+            ForwardTarget::Closed => {
+                return Ok(Err(Problem::new(&codes::STOPPING, "it has ended")));
+            }
+            ForwardTarget::Opening => {
+                return Err(Refusal::new(Cause::Starting, "this node is starting"));
+            }
+            ForwardTarget::Vacant => {
+                return Err(Refusal::new(Cause::Away, "no node has taken over"));
+            }
         };
         match answer.as_ref().err().and_then(|problem| Cause::of(&problem.wire().code)) {
             // No other share will answer in its place.
@@ -152,7 +158,7 @@ impl Call<'_> {
             To::Share(epoch) => format!("epoch-{epoch}"),
         };
         let mut request = Request::post(ROUTE.replace("{name}", self.name)).header(TO, to);
-        if let Some(token) = self.state.token.get() {
+        if let Some(token) = self.state.routing.token.get() {
             request = request.header(NODE, token.value.clone());
         }
         request.body(self.body.clone()).expect("the name of a call fits a path")
@@ -198,15 +204,15 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>(
 }
 
 async fn take(state: &State, door: &Door, name: &str, call: Request) -> Result<Response, Problem> {
-    if !state.token.get().is_some_and(|token| token.is_in(call.headers())) {
+    if !state.routing.token.get().is_some_and(|token| token.is_in(call.headers())) {
         return Err(Denied::Unauthorized.into());
     }
     let to = addressee(call.headers());
     let to = to.ok_or_else(|| Problem::new(&codes::NO_SUCH_ROUTE, "the call is for nobody"))?;
     let place = door.place_of_peer()?;
     let body = body::as_sent(call.into_body(), Bound(BYTES_MAX), &place).await?;
-    let answer = match state.own_seat(to) {
-        Seat::Here(part, _) => {
+    let answer = match state.local_target(to) {
+        ForwardTarget::Here(part, _) => {
             let mut answer = pin!(part.answer(name, &body));
             match timeout(SLOW, &mut answer).await {
                 Ok(answer) => answer,

@@ -13,7 +13,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{
     life::call,
-    state::{Seat, State},
+    state::{ForwardTarget, State},
 };
 use crate::{
     api::audit::Pending,
@@ -41,7 +41,7 @@ pub(super) async fn hand_over(
             return Err(Problem::new(&codes::NO_STANDBY, "no other node of the cluster is alive"));
         }
         entry.accept().await;
-        state.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
+        state.routing.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
     }
     // Whatever has come of it, the status says so.
     let _ = timeout(state.grace() + state.patience(), until_succeeded(state, epoch)).await;
@@ -67,8 +67,8 @@ pub(super) async fn spread(
         }
         entry.accept().await;
         let (done, result) = oneshot::channel();
-        *state.spreading.lock() = Some(Spreading { epoch, done });
-        state.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
+        *state.routing.spreading.lock() = Some(Spreading { epoch, done });
+        state.routing.ending_epoch.send_modify(|ending| *ending = epoch.max(*ending));
         // The command is safe to repeat, so the next owner gets it if this one has ended first.
         let result = timeout(state.grace() + state.patience(), result).await;
         result.ok().and_then(Result::ok).ok_or_else(ended)?.map_err(|error| match error {
@@ -83,23 +83,25 @@ pub(super) async fn spread(
 }
 
 fn is_running(state: &State, epoch: u32) -> bool {
-    !state.is_handing_over() && state.epoch.load(Relaxed) == epoch
+    !state.is_handing_over() && state.routing.epoch.load(Relaxed) == epoch
 }
 
 async fn until_succeeded(state: &State, epoch: u32) {
-    let is_over = |seat: &Seat| match seat {
-        Seat::Here(..) | Seat::Elsewhere(_) => state.epoch.load(Relaxed) > epoch,
-        Seat::Closed => true,
-        Seat::Vacant | Seat::Opening => false,
+    let is_over = |target: &ForwardTarget| match target {
+        ForwardTarget::Here(..) | ForwardTarget::Elsewhere(_) => {
+            state.routing.epoch.load(Relaxed) > epoch
+        }
+        ForwardTarget::Closed => true,
+        ForwardTarget::Vacant | ForwardTarget::Opening => false,
     };
     // It fails only without a sender, and `state` has one.
-    drop(state.seat.subscribe().wait_for(is_over).await);
+    drop(state.routing.owner.subscribe().wait_for(is_over).await);
 }
 
 /// Returns when each living node has a share, and no block has to move.
 async fn until_even(state: &Arc<State>) {
     let nodes = state.living_nodes().await.unwrap_or(1);
-    let mut tables = state.table.subscribe();
+    let mut tables = state.routing.table.subscribe();
     let even = tables.wait_for(|table| {
         table.as_ref().map(|table| &table.holders.map).is_some_and(|map| {
             map.shares.len() >= nodes

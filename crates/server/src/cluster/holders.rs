@@ -16,7 +16,7 @@ pub(super) struct Table {
 impl State {
     /// Sends requests by this map from now on.
     pub fn follow(&self, holders: &Arc<Holders>) {
-        let old = self.table.borrow().clone();
+        let old = self.routing.table.borrow().clone();
         if old.as_ref().is_some_and(|old| old.holders.map.version >= holders.map.version) {
             return;
         }
@@ -36,7 +36,7 @@ impl State {
                 None => {}
             }
         }
-        self.table.send_replace(Some(Arc::new(table)));
-        self.changed.notify_waiters();
+        self.routing.table.send_replace(Some(Arc::new(table)));
+        self.routing.changed.notify_waiters();
     }
 }

@@ -22,7 +22,7 @@ use super::{
     calls::{Calls, Token},
     peer::Peer,
     routes, share,
-    state::{Seat, State},
+    state::{ForwardTarget, State},
 };
 use crate::{
     api::{self, Part},
@@ -163,7 +163,7 @@ impl Life {
     pub async fn following<T>(&self, work: impl Future<Output = T>) -> T {
         let follow = async {
             while let Some(store) = self.state.store.get()
-                && !matches!(*self.state.seat.borrow(), Seat::Closed)
+                && !matches!(*self.state.routing.owner.borrow(), ForwardTarget::Closed)
                 && self.look(store).await.is_ok()
             {
                 self.pause().await;
@@ -190,9 +190,9 @@ impl Life {
     async fn watch(&self, store: &Store) -> Result<Observation, LogError> {
         let seen = call(store, Store::watch).await?;
         let Some(holders) = &seen.holders else { return Ok(seen) };
-        if self.state.token.get().is_none() {
+        if self.state.routing.token.get().is_none() {
             let secret = call(store, Store::node_secret).await?;
-            self.state.token.get_or_init(|| Token::new(secret));
+            self.state.routing.token.get_or_init(|| Token::new(secret));
         }
         self.state.follow(holders);
         for silent in seen.silent.iter().cloned() {
@@ -200,7 +200,7 @@ impl Life {
             if call(store, move |store| store.end_share(&silent)).await? {
                 let node = holders.members.get(&epoch).map(|member| &*member.name);
                 tracing::warn!(node, epoch, "a silent share is ended; the others take its blocks");
-                self.state.hurry.notify_one();
+                self.state.routing.owner_wanted.notify_one();
             }
         }
         Ok(seen)
@@ -208,29 +208,36 @@ impl Life {
 
     async fn pause(&self) {
         sleep(HURRIED).await;
-        let _ = timeout(WATCH_EVERY.saturating_sub(HURRIED), self.state.hurry.notified()).await;
+        let _ = timeout(
+            WATCH_EVERY.saturating_sub(HURRIED),
+            self.state.routing.owner_wanted.notified(),
+        )
+        .await;
     }
 
     /// Asks the store who the owner is, and sends requests there. `None` if the store is down.
     async fn look(&self, store: &Store) -> Result<Option<Observation>, LogError> {
         let seen = self.watch(store).await;
-        let blind_for = self.state.store_contact.lock().silent_for();
+        let blind_for = self.state.contacts.store.lock().silent_for();
         let Some(seen) = self.noted(seen)? else { return Ok(None) };
         let state = &self.state;
-        state.epoch.fetch_max(seen.epoch, Relaxed);
+        state.routing.epoch.fetch_max(seen.epoch, Relaxed);
         // An owner with this node's address is this node before a restart.
         let owner =
             seen.owner.as_ref().filter(|owner| !seen.is_mine && owner.address != state.me.address);
-        let is_known = match &*state.seat.borrow() {
-            Seat::Elsewhere(known) => owner.is_some() && known.epoch == seen.epoch,
+        let is_known = match &*state.routing.owner.borrow() {
+            ForwardTarget::Elsewhere(known) => owner.is_some() && known.epoch == seen.epoch,
             _ => owner.is_none(),
         };
         if !is_known {
             let reached = owner.and_then(|owner| {
                 tracing::info!(owner = owner.name, epoch = seen.epoch, "this node is a standby");
-                Peer::of_owner(owner.clone(), seen.epoch, &state.tls, &state.owner_contact)
+                Peer::of_owner(owner.clone(), seen.epoch, &state.tls, &state.contacts.owner)
             });
-            self.seat(reached.map_or(Seat::Vacant, Seat::Elsewhere), blind_for);
+            self.set_owner(
+                reached.map_or(ForwardTarget::Vacant, ForwardTarget::Elsewhere),
+                blind_for,
+            );
         }
         *self.silence.lock() = if owner.is_some() { seen.silent_for } else { Duration::ZERO };
         Ok(Some(seen))
@@ -238,8 +245,8 @@ impl Life {
 
     /// Changes where requests go. An owner that was silent will not answer those that are with it.
     /// One that has handed over is answering them.
-    fn seat(&self, seat: Seat, blind_for: Duration) {
-        if let Seat::Elsewhere(old) = self.state.seat_owner(seat) {
+    fn set_owner(&self, target: ForwardTarget, blind_for: Duration) {
+        if let ForwardTarget::Elsewhere(old) = self.state.set_owner_target(target) {
             let silence = self.silence.lock().saturating_add(blind_for);
             let was_silent = silence >= self.state.takeover_after * 3 / 4;
             old.give_up(if was_silent { Duration::ZERO } else { self.state.patience() });
@@ -248,7 +255,7 @@ impl Life {
 
     /// Notes whether the store has answered. `None` if it is down, which may pass.
     fn noted<T>(&self, answer: Result<T, LogError>) -> Result<Option<T>, LogError> {
-        let mut contact = self.state.store_contact.lock();
+        let mut contact = self.state.contacts.store.lock();
         match answer {
             Ok(answer) => {
                 if contact.succeed() {
@@ -269,8 +276,8 @@ impl Life {
     /// Is the owner for one epoch.
     async fn own(&self, store: &Store, owned: Owned) -> Result<(), ClusterError> {
         let (state, epoch, owned) = (&self.state, owned.epoch(), Arc::new(owned));
-        state.epoch.store(epoch, Relaxed);
-        self.seat(Seat::Opening, Duration::ZERO);
+        state.routing.epoch.store(epoch, Relaxed);
+        self.set_owner(ForwardTarget::Opening, Duration::ZERO);
         let node = match self.following_shares(store, self.open(&owned)).await {
             Ok(node) => node,
             Err(error) => {
@@ -282,7 +289,7 @@ impl Life {
                 return Ok(());
             }
         };
-        let mut endings = state.ending_epoch.subscribe();
+        let mut endings = state.routing.ending_epoch.subscribe();
         let failure = self.following_shares(store, async {
             tokio::select! {
                 biased;
@@ -292,7 +299,7 @@ impl Life {
             }
         });
         let failure = failure.await;
-        let spreading = state.spreading.lock().take();
+        let spreading = state.routing.spreading.lock().take();
         let spreading = spreading.filter(|it| it.epoch == epoch && failure.is_none());
         if spreading.is_some() {
             owned.keep_at_close();
@@ -333,7 +340,7 @@ impl Life {
         node.coordinator().limit_queue(Room::in_cluster(&state.config).requests);
         let (app, unguarded) = routes::of_owner(state, self.door.clone(), &node, epoch);
         self.switch.set(&app);
-        state.seat_owner(Seat::Here(Part::Node(node.clone()), unguarded));
+        state.set_owner_target(ForwardTarget::Here(Part::Node(node.clone()), unguarded));
         state.takeovers.inc();
         tracing::info!(epoch, "this node is the owner");
         Ok(node)
@@ -342,11 +349,11 @@ impl Life {
     /// Requests wait for the next owner from now on.
     fn step_down(&self) {
         self.state.reloader.detach();
-        self.state.store_contact.lock().succeed();
+        self.state.contacts.store.lock().succeed();
         if self.state.node().is_some() {
-            self.state.owner_contact.lock().succeed();
+            self.state.contacts.owner.lock().succeed();
         }
-        self.state.seat_owner(Seat::Vacant);
+        self.state.set_owner_target(ForwardTarget::Vacant);
         self.switch.set(&self.standby);
     }
 }

@@ -31,7 +31,7 @@ use tokio::{
 };
 
 use super::contact::Contact;
-use crate::http::{door::Place, listen::Endless};
+use crate::http::{door::RequestPermit, listen::Endless};
 
 /// Marks a request that a node has forwarded. It is never forwarded again.
 pub(super) const HOP: HeaderName = HeaderName::from_static("handfast-forwarded");
@@ -78,7 +78,7 @@ struct Download {
     /// For a follower of events: says when this node stops. Any other answer is whole or broken.
     ending: Option<watch::Receiver<bool>>,
     is_between_events: bool,
-    _place: Place,
+    _place: RequestPermit,
 }
 
 impl Peer {
@@ -134,7 +134,7 @@ impl Peer {
     pub async fn send(
         self: &Arc<Self>,
         request: Request<Bytes>,
-        place: &Place,
+        place: &RequestPermit,
         ending: &watch::Sender<bool>,
     ) -> Result<Response, CallError> {
         let (connection, answer) = self.pool.send(self.addressed(request), &mut false).await?;

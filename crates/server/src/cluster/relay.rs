@@ -22,11 +22,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tower::ServiceExt as _;
 
 use super::{
-    aim::{self, Aim},
     peer::{HOP, Peer},
     repeat::{Cause, Refusal, SLOW, until_taken},
-    state::{Seat, State},
+    state::{ForwardTarget, State},
     subject::{Named, Sent, Subject},
+    target_block::{self, TargetBlock},
 };
 use crate::{
     api::{Part, cluster::SPREAD},
@@ -35,7 +35,7 @@ use crate::{
         auth::{Auth, Rights},
         body::{self, Bound},
         codes,
-        door::{Declared, Place, REQUEST_ID},
+        door::{Declared, REQUEST_ID, RequestPermit},
     },
 };
 
@@ -48,7 +48,7 @@ struct Head {
     uri: Uri,
     headers: HeaderMap,
     bound: Bound,
-    place: Place,
+    place: RequestPermit,
     /// The tokens by which it was admitted.
     auth: Arc<Auth>,
     rights: Rights,
@@ -61,7 +61,7 @@ struct Relay<'a> {
     head: Head,
     body: Bytes,
     is_forwarded: bool,
-    aim: Mutex<Option<Aim>>,
+    target_block: Mutex<Option<TargetBlock>>,
 }
 
 /// Serves a request at the owner itself. If the node has just stopped being the owner, or is not
@@ -129,7 +129,9 @@ impl<'a> Relay<'a> {
         let is_forwarded = head.headers.contains_key(HOP);
         let mut response = match body::as_sent(body, bound, &head.place).await {
             Ok(body) => {
-                Self { state, head, body, is_forwarded, aim: Mutex::default() }.answer(first).await
+                Self { state, head, body, is_forwarded, target_block: Mutex::default() }
+                    .answer(first)
+                    .await
             }
             Err(problem) => problem.into_response(),
         };
@@ -144,7 +146,7 @@ impl<'a> Relay<'a> {
         let over_at = Instant::now() + Duration::from_millis(self.state.config.limits.wait_ms_max);
         let mut answer = until_taken(self.state, self.is_forwarded, first, || self.attempt()).await;
         let mut moves = 0;
-        while !self.is_forwarded && aim::take_moved(&mut answer) && moves < MOVES_MAX {
+        while !self.is_forwarded && target_block::take_moved(&mut answer) && moves < MOVES_MAX {
             moves += 1;
             // In a box, because few requests come here.
             answer = Box::pin(self.attach_again(answer, over_at)).await;
@@ -173,48 +175,59 @@ impl<'a> Relay<'a> {
 
     async fn attempt(&self) -> Result<Response, Refusal> {
         let Some(subject) = self.head.subject.filter(|_| self.state.is_spread()) else {
-            return self.send(self.state.seat_of(To::Owner), None).await;
+            return self.send(self.state.target_for(To::Owner), None).await;
         };
         if subject == Subject::Branches {
-            return match self.state.own_seat(To::Holder(0)) {
-                here @ Seat::Here(..) => self.send(here, None).await,
-                _ => self.send(self.state.seat_of(To::Owner), None).await,
+            return match self.state.local_target(To::Holder(0)) {
+                here @ ForwardTarget::Here(..) => self.send(here, None).await,
+                _ => self.send(self.state.target_for(To::Owner), None).await,
             };
         }
         if self.is_forwarded {
             // The share itself refuses a name that it does not hold.
-            let made = self.state.token.get().and_then(|it| aim::made_gid(&self.head.headers, it));
-            let aim = Aim { block: 0, made };
-            return self.send(self.state.own_seat(To::Holder(0)), Some(&aim)).await;
+            let made = self
+                .state
+                .routing
+                .token
+                .get()
+                .and_then(|it| target_block::made_gid(&self.head.headers, it));
+            let target_block = TargetBlock { block: 0, made };
+            return self.send(self.state.local_target(To::Holder(0)), Some(&target_block)).await;
         }
-        let known = self.aim.lock().take();
-        let aim = known.or_else(|| self.first_aim(subject)).ok_or_else(|| {
+        let known = self.target_block.lock().take();
+        let target_block = known.or_else(|| self.first_target_block(subject)).ok_or_else(|| {
             Refusal::new(Cause::Starting, "this node has not opened its share yet")
         })?;
-        *self.aim.lock() = Some(aim.again());
-        self.send(self.state.seat_of(To::Holder(aim.block)), Some(&aim)).await
+        *self.target_block.lock() = Some(target_block.again());
+        self.send(self.state.target_for(To::Holder(target_block.block)), Some(&target_block)).await
     }
 
-    fn first_aim(&self, subject: Subject) -> Option<Aim> {
+    fn first_target_block(&self, subject: Subject) -> Option<TargetBlock> {
         let Head { uri, headers, bound, rights, .. } = &self.head;
         let sent = Sent { path: uri.path(), headers, body: &self.body, bound: *bound };
-        match subject.block(&sent, self.state.key_blocks.get()) {
-            Named::Block(block) => Some(Aim { block, made: None }),
-            Named::NoGid => Some(Aim::at_new(rights.scope.new_gid())),
+        match subject.block(&sent, self.state.routing.key_blocks.get()) {
+            Named::Block(block) => Some(TargetBlock { block, made: None }),
+            Named::NoGid => Some(TargetBlock::at_new(rights.scope.new_gid())),
             Named::Unknown => None,
         }
     }
 
-    async fn send(&self, seat: Seat, aim: Option<&Aim>) -> Result<Response, Refusal> {
-        let (cause, why) = match seat {
-            Seat::Here(part, router) => return judged(self.serve(&part, router, aim).await).await,
-            Seat::Opening => (Cause::Starting, "this node is taking over"),
-            Seat::Closed => {
+    async fn send(
+        &self,
+        target: ForwardTarget,
+        target_block: Option<&TargetBlock>,
+    ) -> Result<Response, Refusal> {
+        let (cause, why) = match target {
+            ForwardTarget::Here(part, router) => {
+                return judged(self.serve(&part, router, target_block).await).await;
+            }
+            ForwardTarget::Opening => (Cause::Starting, "this node is taking over"),
+            ForwardTarget::Closed => {
                 return Ok(Problem::new(&codes::STOPPING, "the node is stopping").into_response());
             }
             _ if self.is_forwarded => (Cause::Away, "it was forwarded to a standby"),
-            Seat::Elsewhere(peer) => return self.forward(&peer, aim).await,
-            Seat::Vacant => (Cause::Away, "no node has taken over"),
+            ForwardTarget::Elsewhere(peer) => return self.forward(&peer, target_block).await,
+            ForwardTarget::Vacant => (Cause::Away, "no node has taken over"),
         };
         Err(Refusal::new(cause, why))
     }
@@ -228,7 +241,12 @@ impl<'a> Relay<'a> {
     }
 
     /// Gives a part of this node the request as the door has left it.
-    async fn serve(&self, part: &Part, router: Router, aim: Option<&Aim>) -> Response {
+    async fn serve(
+        &self,
+        part: &Part,
+        router: Router,
+        target_block: Option<&TargetBlock>,
+    ) -> Response {
         let Head { bound, place, auth, rights, .. } = &self.head;
         let mut request = self.request().map(Body::from);
         let extensions = request.extensions_mut();
@@ -239,18 +257,24 @@ impl<'a> Relay<'a> {
         extensions.insert(Arc::clone(auth));
         extensions.insert(*bound);
         extensions.insert(place.clone());
-        place.set_gid(aim.and_then(|aim| aim.made.clone()));
+        place.set_gid(target_block.and_then(|target_block| target_block.made.clone()));
         let Ok(mut response) = router.oneshot(request).await;
         if let Part::Share(share) = part {
-            aim::mark_moved(&mut response, share, || self.first_aim(self.head.subject?));
+            target_block::mark_moved(&mut response, share, || {
+                self.first_target_block(self.head.subject?)
+            });
         }
         response
     }
 
-    async fn forward(&self, peer: &Arc<Peer>, aim: Option<&Aim>) -> Result<Response, Refusal> {
-        let (mut request, ending) = (self.request(), &self.state.ends_connections);
-        if let Some((aim, token)) = aim.zip(self.state.token.get()) {
-            aim.write(request.headers_mut(), token);
+    async fn forward(
+        &self,
+        peer: &Arc<Peer>,
+        target_block: Option<&TargetBlock>,
+    ) -> Result<Response, Refusal> {
+        let (mut request, ending) = (self.request(), &self.state.shutdown.ends_connections);
+        if let Some((target_block, token)) = target_block.zip(self.state.routing.token.get()) {
+            target_block.write(request.headers_mut(), token);
         }
         let mut sent = std::pin::pin!(peer.send(request, &self.head.place, ending));
         let sent = match timeout(SLOW, &mut sent).await {

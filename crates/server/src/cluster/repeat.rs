@@ -77,7 +77,7 @@ pub(super) async fn until_taken<T: Answer, F: Future<Output = Result<T, Refusal<
 ) -> T {
     let (mut pause, mut waited, mut patience) = (PAUSES[0], Duration::ZERO, state.patience());
     loop {
-        let (changed, began) = (state.changed.notified(), Instant::now());
+        let (changed, began) = (state.routing.changed.notified(), Instant::now());
         let tried = match first.take() {
             Some(refusal) => Err(refusal),
             None => attempt().await,
@@ -104,7 +104,7 @@ pub(super) async fn until_taken<T: Answer, F: Future<Output = Result<T, Refusal<
             // A fenced share takes no blocks, which looks like the lack of a node.
             return state.fenced().map_or(answer, T::of);
         }
-        state.hurry.notify_one();
+        state.routing.owner_wanted.notify_one();
         let began = Instant::now();
         pause = tokio::select! {
             () = changed => PAUSES[0],

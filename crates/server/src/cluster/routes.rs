@@ -24,12 +24,12 @@ use crate::{
     console,
     http::{
         Problem,
-        asked::NoQuery,
         auth::Role::{Metrics, Operate, Read, Write},
         body::Json,
         codes,
         door::{Access, App, Door, REQUEST_ID, Routes},
         errors::Shown,
+        query_params::NoQuery,
     },
 };
 
@@ -110,7 +110,7 @@ async fn metrics(state: &Arc<State>, errors: Shown) -> impl IntoResponse + use<>
 /// A node stays ready during a take-over, because requests wait for its end.
 async fn readiness(state: &State) -> Result<&'static str, Problem> {
     let not_ready = |why: String| Problem::new(&codes::NOT_READY, why);
-    if *state.is_leaving.borrow() {
+    if *state.shutdown.is_leaving.borrow() {
         return Err(not_ready("the node is stopping".into()));
     }
     if let Some(why) = state.why_no_store() {
@@ -132,10 +132,13 @@ async fn readiness(state: &State) -> Result<&'static str, Problem> {
 
 /// A node stays ready while it gets a new share, because it forwards all requests meanwhile.
 async fn share_readiness(state: &State) -> Result<(), Problem> {
-    if *state.is_stopping.borrow() {
+    if *state.shutdown.is_stopping.borrow() {
         return Err(Problem::new(&codes::NOT_READY, "the node is stopping"));
     }
-    if state.is_spread() && state.key_blocks.get().is_none() && state.why_no_store().is_none() {
+    if state.is_spread()
+        && state.routing.key_blocks.get().is_none()
+        && state.why_no_store().is_none()
+    {
         return Err(Problem::new(&codes::NOT_READY, "the node has not got its share yet"));
     }
     let Some(share) = state.share() else { return Ok(()) };

@@ -18,7 +18,7 @@ use super::{
     calls::Calls,
     life::{call, cause, may_pass, unless_stuck},
     routes,
-    state::{Seat, State},
+    state::{ForwardTarget, State},
 };
 use crate::{api::Part, http::room::Room};
 
@@ -29,7 +29,7 @@ const CLOCKS_DIFFER: Duration = Duration::from_secs(60);
 
 /// Has a share from when the cluster is spread until the node stops.
 pub(super) async fn run(state: &Arc<State>, store: &Store) -> Result<(), ClusterError> {
-    let mut tables = state.table.subscribe();
+    let mut tables = state.routing.table.subscribe();
     loop {
         tokio::select! {
             biased;
@@ -48,14 +48,14 @@ pub(super) async fn run(state: &Arc<State>, store: &Store) -> Result<(), Cluster
 /// Has a share for one epoch.
 async fn hold(state: &Arc<State>, owned: OwnedShare) -> Result<(), ClusterError> {
     let (number, epoch, owned) = (owned.number(), owned.epoch(), Arc::new(owned));
-    state.seat_share(epoch, Seat::Opening);
+    state.set_share_target(epoch, ForwardTarget::Opening);
     let (config, calls) = (state.reloader.config(), Arc::new(Calls(Arc::clone(state))));
     let had_wrong_clock = clocks_differ(&owned);
     let opening = Share::open(&config, owned.clone(), calls);
     let share = match unless_stuck(state, &*owned, opening).await {
         Ok(share) => share,
         Err(error) => {
-            state.seat_share(epoch, Seat::Vacant);
+            state.set_share_target(epoch, ForwardTarget::Vacant);
             if !cause(&error).is_some_and(may_pass) {
                 return Err(error.into());
             }
@@ -65,9 +65,9 @@ async fn hold(state: &Arc<State>, owned: OwnedShare) -> Result<(), ClusterError>
     };
     state.reloader.attach_share(&share, &config);
     share.coordinator().limit_queue(Room::in_cluster(&state.config).requests);
-    state.key_blocks.get_or_init(|| share.keys().blocks());
+    state.routing.key_blocks.get_or_init(|| share.keys().blocks());
     let part = Part::Share(share.clone());
-    state.seat_share(epoch, Seat::Here(part.clone(), routes::of_share(part)));
+    state.set_share_target(epoch, ForwardTarget::Here(part.clone(), routes::of_share(part)));
     tracing::info!(share = number, epoch, "this node has a share");
     let failure = tokio::select! {
         biased;
@@ -80,7 +80,7 @@ async fn hold(state: &Arc<State>, owned: OwnedShare) -> Result<(), ClusterError>
         share.hand_over(state.grace()).await;
     }
     state.reloader.detach_share();
-    state.seat_share(epoch, Seat::Vacant);
+    state.set_share_target(epoch, ForwardTarget::Vacant);
     share.close(state.grace()).await;
     match failure {
         Some(error) if !may_pass(&error) => return Err(ClusterError::Failed(error)),

@@ -33,9 +33,10 @@ const ANSWER_SLACK: Duration = Duration::from_secs(60);
 type ByResult = Family<[(&'static str, &'static str); 1], Counter>;
 
 /// Where the requests for the owner, or for a share, go.
-#[derive(Clone)]
-pub(super) enum Seat {
+#[derive(Clone, Default)]
+pub(super) enum ForwardTarget {
     /// No node is known to do that work.
+    #[default]
     Vacant,
     /// This node has taken over, and reads its state.
     Opening,
@@ -46,26 +47,38 @@ pub(super) enum Seat {
     Closed,
 }
 
+/// What a node knows of its cluster. Its requests and its background tasks share one.
 pub(super) struct State {
     pub me: Member,
-    /// That of the start, for the settings that no reload changes.
+    /// The configuration at the start, for the settings that no reload changes.
     pub config: Arc<Config>,
     pub reloader: Reloader,
     pub takeover_after: Duration,
     pub needs_replication: bool,
     pub has_replicated_storage: bool,
-    /// For other nodes.
+    /// For connections to other nodes.
     pub tls: ClientConfig,
     pub store: OnceLock<Store>,
-    /// That of the owner.
-    pub seat: watch::Sender<Seat>,
-    /// The epoch and the seat of this node's last share.
-    share: RwLock<(u32, Seat)>,
-    /// `None` unless the cluster is spread.
+    pub routing: Routing,
+    pub shutdown: Shutdown,
+    pub contacts: Contacts,
+    pub takeovers: Counter,
+    pub forwarded: ByResult,
+    pub calls: ByResult,
+}
+
+/// Which node serves which request.
+#[derive(Default)]
+pub(super) struct Routing {
+    /// Where the requests for the owner go.
+    pub owner: watch::Sender<ForwardTarget>,
+    /// The epoch of this node's last share, and where its requests go.
+    share: RwLock<(u32, ForwardTarget)>,
+    /// The holder of each block. It is `None` unless the cluster is spread.
     pub table: watch::Sender<Option<Arc<Table>>>,
-    /// Wakes the requests that wait, when a seat or the table has changed.
+    /// Wakes the waiting requests when a target or the table has changed.
     pub changed: Notify,
-    /// Set before the first table.
+    /// Authenticates calls between nodes. It is set before the first table.
     pub token: OnceLock<Token>,
     pub key_blocks: OnceLock<KeyBlocks>,
     pub spreading: Mutex<Option<Spreading>>,
@@ -73,28 +86,36 @@ pub(super) struct State {
     pub epoch: AtomicU32,
     /// The newest epoch whose owner was asked to hand over.
     pub ending_epoch: watch::Sender<u32>,
+    /// Tells the task that watches the store that requests wait for an owner.
+    pub owner_wanted: Notify,
+}
+
+/// How far the node has come with stopping, in the order of the steps.
+#[derive(Default)]
+pub(super) struct Shutdown {
     /// The node must end. Its share goes first, because its transactions may need the owner.
     pub is_stopping: watch::Sender<bool>,
-    /// It has no share any more, so it ends as the owner or a standby.
+    /// The node has no share any more, so it ends as the owner or a standby.
     pub is_leaving: watch::Sender<bool>,
+    /// Each response is the last one of its connection.
     pub ends_connections: watch::Sender<bool>,
-    /// Tells the watch that requests wait for an owner.
-    pub hurry: Notify,
-    pub store_contact: Mutex<Contact>,
-    pub owner_contact: Arc<Mutex<Contact>>,
+}
+
+/// Whether the store and the owner can be reached, and what the store last reported.
+#[derive(Default)]
+pub(super) struct Contacts {
+    pub store: Mutex<Contact>,
+    pub owner: Arc<Mutex<Contact>>,
     /// Held while the store is asked for its status, so that a store that hangs takes one thread.
-    pub asking: Arc<tokio::sync::Mutex<()>>,
+    pub status_request: Arc<tokio::sync::Mutex<()>>,
     pub last_status: Mutex<Option<Status>>,
-    pub takeovers: Counter,
-    pub forwarded: ByResult,
-    pub calls: ByResult,
 }
 
 impl State {
     pub fn new(me: Member, reloader: Reloader, store: &StoreSettings, tls: ClientConfig) -> Self {
         // The first requests wait for the first connection.
-        let mut store_contact = Contact::default();
-        store_contact.succeed();
+        let contacts = Contacts::default();
+        contacts.store.lock().succeed();
         Self {
             me,
             config: reloader.config(),
@@ -104,23 +125,9 @@ impl State {
             has_replicated_storage: store.has_replicated_storage,
             tls,
             store: OnceLock::new(),
-            seat: watch::Sender::new(Seat::Vacant),
-            share: RwLock::new((0, Seat::Vacant)),
-            table: watch::Sender::new(None),
-            changed: Notify::new(),
-            token: OnceLock::new(),
-            key_blocks: OnceLock::new(),
-            spreading: Mutex::new(None),
-            is_stopping: watch::Sender::new(false),
-            epoch: AtomicU32::new(0),
-            ending_epoch: watch::Sender::new(0),
-            is_leaving: watch::Sender::new(false),
-            ends_connections: watch::Sender::new(false),
-            hurry: Notify::new(),
-            store_contact: Mutex::new(store_contact),
-            owner_contact: Arc::default(),
-            asking: Arc::default(),
-            last_status: Mutex::new(None),
+            routing: Routing::default(),
+            shutdown: Shutdown::default(),
+            contacts,
             takeovers: Counter::default(),
             forwarded: Family::default(),
             calls: Family::default(),
@@ -139,22 +146,22 @@ impl State {
 
     /// The open node, while this one is the owner.
     pub fn node(&self) -> Option<Node> {
-        match &*self.seat.borrow() {
-            Seat::Here(Part::Node(node), _) => Some(node.clone()),
+        match &*self.routing.owner.borrow() {
+            ForwardTarget::Here(Part::Node(node), _) => Some(node.clone()),
             _ => None,
         }
     }
 
     /// This node's share, while it is open.
     pub fn share(&self) -> Option<Share> {
-        match &*self.share.read() {
-            (_, Seat::Here(Part::Share(share), _)) => Some(share.clone()),
+        match &*self.routing.share.read() {
+            (_, ForwardTarget::Here(Part::Share(share), _)) => Some(share.clone()),
             _ => None,
         }
     }
 
     pub fn is_spread(&self) -> bool {
-        self.table.borrow().is_some()
+        self.routing.table.borrow().is_some()
     }
 
     /// How long another node may take for an answer.
@@ -163,26 +170,28 @@ impl State {
     }
 
     /// Changes where the requests for the owner go, and returns where they went.
-    pub fn seat_owner(&self, seat: Seat) -> Seat {
-        let old = self.seat.send_replace(seat);
-        self.changed.notify_waiters();
+    pub fn set_owner_target(&self, target: ForwardTarget) -> ForwardTarget {
+        let old = self.routing.owner.send_replace(target);
+        self.routing.changed.notify_waiters();
         old
     }
 
-    pub fn seat_share(&self, epoch: u32, seat: Seat) {
-        *self.share.write() = (epoch, seat);
-        self.changed.notify_waiters();
-        self.hurry.notify_one();
+    pub fn set_share_target(&self, epoch: u32, target: ForwardTarget) {
+        *self.routing.share.write() = (epoch, target);
+        self.routing.changed.notify_waiters();
+        self.routing.owner_wanted.notify_one();
     }
 
     /// Where a request or a call goes now.
-    pub fn seat_of(&self, to: To) -> Seat {
+    pub fn target_for(&self, to: To) -> ForwardTarget {
         let table = match to {
-            To::Owner => return self.seat.borrow().clone(),
-            _ if matches!(*self.seat.borrow(), Seat::Closed) => return Seat::Closed,
-            _ => self.table.borrow().clone(),
+            To::Owner => return self.routing.owner.borrow().clone(),
+            _ if matches!(*self.routing.owner.borrow(), ForwardTarget::Closed) => {
+                return ForwardTarget::Closed;
+            }
+            _ => self.routing.table.borrow().clone(),
         };
-        let Some(table) = table else { return Seat::Vacant };
+        let Some(table) = table else { return ForwardTarget::Vacant };
         let map = &table.holders.map;
         let share = match to {
             To::Holder(block) => map.holder(block),
@@ -190,33 +199,33 @@ impl State {
         };
         match (share.map(|share| share.epoch), to) {
             (Some(epoch), _) => match table.peers.get(&epoch) {
-                Some(peer) => Seat::Elsewhere(Arc::clone(peer)),
-                None => self.own_seat(To::Share(epoch)),
+                Some(peer) => ForwardTarget::Elsewhere(Arc::clone(peer)),
+                None => self.local_target(To::Share(epoch)),
             },
-            (None, To::Share(epoch)) if epoch <= map.last_epoch => Seat::Closed,
-            (None, _) => Seat::Vacant,
+            (None, To::Share(epoch)) if epoch <= map.last_epoch => ForwardTarget::Closed,
+            (None, _) => ForwardTarget::Vacant,
         }
     }
 
     /// The part of this node that another node means.
-    pub fn own_seat(&self, to: To) -> Seat {
-        match (to, &*self.share.read()) {
-            (To::Owner, _) => self.seat.borrow().clone(),
-            (To::Share(meant), (epoch, _)) if meant != *epoch => Seat::Vacant,
-            (_, (_, seat)) => seat.clone(),
+    pub fn local_target(&self, to: To) -> ForwardTarget {
+        match (to, &*self.routing.share.read()) {
+            (To::Owner, _) => self.routing.owner.borrow().clone(),
+            (To::Share(meant), (epoch, _)) if meant != *epoch => ForwardTarget::Vacant,
+            (_, (_, target)) => target.clone(),
         }
     }
 
     pub fn is_forwarding(&self) -> bool {
-        matches!(*self.seat.borrow(), Seat::Elsewhere(_))
+        matches!(*self.routing.owner.borrow(), ForwardTarget::Elsewhere(_))
     }
 
     /// Why the store is of no use to this node now; `None` if it is.
     pub fn why_no_store(&self) -> Option<String> {
-        let node = match &*self.seat.borrow() {
-            Seat::Here(Part::Node(node), _) => Some(node.clone()),
+        let node = match &*self.routing.owner.borrow() {
+            ForwardTarget::Here(Part::Node(node), _) => Some(node.clone()),
             // Nothing watches the store meanwhile.
-            Seat::Opening => return None,
+            ForwardTarget::Opening => return None,
             _ => None,
         };
         match node {
@@ -228,7 +237,7 @@ impl State {
             },
             None => {
                 // Silence without a fault may be a take-over that is still at work.
-                let contact = self.store_contact.lock();
+                let contact = self.contacts.store.lock();
                 contact.lost(if contact.has_fault() {
                     self.takeover_after
                 } else {
@@ -257,47 +266,48 @@ impl State {
 
     /// Why no owner was reached for as long as a request waits; `None` if one was.
     pub fn why_no_owner(&self) -> Option<String> {
-        self.owner_contact.lock().lost(self.patience())
+        self.contacts.owner.lock().lost(self.patience())
     }
 
     pub fn is_handing_over(&self) -> bool {
-        *self.is_leaving.borrow() || *self.ending_epoch.borrow() >= self.epoch.load(Relaxed)
+        *self.shutdown.is_leaving.borrow()
+            || *self.routing.ending_epoch.borrow() >= self.routing.epoch.load(Relaxed)
     }
 
     /// Tells the node to hand over and end.
     pub fn stop(&self) {
-        self.is_stopping.send_replace(true);
+        self.shutdown.is_stopping.send_replace(true);
     }
 
     /// Returns when the node must end.
     pub async fn stopping(&self) {
         // It fails only without a sender, and `self` has one.
-        let _ = self.is_stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+        let _ = self.shutdown.is_stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
     }
 
     /// Notes that the node has had its last share.
     pub fn leave(&self) {
         self.stop();
-        self.is_leaving.send_replace(true);
+        self.shutdown.is_leaving.send_replace(true);
     }
 
     /// Returns when the node has had its last share.
     pub async fn leaving(&self) {
-        let _ = self.is_leaving.subscribe().wait_for(|is_leaving| *is_leaving).await;
+        let _ = self.shutdown.is_leaving.subscribe().wait_for(|is_leaving| *is_leaving).await;
     }
 
     /// From now on, each answer is the last one of its connection.
     pub fn end_connections(&self) {
-        self.ends_connections.send_replace(true);
+        self.shutdown.ends_connections.send_replace(true);
     }
 
     pub fn ends_connections(&self) -> bool {
-        *self.ends_connections.borrow()
+        *self.shutdown.ends_connections.borrow()
     }
 
     /// Refuses the requests that wait, and all later ones.
     pub fn close(&self) {
-        self.seat_owner(Seat::Closed);
+        self.set_owner_target(ForwardTarget::Closed);
     }
 }
 

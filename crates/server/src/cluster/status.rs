@@ -23,7 +23,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use super::{
     exposition::merged,
     peer::Peer,
-    state::{Seat, State, is_store_fault},
+    state::{ForwardTarget, State, is_store_fault},
 };
 
 /// People and monitoring ask most when the store hangs.
@@ -39,10 +39,11 @@ impl State {
         let why_not = || self.why_no_store().unwrap_or_else(|| "no answer in time".into());
         let store = self.store.get().ok_or_else(why_not)?.clone();
         let asked = async {
-            let (turn, state) = (Arc::clone(&self.asking).lock_owned().await, Arc::clone(self));
+            let (turn, state) =
+                (Arc::clone(&self.contacts.status_request).lock_owned().await, Arc::clone(self));
             let ask = move || {
                 let _turn = turn;
-                store.status().map(|status| *state.last_status.lock() = Some(status))
+                store.status().map(|status| *state.contacts.last_status.lock() = Some(status))
             };
             spawn_blocking(ask).await.ok()
         };
@@ -53,7 +54,7 @@ impl State {
     /// A store that answers is of no use if every append is refused, as after the promotion of a
     /// server that has no standby of its own.
     fn why_unwritable(&self) -> Option<String> {
-        let last = self.last_status.lock();
+        let last = self.contacts.last_status.lock();
         let health = &last.as_ref()?.health;
         if health.is_full {
             return Some("its disk is full. Free space there; nothing acknowledged is lost".into());
@@ -71,9 +72,9 @@ impl State {
         if let Some(fault) = self.store_fault() {
             return Some(fault.wire().detail.clone());
         }
-        let table = self.table.borrow().clone();
+        let table = self.routing.table.borrow().clone();
         let mut peers: Vec<_> = table.iter().flat_map(|it| it.peers.values().cloned()).collect();
-        if let Seat::Elsewhere(owner) = &*self.seat.borrow()
+        if let ForwardTarget::Elsewhere(owner) = &*self.routing.owner.borrow()
             && peers.iter().all(|share| share.member != owner.member)
         {
             peers.push(Arc::clone(owner));
@@ -85,7 +86,7 @@ impl State {
     pub async fn has_other(self: &Arc<Self>) -> Result<bool, String> {
         self.refresh().await?;
         let is_other = |node: &NodeStatus| node.member != self.me && role(node) != NodeRole::Dead;
-        Ok(self.last_status.lock().iter().flat_map(|status| &status.nodes).any(is_other))
+        Ok(self.contacts.last_status.lock().iter().flat_map(|status| &status.nodes).any(is_other))
     }
 
     /// How many nodes are alive; `None` if the store cannot tell.
@@ -96,7 +97,7 @@ impl State {
     /// The error says why the store cannot tell.
     pub async fn living_members(self: &Arc<Self>) -> Result<Vec<Member>, String> {
         self.refresh().await?;
-        let last = self.last_status.lock();
+        let last = self.contacts.last_status.lock();
         let nodes = last.iter().flat_map(|status| &status.nodes);
         Ok(nodes.filter(|it| role(it) != NodeRole::Dead).map(|it| it.member.clone()).collect())
     }
@@ -120,13 +121,13 @@ impl State {
         let mut status = ClusterStatus::default();
         status.node.clone_from(&self.me.name);
         status.cluster = self.store.get().map(|store| store.cluster().to_string());
-        status.epoch = Some(self.epoch.load(Relaxed));
-        status.owner = match &*self.seat.borrow() {
-            Seat::Here(..) | Seat::Opening => Some(self.me.name.clone()),
-            Seat::Elsewhere(owner) => Some(owner.member.name.clone()),
-            Seat::Vacant | Seat::Closed => None,
+        status.epoch = Some(self.routing.epoch.load(Relaxed));
+        status.owner = match &*self.routing.owner.borrow() {
+            ForwardTarget::Here(..) | ForwardTarget::Opening => Some(self.me.name.clone()),
+            ForwardTarget::Elsewhere(owner) => Some(owner.member.name.clone()),
+            ForwardTarget::Vacant | ForwardTarget::Closed => None,
         };
-        if let Some(last) = &*self.last_status.lock() {
+        if let Some(last) = &*self.contacts.last_status.lock() {
             // Either may be the newer one.
             if health.is_up && Some(last.epoch) >= status.epoch {
                 status.epoch = Some(last.epoch);

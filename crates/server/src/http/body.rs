@@ -22,7 +22,7 @@ pub(crate) use self::{
     extended::{json_with_selection, parse_with_labels},
     unknown_field::{explain_unknown, fields_of},
 };
-use super::{Problem, codes, door::Place};
+use super::{Problem, codes, door::RequestPermit};
 
 /// The time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,7 +90,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
 pub(crate) async fn as_sent(
     body: Body,
     Bound(max): Bound,
-    place: &Place,
+    place: &RequestPermit,
 ) -> Result<Bytes, Problem> {
     let longest = body.size_hint().exact().map_or(max, |length| length as usize);
     let bytes = receive(body, max, reserve(Some(place), longest)).await?;
@@ -101,8 +101,8 @@ pub(crate) async fn as_sent(
 async fn bytes(request: Request) -> Result<Bytes, Problem> {
     let max = request.extensions().get().map_or(0, |Bound(max)| *max);
     let (parts, body) = request.into_parts();
-    let place = parts.extensions.get::<Place>();
-    let kept = place.and_then(Place::take_body);
+    let place = parts.extensions.get::<RequestPermit>();
+    let kept = place.and_then(RequestPermit::take_body);
     let keeper = place.filter(|_| kept.is_some());
     let body = kept.unwrap_or(body);
     let is_encoded = parts.headers.contains_key(header::CONTENT_ENCODING);
@@ -132,7 +132,7 @@ async fn bytes(request: Request) -> Result<Bytes, Problem> {
 }
 
 /// Waits for the memory that a body of this length needs.
-async fn reserve(place: Option<&Place>, length: usize) -> Result<(), Problem> {
+async fn reserve(place: Option<&RequestPermit>, length: usize) -> Result<(), Problem> {
     match place {
         Some(place) => place.reserve(length * COPIES).await,
         None => Ok(()),

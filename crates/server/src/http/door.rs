@@ -7,7 +7,7 @@
 
 mod app;
 mod hiding;
-mod place;
+mod permit;
 mod routes;
 mod tokens;
 
@@ -35,7 +35,7 @@ pub use self::{
 pub(crate) use self::{
     app::Switch,
     hiding::{OF_DATABASE, may_quote_database},
-    place::{Place, Unchanged},
+    permit::{RequestPermit, Unchanged},
     routes::Way,
     tokens::Tokens,
 };
@@ -157,15 +157,19 @@ impl Door {
     }
 
     /// A place among those of shards and nodes, for a route that checks its callers itself.
-    pub(crate) fn place_of_peer(&self) -> Result<Place, Problem> {
+    pub(crate) fn place_of_peer(&self) -> Result<RequestPermit, Problem> {
         self.place(&self.peers, &self.peers_memory)
     }
 
-    fn place(&self, places: &Arc<Semaphore>, memory: &Arc<Memory>) -> Result<Place, Problem> {
+    fn place(
+        &self,
+        places: &Arc<Semaphore>,
+        memory: &Arc<Memory>,
+    ) -> Result<RequestPermit, Problem> {
         let place = Arc::clone(places).try_acquire_owned().map_err(|_| {
             Problem::new(&codes::BUSY, "the limit of concurrent requests is reached")
         })?;
-        Ok(Place::new(place, Arc::clone(&self.waiting), Arc::clone(memory)))
+        Ok(RequestPermit::new(place, Arc::clone(&self.waiting), Arc::clone(memory)))
     }
 
     async fn refuse(&self, way: &Way, request: Request, refused: Problem) -> Response {

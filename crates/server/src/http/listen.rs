@@ -32,7 +32,7 @@ use tower::ServiceExt as _;
 pub use self::connections::{Connections, Patience};
 use self::{
     certificate::Watched,
-    connections::{Connection, Place, Stopping},
+    connections::{Connection, ConnectionPermit, Stopping},
     stream::{Body, Sent, Stream},
 };
 pub(crate) use self::{
@@ -189,12 +189,12 @@ impl Listener {
     ///
     /// This is not a part of [`serve`](Self::serve), because generic functions are compiled in the
     /// crate that calls them, and the command line is not compiled for speed.
-    fn spawn(&self, stream: TcpStream, place: Place, app: &App) {
+    fn spawn(&self, stream: TcpStream, place: ConnectionPermit, app: &App) {
         let (tls, app) = (self.tls.as_ref().map(Certificate::now), app.clone());
         tokio::spawn(serve_connection(stream, tls, app, self.connections.stopping(), place));
     }
 
-    async fn accept(&self) -> io::Result<(Place, TcpStream)> {
+    async fn accept(&self) -> io::Result<(ConnectionPermit, TcpStream)> {
         let (stream, client) = self.socket.accept().await?;
         // Answers are small, and the client waits for each one.
         stream.set_nodelay(true)?;
@@ -211,7 +211,7 @@ async fn serve_connection(
     tls: Option<TlsAcceptor>,
     app: App,
     stopping: Stopping,
-    place: Place,
+    place: ConnectionPermit,
 ) {
     let connection = &place.connection;
     tokio::select! {

@@ -32,7 +32,7 @@ use tower::Service;
 use super::{
     headers::{self, Wanted},
     problem,
-    upstream::{Asked, Download, Fault, Upstream},
+    upstream::{Download, Fault, QueryParams, Upstream},
 };
 
 /// Most connections that continue with another protocol, such as WebSocket.
@@ -76,7 +76,7 @@ impl Forward {
     }
 }
 
-impl Service<Request<Asked>> for Forward {
+impl Service<Request<QueryParams>> for Forward {
     type Response = Response<Answered>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response<Answered>, Infallible>> + Send>>;
@@ -85,7 +85,7 @@ impl Service<Request<Asked>> for Forward {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Asked>) -> Self::Future {
+    fn call(&mut self, request: Request<QueryParams>) -> Self::Future {
         let shared = Arc::clone(&self.0);
         Box::pin(async move {
             let passed = shared.pass(request).await;
@@ -101,7 +101,7 @@ impl Service<Request<Asked>> for Forward {
 }
 
 impl Shared {
-    async fn pass(&self, mut request: Request<Asked>) -> Result<Response<Download>, Fault> {
+    async fn pass(&self, mut request: Request<QueryParams>) -> Result<Response<Download>, Fault> {
         let tunnel = match request.extensions_mut().remove() {
             Some(Wanted(protocol)) => Some(self.tunnel(&mut request, protocol)?),
             None => None,
@@ -122,7 +122,11 @@ impl Shared {
         Ok(response)
     }
 
-    fn tunnel(&self, request: &mut Request<Asked>, protocol: HeaderValue) -> Result<Tunnel, Fault> {
+    fn tunnel(
+        &self,
+        request: &mut Request<QueryParams>,
+        protocol: HeaderValue,
+    ) -> Result<Tunnel, Fault> {
         let place = Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_| {
             Fault::NotSent(format!("{TUNNELS_MAX} connections use another protocol already"))
         })?;

@@ -45,7 +45,7 @@ pub(super) enum Unread {
     File(#[from] io::Error),
 }
 
-type Asked = Request<IdleTimeoutBody<Body>>;
+type QueryParams = Request<IdleTimeoutBody<Body>>;
 
 impl Spool {
     /// Takes bodies as long as one of the rules allows.
@@ -56,12 +56,16 @@ impl Spool {
     }
 
     /// Whether a body is or may be too long for the memory. Shorter ones are left to the layer.
-    pub fn is_needed(request: &Asked) -> bool {
+    pub fn is_needed(request: &QueryParams) -> bool {
         request.body().size_hint().upper().is_none_or(|most| most > IN_MEMORY_MAX)
     }
 
     /// Reads a body, into a file if it is long.
-    pub async fn read(&self, request: Asked, timeout: Duration) -> Result<Asked, Unread> {
+    pub async fn read(
+        &self,
+        request: QueryParams,
+        timeout: Duration,
+    ) -> Result<QueryParams, Unread> {
         if request.body().size_hint().lower() > self.bytes_max {
             return Err(Unread::TooLong(self.bytes_max));
         }

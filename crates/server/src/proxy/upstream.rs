@@ -36,11 +36,11 @@ use super::{
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The body of a request, as the layer for idempotency keys leaves it.
-pub(super) type Asked = RequestBody<IdleTimeoutBody<Body>>;
+pub(super) type QueryParams = RequestBody<IdleTimeoutBody<Body>>;
 
 /// The service. Requests go over connections that are used again.
 pub(super) struct Upstream {
-    pool: Pool<Upload<Asked>>,
+    pool: Pool<Upload<QueryParams>>,
     /// The beginning of every path, without a `/` at its end.
     base_path: String,
     /// The `Host` to send; the client's if absent.
@@ -73,7 +73,7 @@ impl Upstream {
     /// Sends a request, and returns the answer when its headers have arrived.
     pub async fn send(
         self: &Arc<Self>,
-        mut request: Request<Asked>,
+        mut request: Request<QueryParams>,
     ) -> Result<Response<Download>, Fault> {
         *request.uri_mut() = self.path(request.uri())?;
         if let Some(host) = &self.host {
@@ -129,7 +129,7 @@ impl Upstream {
 }
 
 /// Counts interim answers as progress, and passes them to the client.
-fn watch_interim(request: &mut Request<Asked>, progress: Progress) {
+fn watch_interim(request: &mut Request<QueryParams>, progress: Progress) {
     let client = request.extensions_mut().remove::<InterimSender>();
     hyper::ext::on_informational(request, move |answer| {
         progress.note();
@@ -150,10 +150,10 @@ impl From<CallError> for Fault {
 /// The body of an answer. When it has been read to its end, its connection is used again.
 pub(super) struct Download {
     body: IdleTimeoutBody<Incoming>,
-    lent: Option<(Arc<Upstream>, SendRequest<Upload<Asked>>)>,
+    lent: Option<(Arc<Upstream>, SendRequest<Upload<QueryParams>>)>,
     /// The body of a request that was refused. The service may never read the rest of it, and many
     /// clients read no answer before they have sent everything.
-    refused: Option<Upload<Asked>>,
+    refused: Option<Upload<QueryParams>>,
 }
 
 impl Drop for Download {

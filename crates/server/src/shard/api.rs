@@ -23,12 +23,12 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 use super::{STREAM, Shared, addressed, claims, read};
 use crate::http::{
     Problem,
-    asked::Asked,
     auth::Role::{Operate, Read, Write},
     body::{self, Json},
     codes,
     door::{Access, Routes},
     path_param::PathParam,
+    query_params::QueryParams,
 };
 
 /// Most branches on a page; a stuck one takes less than a KiB.
@@ -142,7 +142,7 @@ struct Page {
 
 async fn branches(
     State(shared): Api,
-    Asked(Page { after, .. }): Asked<Page>,
+    QueryParams(Page { after, .. }): QueryParams<Page>,
 ) -> Answered<Branches> {
     let after = after.as_deref().map(parse_branch).transpose()?;
     let page = shared.look(move |saved, live| {
@@ -231,7 +231,7 @@ struct Key {
     value: Value,
 }
 
-async fn keys(State(shared): Api, Asked(page): Asked<Page>) -> Answered<KeysPage> {
+async fn keys(State(shared): Api, QueryParams(page): QueryParams<Page>) -> Answered<KeysPage> {
     Ok(Json(shared.look(move |saved, _| keys_page(saved, &page)).await?))
 }
 

@@ -28,7 +28,7 @@ use crate::{
         Problem,
         auth::{Caller, Role},
         body,
-        door::{Door, Place, REQUEST_ID, RequestId, Routes, Way},
+        door::{Door, REQUEST_ID, RequestId, RequestPermit, Routes, Way},
     },
 };
 
@@ -136,7 +136,7 @@ async fn run(
 /// Reads reason and arguments. The handler then finds the body in the request's place.
 async fn read(command: &mut Command, parts: &Parts, body: &mut Body) -> Result<(), Problem> {
     command.read_reason(&parts.headers)?;
-    let place = parts.extensions.get::<Place>().expect("the door has set it");
+    let place = parts.extensions.get::<RequestPermit>().expect("the door has set it");
     place.keep_body(place.take_body().unwrap_or_else(|| mem::take(body)));
     let read = body::json_or_empty::<Value>(Request::from_parts(parts.clone(), Body::empty()));
     match (read.await, place.take_body()) {

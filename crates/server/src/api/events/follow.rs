@@ -15,7 +15,7 @@ use futures_util::stream;
 use handfast_client::wire;
 use handfast_node::events::{Events, Framing, Page};
 
-use crate::http::{Problem, codes, door::Place, listen::Endless};
+use crate::http::{Problem, codes, door::RequestPermit, listen::Endless};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
@@ -43,7 +43,7 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
 /// Answers with the events that pass the filter, until the client hangs up.
 pub(super) async fn follow(
     events: &Events,
-    place: Place,
+    place: RequestPermit,
     headers: &HeaderMap,
     filter: wire::EventFilter,
 ) -> Result<Response, Problem> {

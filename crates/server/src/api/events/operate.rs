@@ -10,9 +10,9 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::NoQuery,
         auth::{Caller, Scope},
         body::{self, Json},
+        query_params::NoQuery,
     },
 };
 

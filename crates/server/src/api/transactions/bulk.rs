@@ -12,9 +12,9 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::{Asked, How},
         auth::{Caller, Scope},
         body::{self, Json},
+        query_params::{How, QueryParams},
     },
 };
 
@@ -38,7 +38,7 @@ pub(super) async fn commit(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
@@ -57,7 +57,7 @@ pub(super) async fn abort(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
@@ -76,7 +76,7 @@ pub(super) async fn retry(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;
@@ -97,7 +97,7 @@ pub(super) async fn edit(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::BulkEdit>(request).await?;
@@ -121,7 +121,7 @@ pub(super) async fn resolve(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::BulkResolve>(request).await?;
@@ -143,7 +143,7 @@ pub(super) async fn rerun(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Told, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::Bulk>(request).await?;

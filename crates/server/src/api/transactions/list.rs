@@ -7,10 +7,10 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::Asked,
         auth::Scope,
         body::{Json, explain_unknown, fields_of},
         codes,
+        query_params::QueryParams,
     },
 };
 
@@ -42,9 +42,9 @@ fn read_filters(query: &str) -> Result<(wire::ListFilter, wire::Selection), Prob
             _ => others.push(pair),
         }
     }
-    let Asked(filter) = Asked::from_uri(&uri_with(&others))
+    let QueryParams(filter) = QueryParams::from_uri(&uri_with(&others))
         .map_err(|problem| unknown_parameter(query).unwrap_or(problem))?;
-    let Asked(mut selection) = Asked::<wire::Selection>::from_uri(&uri_with(&times))?;
+    let QueryParams(mut selection) = QueryParams::<wire::Selection>::from_uri(&uri_with(&times))?;
     selection.label = labels;
     Ok((filter, selection))
 }

@@ -13,9 +13,9 @@ use crate::{
     api::Api,
     http::{
         Problem,
-        asked::{Asked, How},
         auth::{Caller, Scope},
         body::{self, Json},
+        query_params::{How, QueryParams},
     },
 };
 
@@ -55,7 +55,7 @@ pub(super) async fn restart_many(
     State(api): State<Api>,
     Extension(scope): Extension<Scope>,
     Extension(by): Extension<Caller>,
-    Asked(how): Asked<How>,
+    QueryParams(how): QueryParams<How>,
     request: Request,
 ) -> Result<Json<wire::BulkRestarted>, Problem> {
     let (mut wanted, selection) = body::json_with_selection::<wire::BulkRestart>(request).await?;

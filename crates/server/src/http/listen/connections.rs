@@ -70,7 +70,7 @@ const BUSY: u64 = u64::MAX;
 const GONE: u64 = u64::MAX - 1;
 
 /// The place of a connection. It is freed when this is dropped.
-pub(super) struct Place {
+pub(super) struct ConnectionPermit {
     all: Open,
     number: u64,
     pub connection: Arc<Connection>,
@@ -95,7 +95,7 @@ impl Connections {
 
     /// A place for a new connection. If none is free, the connection that has had no request for
     /// the longest time is closed.
-    pub(super) async fn place(&self, client: SocketAddr) -> Place {
+    pub(super) async fn place(&self, client: SocketAddr) -> ConnectionPermit {
         let free = Arc::clone(&self.places).try_acquire_owned();
         let permit = match free {
             Ok(permit) => permit,
@@ -120,7 +120,7 @@ impl Connections {
         let number = all.last_key_value().map_or(0, |(last, _)| last + 1);
         all.insert(number, Arc::clone(&connection));
         drop(all);
-        Place { all: Arc::clone(&self.all), number, connection, _permit: permit }
+        ConnectionPermit { all: Arc::clone(&self.all), number, connection, _permit: permit }
     }
 
     fn close_idle(&self) {
@@ -150,7 +150,7 @@ impl Connections {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.all.lock().remove(&self.number);
     }

@@ -16,12 +16,12 @@ const MOVED: HeaderName = HeaderName::from_static("handfast-moved");
 
 /// Where a request about one name goes.
 #[derive(Clone)]
-pub(super) struct Aim {
+pub(super) struct TargetBlock {
     pub block: u8,
     pub made: Option<MadeGid>,
 }
 
-impl Aim {
+impl TargetBlock {
     pub fn at_new(gid: String) -> Self {
         Self { block: block(&gid), made: Some(MadeGid { gid, is_new: true }) }
     }
@@ -35,7 +35,7 @@ impl Aim {
         headers.insert(NODE, token.value.clone());
     }
 
-    /// The aim of every later attempt, which must look for what an earlier one has begun.
+    /// The target of every later attempt, which must look for what an earlier one has begun.
     pub fn again(&self) -> Self {
         Self { made: self.made.clone().map(|made| MadeGid { is_new: false, ..made }), ..*self }
     }
@@ -52,14 +52,14 @@ pub(super) fn made_gid(headers: &HeaderMap, token: &Token) -> Option<MadeGid> {
 pub(super) fn mark_moved(
     answer: &mut Response,
     share: &Share,
-    requested: impl FnOnce() -> Option<Aim>,
+    requested: impl FnOnce() -> Option<TargetBlock>,
 ) {
     if answer.status() != StatusCode::ACCEPTED {
         return;
     }
     let location = answer.headers().get(header::LOCATION).and_then(|it| it.to_str().ok());
     let gid = location.and_then(|location| location.strip_prefix("/v1/transactions/"));
-    let is_held = |aim: Aim| aim.made.is_none() && share.holds(aim.block);
+    let is_held = |target: TargetBlock| target.made.is_none() && share.holds(target.block);
     if gid.is_some_and(|gid| !share.holds(block(gid))) && !requested().is_some_and(is_held) {
         answer.headers_mut().insert(MOVED, HeaderValue::from_static("1"));
     }

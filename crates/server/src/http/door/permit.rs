@@ -27,7 +27,7 @@ pub(crate) struct Unchanged;
 
 /// The place that a request takes while it is served. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Place(Arc<Shared>);
+pub(crate) struct RequestPermit(Arc<Shared>);
 
 struct Shared {
     taken: Mutex<Taken>,
@@ -56,7 +56,7 @@ impl AsRef<[u8]> for Reserved {
     }
 }
 
-impl Place {
+impl RequestPermit {
     pub(super) fn new(
         place: OwnedSemaphorePermit,
         waiting: Arc<Semaphore>,
@@ -101,7 +101,7 @@ impl Place {
     }
 }
 
-impl Permit for Place {
+impl Permit for RequestPermit {
     fn made_gid(&self) -> Option<MadeGid> {
         self.0.taken.lock().made.clone()
     }

@@ -12,9 +12,9 @@ use serde_json::Value;
 use super::{Problem, codes};
 
 /// The query as a `T`. A query that cannot be read is refused.
-pub(crate) struct Asked<T>(pub T);
+pub(crate) struct QueryParams<T>(pub T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -23,7 +23,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
     }
 }
 
-impl<T: DeserializeOwned> Asked<T> {
+impl<T: DeserializeOwned> QueryParams<T> {
     /// Reads the query of an address.
     pub(crate) fn from_uri(uri: &Uri) -> Result<Self, Problem> {
         match Query::try_from_uri(uri) {
@@ -73,7 +73,7 @@ fn explain(uri: &Uri, why_not: fn(&Value, bool) -> Option<String>) -> Option<Str
 
 /// Refuses all parameters. Every request that changes something and takes no parameters uses this.
 /// Otherwise a caller who sends one would believe that it had an effect.
-pub(crate) type NoQuery = Asked<NoParameters>;
+pub(crate) type NoQuery = QueryParams<NoParameters>;
 
 /// The empty query.
 #[derive(Deserialize)]
