@@ -1,4 +1,10 @@
-//! The requests about transactions and resources. Each is implemented once, here.
+//! Implements the requests about transactions and resources: begin, commit, operator commands,
+//! sessions, signals, lists and the polls of workers. Each request is implemented once, here, so
+//! that it behaves alike for the HTTP server, an embedding program and another node.
+//!
+//! A request has two layers. [`scoped::Scoped`] takes the types of the wire, and checks them and
+//! the token's scope; [`Api`] takes checked requests, and uses the lower parts of the coordinator
+//! to carry them out. The files of this folder add methods to both.
 
 mod at_holder;
 mod begin;

@@ -1,4 +1,11 @@
-//! Keeps transactions apart: the queue, deadlocks, locks and snapshots.
+//! Keeps concurrent transactions from disturbing each other, where no single database can. Each
+//! database isolates only its own branches, and sees neither a deadlock nor a half-applied commit
+//! that spans several databases.
+//!
+//! `admission` queues transactions that want the same rows or connections, and `deadlocks` and
+//! `sessions` break cycles of waits. `gates` and `cuts` give consistent snapshots, `serial` has the
+//! per-database locks of serializable transactions, and `locking` has the named locks that a
+//! request asks for. The parts `api` and `execution` call all of them through [`Isolation`].
 
 mod admission;
 mod cuts;
@@ -54,7 +61,9 @@ pub(crate) struct Isolation {
     gates: Growing<BTreeMap<String, Arc<Gate>>>,
     unapplied: UnappliedCommits,
     cuts: Cuts,
+    /// The locks that serializable transactions take, one for each database.
     serial: DatabaseLocks,
+    /// The locks that requests ask for by name.
     locks: NamedLocks,
     steps: Arc<RunningSteps>,
 }
@@ -91,7 +100,7 @@ impl Isolation {
         self.serial.add(all);
     }
 
-    /// Forgets the transactions of blocks that have left.
+    /// Forgets the transactions of blocks (hash slots) that have moved to another node.
     pub(crate) fn drop_blocks(&self, blocks: Blocks, runs: &[(RunId, Arc<str>)]) {
         runs.iter().for_each(|(_, gid)| self.leave_gates(gid));
         self.serial.dropped(blocks);

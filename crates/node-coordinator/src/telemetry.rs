@@ -1,4 +1,9 @@
-//! Metrics, spans, and the table of transactions that are in trouble.
+//! Collects what the coordinator reports about its work: Prometheus metrics, OpenTelemetry spans,
+//! recent outcomes, and the table of transactions that fail or are stuck. Operators need these to
+//! notice a problem and to find its cause.
+//!
+//! The other parts of the coordinator report to one shared [`Telemetry`], and `api` reads from it.
+//! All of its state is in memory.
 
 pub(super) mod metrics;
 mod otlp;
@@ -39,7 +44,8 @@ pub struct Telemetry {
 impl Telemetry {
     /// `clock` tells the cluster's time of day.
     pub(crate) fn new(spans: Spans, clock: Clock) -> Self {
-        let (troubles, outcomes) = (Troubles::new(clock.clone()), Outcomes::new(clock.now_ms()));
+        let troubles = Troubles::new(clock.clone());
+        let outcomes = Outcomes::new(clock.now_ms());
         Self { metrics: Metrics::new(), spans, troubles: Arc::new(troubles), outcomes, clock }
     }
 

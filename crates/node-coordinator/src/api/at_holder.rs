@@ -1,4 +1,9 @@
-//! What a node of a spread cluster asks about one transaction. Its holder answers.
+//! The calls by which a node of a spread cluster forwards a request about one transaction.
+//!
+//! A request can arrive at any node, but a transaction's state machine runs only at its *holder*:
+//! the node that has the block (hash slot) of its gid. The handlers in `api` build these calls when
+//! the gid is held elsewhere. The holder runs `at`, which checks that it has the block, and then
+//! calls the same method as for a local request.
 
 use handfast_node_base::{
     platform::{
@@ -17,7 +22,7 @@ use crate::{
     role::{HolderResponse, encode_response},
 };
 
-/// Shows a transaction.
+/// Asks the holder for the state of a transaction, as a token with this scope may see it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ShowTransaction {
     pub gid: String,
@@ -25,8 +30,8 @@ pub(crate) struct ShowTransaction {
     pub with_values: bool,
 }
 
-/// Changes a transaction. It is not sent again by itself: a refusal of the second call would hide
-/// that the first may have been carried out.
+/// Has the holder change a transaction. The call is never repeated automatically: a refusal of the
+/// second call would hide that the first may have been carried out.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ChangeTransaction {
     gid: String,
@@ -68,14 +73,15 @@ impl Call for ChangeTransaction {
 }
 
 impl ForwardedCommand {
-    /// The call that brings it to the holder. Its response is that of the method of the same name.
+    /// The call that brings this command to the holder. Its response is that of the `Scoped` method
+    /// with the command's name.
     pub(super) fn to(self, gid: &str, by: &str) -> (To, ChangeTransaction) {
         (To::holder_of(gid), ChangeTransaction { gid: gid.into(), by: by.into(), command: self })
     }
 }
 
 impl ShowTransaction {
-    /// Answers it at a share.
+    /// Runs at the holder. `all` has no scope; the caller's scope comes with the call.
     pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
         all.api.role.check_holds([&*self.gid])?;
         let shown = Scoped { scope: &self.scope, ..all }.show(&self.gid, self.with_values).await;
@@ -86,7 +92,7 @@ impl ShowTransaction {
 }
 
 impl ChangeTransaction {
-    /// Carries it out at a share.
+    /// Runs at the holder, and carries the command out there.
     pub(crate) async fn at(self, all: Scoped<'_>) -> Result<HolderResponse, Problem> {
         let Self { gid, by, command } = self;
         all.api.role.check_holds([&*gid])?;

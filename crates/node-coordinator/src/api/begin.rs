@@ -1,4 +1,10 @@
-//! The way of a checked request to its machine, and of the answer back.
+//! Starts a transaction from a checked request, and waits for its outcome.
+//!
+//! Before the request goes to the transaction's state machine, it takes its named locks, waits in
+//! the admission queue, and gets a run id. Until then, an error means that nothing has happened.
+//! Afterwards the transaction may commit, so only the machine may refuse it, and any other failure
+//! is reported as the outcome `unknown`. Plain transactions, transactions with sessions and the
+//! runs of sagas all start here.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,8 +31,8 @@ use crate::{
     runs::{CallerResult, ResponseDetail, Runs, TrackedRequest, TransactionAnswer},
 };
 
-/// For how many turns a request without an answer is looked for. A look can overtake requests in a
-/// long queue.
+/// How often the machine is looked up for a request that has no answer yet. A lookup can overtake
+/// requests in a long queue, and then finds nothing.
 const LOOKS_MAX: usize = 64;
 
 /// A request that was sent to its machine.
@@ -49,7 +55,8 @@ impl Api {
         mut begin: Begin,
         trace: &Trace,
     ) -> Result<wire::Transaction, Rejected> {
-        let (execution, began) = (&self.execution, self.telemetry.spans().now());
+        let execution = &self.execution;
+        let began = self.telemetry.spans().now();
         self.check_takes(&begin).await?;
         let gid: Arc<str> = begin.gid.as_str().into();
         self.resources.check_known(&begin.branches)?;
@@ -72,7 +79,8 @@ impl Api {
         let request = SentRequest::new(&self.runs);
         let rows = has_rows.then(|| self.runs.results().collect(run));
         let names: Vec<String> = branches.iter().map(|branch| branch.name.clone()).collect();
-        let (ack, has_outputs) = (ack_when(begin.ack), begin.terms.is_some() || appends(&branches));
+        let ack = ack_when(begin.ack);
+        let has_outputs = begin.terms.is_some() || appends(&branches);
         let protocol = terms.map(|terms| terms.protocol(self.runs.cluster(), run, &gid, &branches));
         let input = Input::Begin(handfast_core::transaction::Begin {
             request: request.waiting.request,
@@ -131,7 +139,7 @@ impl Api {
         ack: AckWhen,
         fingerprint: &str,
     ) -> Result<wire::Transaction, Rejected> {
-        // The log of a fenced node is not the one that counts.
+        // Another node has replaced a fenced node, so a record in this log proves nothing.
         let unanswered = || match tracked.is_recorded() && !self.role.ownership().is_fenced() {
             true => view::recorded(gid),
             false => view::unknown(gid),
@@ -179,7 +187,8 @@ impl Api {
         Ok(saga.zip(view::fingerprint(&saved, &live).map(str::to_owned)))
     }
 
-    /// The branches of a transaction. If it has moved since its answer, they are read from the log.
+    /// The branches of a transaction, with their outputs. If the transaction has moved to another
+    /// node since its answer, they are read from the log.
     async fn with_outputs(&self, gid: &Arc<str>) -> Option<Vec<wire::BranchView>> {
         if let Some(view) = self.execution.known_view(gid).await {
             return Some(view.branches);
@@ -294,15 +303,16 @@ impl Api {
     }
 }
 
+/// Builds the caller's response from the machine's answer.
 fn answer_view(
     gid: &str,
     TransactionAnswer { answer, known }: TransactionAnswer,
     ack: AckWhen,
 ) -> Result<wire::Transaction, Rejected> {
-    // A refusal holds whatever the transaction does.
+    // A refusal of the request stands, whatever the state of the transaction is.
     let answered = view::answered(gid, answer, ack)?;
     let Some(view) = known.map(|known| known.view) else { return Ok(answered) };
-    // The answer alone would not say what it waits for.
+    // The answer alone would not say what the transaction waits for.
     if !view.waiting.is_empty() && view.reason.is_none() {
         return Ok(view);
     }
@@ -319,7 +329,7 @@ fn ack_when(ack: wire::AckWhen) -> AckWhen {
     }
 }
 
-/// Whether a branch gets its output when it is committed.
+/// Whether a branch appends events. Such a branch gets its output only when it is committed.
 fn appends(branches: &[Branch]) -> bool {
     branches.iter().any(|branch| matches!(branch.planned.work, Work::Events(_)))
 }

@@ -1,4 +1,9 @@
-//! Bulk commands. They go to all transactions that a filter selects, one page at a time.
+//! Gives one operator command, such as retry or abort, to all transactions that a filter selects.
+//! After an outage, thousands of transactions may need the same command.
+//!
+//! One request handles one page of the list, and returns the cursor of the next page. Each
+//! transaction gets the command at the node that runs it, and the response says for each whether it
+//! took the command, refused it, or has an unknown result.
 
 use futures_util::{StreamExt, stream};
 use handfast_core::transaction::Command;
@@ -38,7 +43,7 @@ pub enum BulkCommand {
 }
 
 /// The transactions of a bulk command, its checked reason, and whether it is a dry run.
-struct Page {
+struct BulkTarget {
     filter: wire::ListFilter,
     reason: String,
     dry_run: bool,
@@ -98,7 +103,8 @@ impl Scoped<'_> {
 }
 
 impl BulkCommand {
-    /// At a share, gives the command to one transaction that the owner has selected.
+    /// Gives the command to one transaction of this node, which the cluster's owner (leader) has
+    /// selected. Returns a dry run's warning.
     pub(crate) async fn give_one(
         self,
         to: Scoped<'_>,
@@ -106,13 +112,13 @@ impl BulkCommand {
         by: &str,
     ) -> Result<Option<String>, Problem> {
         to.check_gid(gid).await?;
-        let (Page { reason, dry_run, .. }, bulk) = self.checked()?;
+        let (BulkTarget { reason, dry_run, .. }, bulk) = self.checked()?;
         run_one(to, (&reason, by), gid, &bulk, dry_run).await
     }
 
-    fn checked(self) -> Result<(Page, Bulk), Problem> {
+    fn checked(self) -> Result<(BulkTarget, Bulk), Problem> {
         let page =
-            |filter, reason, dry_run| Page { filter, reason, dry_run: dry_run == Some(true) };
+            |filter, reason, dry_run| BulkTarget { filter, reason, dry_run: dry_run == Some(true) };
         let same = |wire::Bulk { filter, reason, dry_run }, command| {
             Ok((page(filter, operator_commands::reason(reason)?, dry_run), Bulk::Same(command)))
         };
@@ -128,8 +134,10 @@ impl BulkCommand {
             }
             Self::Resolve(wire::BulkResolve { filter, branch, outcome, reason, dry_run }) => {
                 check_not_retrying(&filter)?;
-                let (committed, reason) = (checks::seen(outcome)?, needed_reason(reason)?);
-                let (at, error) = (filter.resource.clone(), filter.error.clone());
+                let committed = checks::seen(outcome)?;
+                let reason = needed_reason(reason)?;
+                let at = filter.resource.clone();
+                let error = filter.error.clone();
                 let resolve = Bulk::ResolveStuck { branch, at, error, committed };
                 Ok((page(filter, reason, dry_run), resolve))
             }
@@ -143,7 +151,8 @@ impl BulkCommand {
     }
 }
 
-/// Such a filter selects a transaction for one branch, and the command would go to its others.
+/// Refuses the state `retrying`. That filter selects a transaction for its retrying branch, but the
+/// command would go to its other branches.
 fn check_not_retrying(filter: &wire::ListFilter) -> Result<(), Problem> {
     if filter.state.as_deref() != Some("retrying") {
         return Ok(());
@@ -195,7 +204,8 @@ impl Bulk {
             Self::ResolveStuck { branch, at, error, committed } => {
                 let stuck = api.stuck(gid, branch.as_deref(), at.as_deref()).await?;
                 let stuck = api.with_error(gid, stuck, error.as_deref()).await?;
-                let (committed, anyway) = (*committed, false);
+                let committed = *committed;
+                let anyway = false;
                 let resolve = |branch| Command::Resolve { branch, committed, anyway };
                 Ok(stuck.into_iter().map(resolve).collect())
             }
@@ -203,13 +213,14 @@ impl Bulk {
     }
 }
 
+/// Lists one page, gives the command to each of its transactions, and collects the results.
 async fn run(
     to: Scoped<'_>,
     by: &str,
     command: &BulkCommand,
     selection: &wire::Selection,
 ) -> Result<wire::BulkDone, Problem> {
-    let (Page { filter, reason, dry_run }, bulk) = command.clone().checked()?;
+    let (BulkTarget { filter, reason, dry_run }, bulk) = command.clone().checked()?;
     let options = to.bulk_options(&filter, selection)?;
     let mut page = to.list_with(filter, options).await?;
     let mut restarted = Vec::new();
@@ -218,15 +229,18 @@ async fn run(
         restarted.extend(lines.map(|line| line.base.gid));
     }
     let page = without_details(page);
-    let (bulk, why) = (&bulk, (reason.as_str(), by));
-    let (next, unchecked) = (page.next, page.unchecked);
+    let bulk = &bulk;
+    let why = (reason.as_str(), by);
+    let next = page.next;
+    let unchecked = page.unchecked;
     let mut done = wire::BulkDone { dry_run, next, unchecked, ..wire::BulkDone::default() };
     let is_done = |line: &wire::TransactionLine| bulk.is_done(line.state);
     let (already, lines): (Vec<_>, Vec<_>) = page.transactions.into_iter().partition(is_done);
     done.already = already.into_iter().map(|line| line.gid).collect();
     let results = lines.into_iter().map(|line| async move {
         let forwarded = |()| {
-            let (command, scope) = (command.clone().into(), to.scope.clone());
+            let command = command.clone().into();
+            let scope = to.scope.clone();
             ForwardedCommand::Bulk { command, scope }.to(&line.gid, by)
         };
         let here = |()| run_one(to, why, &line.gid, bulk, dry_run);
@@ -244,7 +258,7 @@ async fn run(
             Err(problem) => drop(done.refused.insert(gid, problem.line())),
         }
     }
-    // These come last, because the command may have aborted their newest tries too.
+    // Restarted runs come last, because the command may have aborted their newest tries too.
     for gid in restarted {
         match to.api.check_newest_aborted(&gid, &done.taken).await {
             Ok(()) => done.already.push(gid),

@@ -1,4 +1,10 @@
-//! Commands on existing transactions, and the queries that select their branches.
+//! Sends commands (commit, abort, retry, edit, resolve, rerun) and new branches to the state
+//! machine of an existing transaction, and waits for its response.
+//!
+//! The machine alone cannot judge every command: it does not know whether the log has lost records
+//! in a restore, or whether a call is queued for a worker. Those checks are made here. The callers
+//! are the request handlers of `Scoped` and `Coordinator`; bulk commands also use the queries here
+//! that select a transaction's stuck or lost branches.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +29,7 @@ use crate::{
 
 /// Most time that a `:commit` waits for the databases. Its caller then learns of the decision.
 const APPLIED_WITHIN_MS: u64 = 5_000;
-/// How long the resolution of a block's undo waits for a call of it that is under way.
+/// How long a `resolve` of an open transaction's undo waits for a running call of that undo.
 const UNDO_ENDS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Api {
@@ -50,7 +56,8 @@ impl Api {
                 return Ok(self.show(gid, false).await.unwrap_or_else(|_| view::unknown(gid)));
             }
         }
-        // The machine would refuse to retry it, though this command has done its job.
+        // If the transaction has finished, the machine would refuse the retry, although releasing
+        // the transaction was all that the command had to do.
         let retries_all = matches!(command, Command::Retry { branch: None, .. });
         if retries_all && self.runs.release_finished(gid).await? {
             tracing::info!(gid, by, command = command.name(), reason, "a command");
@@ -62,7 +69,8 @@ impl Api {
         if let Command::Resolve { branch, committed: false, anyway: false } = &command {
             Box::pin(self.await_undo_of_block(gid, branch)).await?;
         }
-        let (name, branch) = (command.name(), command.branch());
+        let name = command.name();
+        let branch = command.branch();
         tracing::info!(gid, by, command = name, branch, reason, "a command");
         let changes = matches!(command, Command::Edit { .. } | Command::Resolve { .. });
         let changed = branch.filter(|_| changes).map(str::to_owned);
@@ -85,10 +93,12 @@ impl Api {
         Ok(shown)
     }
 
-    /// The next try of a block begins once its undos are resolved, and an undo that is still under
-    /// way could remove that try's work.
+    /// Waits for a running undo of an open transaction (a *block* in the SDKs). The next try of the
+    /// work begins once the undos are resolved, and an undo that still runs could remove that try's
+    /// work.
     async fn await_undo_of_block(&self, gid: &str, branch: &str) -> Result<(), Rejected> {
-        let (end, mut backoff) = (Instant::now() + UNDO_ENDS_WITHIN, Backoff::new());
+        let end = Instant::now() + UNDO_ENDS_WITHIN;
+        let mut backoff = Backoff::new();
         loop {
             let Some((saved, live)) = self.runs.look(gid).await? else { return Ok(()) };
             let is_under_way = saved.known.as_ref().is_some_and(|known| {
@@ -105,7 +115,8 @@ impl Api {
         }
     }
 
-    /// An application's commit. It is frequent, so it has neither a log line nor a timeline.
+    /// Sends an application's commit. Such commits are frequent, so they get neither a log line nor
+    /// a timeline.
     pub(super) async fn commit(
         &self,
         gid: &str,
@@ -114,7 +125,8 @@ impl Api {
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
         self.check_begun(gid).await?;
-        let (command, detail) = (Command::CommitWith(commit), ResponseDetail::WithBranches);
+        let command = Command::CommitWith(commit);
+        let detail = ResponseDetail::WithBranches;
         // Boxed, because every commit holds this future, and few come far.
         let verdict = Box::pin(self.recovery.check_lost_period(gid, &command)).await?;
         if !matches!(verdict, HeldCommandVerdict::AsUsual) {
@@ -169,7 +181,8 @@ impl Api {
         wait_ms: u64,
     ) -> Result<wire::Transaction, Rejected> {
         use wire::BranchState::{Finished, ReadOnly, Resolved, Skipped};
-        let (asked, each_ms) = (Instant::now(), APPLIED_WITHIN_MS.min(wait_ms));
+        let asked = Instant::now();
+        let each_ms = APPLIED_WITHIN_MS.min(wait_ms);
         let send = || self.commit(gid, commit.clone().into(), reason_and_caller, each_ms);
         let mut known = send().await?;
         // Steps or votes have used the time. The commit is under way, so errors are not reported.
@@ -211,7 +224,8 @@ impl Api {
             proof: known.output(at).cloned().unwrap_or_default(),
             ..branch.clone()
         });
-        let (branches, is_decided) = (branches.collect(), known.decision.is_some());
+        let branches = branches.collect();
+        let is_decided = known.decision.is_some();
         Ok(Present { gid: gid.into(), branches, plan, is_decided })
     }
 

@@ -1,4 +1,9 @@
-//! Snapshot transactions, and cuts that are kept for applications.
+//! The requests that read several databases as of one moment.
+//!
+//! A *cut* is a consistent snapshot: each database shows exactly the transactions that were decided
+//! before that moment. A snapshot transaction reads a cut at once, while a kept cut stays open so
+//! that an application can read it in its own connections. This file checks the requests and their
+//! limits; `isolation/cuts.rs` takes the cuts.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +23,8 @@ use tokio::time::{Duration, Instant};
 use super::scoped::Scoped;
 use crate::model::checks::trace::Trace;
 
-/// A share has the owner read a snapshot, because that takes all cuts.
+/// Forwards a snapshot transaction to the cluster's owner (leader), because only that node takes
+/// cuts.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadSnapshot(wire::BeginTransaction);
 
@@ -100,7 +106,7 @@ impl Scoped<'_> {
         self.api.role.run_at_owner(call, self.api.isolation.read_snapshot(begin)).await
     }
 
-    /// At the owner.
+    /// Runs at the cluster's owner: reads a snapshot that another node has forwarded.
     pub(crate) async fn read_for_share(
         self,
         ReadSnapshot(wanted): ReadSnapshot,

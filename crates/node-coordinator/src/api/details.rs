@@ -1,4 +1,10 @@
-//! Gives a transaction its labels, and reads them with its failures and restarts.
+//! Stores a new transaction's labels, and reads a transaction's details: its labels, failures and
+//! restarts.
+//!
+//! Labels let users find a transaction without its gid, for example by a customer's id. They are
+//! stored with the transaction's start, so a request whose start is not recorded is refused if it
+//! has labels. Until the store is migrated, labels are dropped with one warning, and transactions
+//! still run.
 
 use handfast_core::transaction::{Known, Live, Saved};
 use handfast_node_base::problem::{Problem, codes};
@@ -12,7 +18,8 @@ pub(super) const NOT_MIGRATED: &str = "the store is not migrated yet: upgrade al
     they may not change its schema, run the SQL of `handfast store schema --migrate`";
 
 impl Api {
-    /// Labels are outside the fingerprint, so a repeated request keeps the first ones.
+    /// Adds checked labels to a new transaction. Labels are outside the request's fingerprint, so a
+    /// repeated request keeps the first labels.
     pub fn add_labels(&self, begin: &mut Begin, checked: wire::Labels) -> Result<(), Problem> {
         if checked.is_empty() {
             return Ok(());

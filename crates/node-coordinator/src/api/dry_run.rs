@@ -1,4 +1,9 @@
-//! Dry runs: the machine carries out a command on copies of its state.
+//! Shows an operator what a command would do, without doing it. Commands such as `resolve` cannot
+//! be taken back, so their result should be visible first.
+//!
+//! The real state machine runs the command on copies of the transaction's state. Its records and
+//! effects are collected for the response, and are neither written nor carried out. Single and bulk
+//! commands both call [`Api::dry_run`].
 
 mod effects;
 
@@ -26,7 +31,7 @@ use crate::{
 };
 
 /// A request id that no caller has.
-const NOBODY: RequestId = RequestId(0);
+const DRY_RUN_REQUEST: RequestId = RequestId(0);
 /// Most turns of the machine. A call that cannot be made ends its branch, so there are fewer than
 /// this.
 const TURNS_MAX: usize = 1_000;
@@ -47,14 +52,15 @@ impl Api {
         let (mut saved, mut live) =
             self.runs.look(gid).await?.ok_or(Rejected::NoSuchTransaction)?;
         let before = saved.known.clone();
-        let warning = handling.warning().or_else(|| already(&command, before.as_ref()));
+        let warning =
+            handling.warning().or_else(|| already_decided_warning(&command, before.as_ref()));
         let mut result = DryRunResult { warning, ..DryRunResult::default() };
         let mut inputs = VecDeque::new();
         // These are copies: no record is written, and no effect leaves.
         let mut out = Output::new();
         match handling {
             HeldCommandVerdict::AsUsual => {
-                let first = command_input(NOBODY, command.clone(), reason, by);
+                let first = command_input(DRY_RUN_REQUEST, command.clone(), reason, by);
                 Transaction::step(&saved, &mut live, first, &mut out);
             }
             HeldCommandVerdict::Withhold => {}
@@ -63,7 +69,7 @@ impl Api {
         for at in 0..TURNS_MAX {
             let (records, effects, _) = std::mem::replace(&mut out, Output::new()).into_parts();
             if at == 0 {
-                is_taken(gid, &command, &effects)?;
+                check_accepted(gid, &command, &effects)?;
             }
             for record in records {
                 Transaction::apply(&mut saved, &record);
@@ -89,10 +95,10 @@ impl Api {
             Transaction::step(&saved, &mut live, input, &mut out);
         }
         if let (Some(before), Some(after)) = (&before, &saved.known) {
-            for leaving in set_free(self, gid, before, after) {
+            for leaving in released_deliveries(self, gid, before, after) {
                 result.add(leaving);
             }
-            result.warning = result.warning.or_else(|| mixed(before, after));
+            result.warning = result.warning.or_else(|| mixed_warning(before, after));
         }
         Ok(result.into_answer(self, gid, (&saved, &live)))
     }
@@ -134,7 +140,7 @@ impl DryRunResult {
 }
 
 /// The warning for a command that changes nothing, because the same was decided already.
-fn already(command: &Command, known: Option<&Known>) -> Option<String> {
+fn already_decided_warning(command: &Command, known: Option<&Known>) -> Option<String> {
     let decided = match known?.decision.as_ref()? {
         Decision::Abort(_) if command.is_abort() => "abort",
         Decision::Commit if command.is_commit() => "commit",
@@ -144,7 +150,7 @@ fn already(command: &Command, known: Option<&Known>) -> Option<String> {
 }
 
 /// The warning if the transaction would end against its decision.
-fn mixed(before: &Known, after: &Known) -> Option<String> {
+fn mixed_warning(before: &Known, after: &Known) -> Option<String> {
     if before.is_mixed() || !after.is_mixed() {
         return None;
     }
@@ -161,8 +167,14 @@ fn mixed(before: &Known, after: &Known) -> Option<String> {
     Some(format!("It would be MIXED: {what}. This cannot be taken back."))
 }
 
-/// Ordered deliveries of other transactions that wait for this one, and would then be called.
-fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<PredictedEffect> {
+/// The ordered deliveries of other transactions that wait for this transaction, and would be called
+/// after the command.
+fn released_deliveries(
+    api: &Api,
+    gid: &str,
+    before: &Known,
+    after: &Known,
+) -> Vec<PredictedEffect> {
     let branches = before.plan.iter().flat_map(|plan| (0..).zip(&plan.branches));
     let line = |(at, planned): (Index, &Planned)| {
         let Work::Calls(calls) = &planned.work else { return None };
@@ -185,9 +197,10 @@ fn set_free(api: &Api, gid: &str, before: &Known, after: &Known) -> Vec<Predicte
     branches.filter_map(line).collect()
 }
 
-fn is_taken(gid: &str, command: &Command, effects: &[Effect]) -> Result<(), Rejected> {
+/// Fails if the machine's reply among these effects refuses the command.
+fn check_accepted(gid: &str, command: &Command, effects: &[Effect]) -> Result<(), Rejected> {
     for effect in effects {
-        if let Effect::Reply { request: NOBODY, answer } = effect {
+        if let Effect::Reply { request: DRY_RUN_REQUEST, answer } = effect {
             let known = view::answered(gid, answer.clone(), AckWhen::Decided)?;
             check_outcome(command, known.outcome)?;
         }

@@ -1,4 +1,6 @@
-//! The requests of a service that has the ticket of another caller's transaction.
+//! Lets a called service add its work to its caller's transaction, so that both commit or abort
+//! together. The service proves its right with a *ticket*: a secret that the caller passes in the
+//! header `Handfast-Join`.
 //!
 //! The ticket stands in for the scope's check of the transaction, but not for its list of
 //! resources. The service sees the outcome and its own branches, and nothing else.
@@ -54,7 +56,7 @@ impl<'a> Scoped<'a> {
 }
 
 impl Joined<'_> {
-    /// Adds a delivery.
+    /// Adds a delivery. Returns whether it was added, and the service's view of the transaction.
     pub async fn add(&self, branch: wire::Branch) -> Result<(bool, wire::Transaction), Problem> {
         self.scope.check_text(&[], std::slice::from_ref(&branch))?;
         let rules = self.unscoped.api.resources.get(&branch.resource).map(|it| &it.responses);
@@ -66,7 +68,7 @@ impl Joined<'_> {
         Ok((is_added, self.own_part(known)))
     }
 
-    /// Adds a session.
+    /// Adds a branch that the service prepares in its own database connection.
     pub async fn add_session(
         &self,
         wanted: wire::SessionBranch,
@@ -78,7 +80,7 @@ impl Joined<'_> {
         Ok(match self.scope.hidden(added)? {
             AddedSession::NotTaken(known) => AddedSession::NotTaken(self.own_part(*known).into()),
             AddedSession::Ready(mut session) => {
-                // A called service has responded before the decision.
+                // The service responds before the decision, so it cannot commit the branch itself.
                 session.commit.clear();
                 AddedSession::Ready(session)
             }
@@ -106,6 +108,7 @@ impl Joined<'_> {
         }
     }
 
+    /// Reduces a transaction to its outcome and the branches that this service has added.
     fn own_part(&self, known: wire::Transaction) -> wire::Transaction {
         let wire::Transaction { gid, outcome, state, mut reason, mut branches, .. } = known;
         branches.retain(|branch| branch.joined_by.as_ref() == Some(&self.joiner.call));

@@ -1,4 +1,9 @@
-//! Looks for many gids at once.
+//! Finds with one lookup the first of several gids that belongs to a recorded transaction. The node
+//! uses it to find the try of a retried run that still exists, since the log may have forgotten
+//! earlier, aborted tries.
+//!
+//! A node that runs all transactions asks its own state machines. In a spread cluster the shared
+//! log is read instead, so that one absent node does not stop the lookup.
 
 use handfast_core::share::Blocks;
 

@@ -1,4 +1,11 @@
-//! The requests of applications that lease names for their sessions, or commit these themselves.
+//! The requests of applications that use a *session lease*: preallocated transaction ids, under
+//! which they begin database sessions without asking the node first. That saves a round trip for
+//! each transaction.
+//!
+//! The node often hears of such a transaction only at its commit or abort. So these handlers make
+//! the checks that a normal begin would have made, and then record the transaction together with
+//! its decision. The file also serves applications that commit their sessions themselves after the
+//! decision; the leases themselves are in the coordinator's part `leases`.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -33,12 +40,14 @@ use crate::{
 };
 
 const UUID_BYTES: usize = 36;
-/// Time between two looks at a commit that waits for a cut, or for its mark.
+/// The time between two checks of a commit that waits for a snapshot to open, or for its mark (the
+/// row that proves the commit).
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// So long after its begin, a block's own word is its vote. A later commit asks the databases: a
-/// failover, which takes longer than this, may have lost what was prepared.
+/// For this long after a transaction's begin, the application's report that its sessions are
+/// prepared counts as their vote. A later commit asks the databases: a failover, which takes longer
+/// than this, may have lost what was prepared.
 const VOTE_LASTS_MS: u64 = 250;
-/// Most looks for a mark or a record that is about to come.
+/// The most checks for a mark or a record that is about to be written.
 const LOOKS_MAX: usize = 50;
 
 /// Forgets the trace of a leased run, unless the run is open and will do so at its end. It acts on
@@ -147,7 +156,7 @@ impl Scoped<'_> {
         self.api.leases.take(checked).await
     }
 
-    /// Takes an application's word that databases have decided these transactions.
+    /// Takes an application's report that databases have decided these transactions.
     ///
     /// # Errors
     /// The report does not fit its lease. Nothing was noted.
@@ -186,7 +195,8 @@ impl Scoped<'_> {
         };
         self.check_work(gid, &leased).await?;
         self.check_names(&leased)?;
-        let (api, now_ms) = (self.api, self.api.runs.now_ms());
+        let api = self.api;
+        let now_ms = self.api.runs.now_ms();
         let mut begin = self.rules.begin(request, trace, now_ms)?;
         let checked = api.leases.check(CheckLeased { gid: gid.into(), work: leased.clone() });
         let CheckedWork::Undecided { run, left_ms, .. } = checked.await? else {
@@ -219,7 +229,7 @@ impl Scoped<'_> {
             if abort.is_none() && !work.is_decide_sent {
                 return Err(wrong);
             }
-            // The abort that follows this refusal must free the rows.
+            // An abort must free the rows even if the names are invalid, so they are replaced.
             (0..).zip(&mut work.sessions).for_each(|(at, it)| it.name = format!("session-{at}"));
         }
         let api = self.api;
@@ -252,7 +262,8 @@ impl Scoped<'_> {
         Ok(ended)
     }
 
-    /// Once a lease has ended, no secret shows that a gid is its caller's.
+    /// The transaction, if it is in the token's scope. Once a lease has ended, no secret shows that
+    /// a gid belongs to the caller.
     async fn view_in_scope(self, gid: &str) -> Option<wire::Transaction> {
         self.content_in_scope(gid).await.ok()?;
         self.api.execution.known_view(gid).await
@@ -305,8 +316,8 @@ impl Scoped<'_> {
         Ok(())
     }
 
-    /// Has what a database has decided about a leased gid recorded; with `abort`, it is aborted
-    /// otherwise. Returns whether it has no record, although it may still commit.
+    /// If a database has decided a leased gid, has that decision recorded; otherwise aborts the gid
+    /// if `abort` is given. Returns whether the gid has no record, although it may still commit.
     pub(super) async fn ask_lease(
         self,
         gid: &str,
@@ -358,7 +369,8 @@ impl Api {
         for (index, branch) in (0..).zip(&begin.branches) {
             let leasing =
                 self.resources.get(&branch.resource).and_then(|it| it.participant.leasing());
-            let (id, within) = (self.runs.branch_id(run, index), Duration::from_millis(left_ms));
+            let id = self.runs.branch_id(run, index);
+            let within = Duration::from_millis(left_ms);
             leasing.into_iter().for_each(|leasing| leasing.note_open(&id, within));
         }
         let waiting = self.runs.callers().wait(ResponseDetail::WithBranches);
@@ -400,7 +412,8 @@ impl Api {
         Ok(known.map_or(answered, |known| known.view))
     }
 
-    /// The node may have aborted a leased gid before it knew all of its sessions.
+    /// Rolls back the sessions that an aborted transaction's records lack. The node may have
+    /// aborted a leased gid before it knew all of its sessions.
     fn roll_back_unrecorded(&self, known: &wire::Transaction, run: RunId, work: &wire::LeasedWork) {
         if known.outcome != wire::Outcome::Aborted {
             return;
@@ -413,7 +426,8 @@ impl Api {
         }
     }
 
-    /// Returns when no cut holds a commit of this transaction. Later cuts wait for its commits.
+    /// Returns when no cut (consistent snapshot) delays a commit of this transaction. Later cuts
+    /// wait for its commits.
     pub(super) async fn until_cuts_pass(&self, committed: &wire::Transaction) {
         let sessions = committed.branches.iter().filter(|branch| branch.session);
         let ids = sessions.filter_map(|branch| BranchId::parse(&branch.id));

@@ -1,4 +1,9 @@
-//! Lists of transactions: of the whole node, or of a scope.
+//! Lists transactions, for the whole node or for one token's scope.
+//!
+//! No single source knows all of them: a transaction that still waits for votes may have no record,
+//! and only memory has the latest state of a running one. So a page is built from the log and from
+//! memory, in a spread cluster from the memory of every node. If a node does not answer, the page
+//! says in `unchecked` what may be missing.
 
 pub(super) mod lines;
 pub(super) mod options;
@@ -70,7 +75,8 @@ impl Api {
             return self.list_troubled(filter, options, scope.clone()).await;
         }
         let list = self.list_of(filter.clone(), scope)?.with(options);
-        let (mut unchecked, mut away) = (None, Blocks::NONE);
+        let mut unchecked = None;
+        let mut away = Blocks::NONE;
         let mut voting = Vec::new();
         if list.begins_in_memory() {
             let survey = Survey::Voting { filter, scope: scope.clone() };
@@ -78,13 +84,14 @@ impl Api {
             (unchecked, away) = (all.unchecked("undecided transactions"), all.missing);
             voting = list.merge(all.found().flatten().collect());
         }
-        let (api, asked) = (Arc::clone(self), list.clone());
+        let api = Arc::clone(self);
+        let asked = list.clone();
         let mut page = self
             .runs
             .read_unless_store_is_down(move |reader| asked.page(reader, api.runs.scans(), voting))
             .await?;
         page.unchecked.extend(unchecked);
-        self.tell_live(&list, &mut page, away).await?;
+        self.add_live_details(&list, &mut page, away).await?;
         Ok(page)
     }
 
@@ -118,8 +125,9 @@ impl Api {
             .await
     }
 
-    /// Adds to a page what memory knows. The page says already that the blocks `away` are.
-    pub(super) async fn tell_live(
+    /// Updates a page with the state in memory. The nodes of the blocks (hash slots) in `away` are
+    /// not asked: the page already says that they are unavailable.
+    pub(super) async fn add_live_details(
         &self,
         list: &List,
         page: &mut wire::DetailedPage,
@@ -138,7 +146,7 @@ impl Api {
         if list.options.has_steps {
             self.add_recorded_steps(page, &latest).await?;
         }
-        list.tell_live(latest, page);
+        list.add_live_details(latest, page);
         Ok(())
     }
 
@@ -175,7 +183,9 @@ impl Api {
         scope: &Scope,
     ) -> Result<wire::TransactionPage, Rejected> {
         const PAGE: u16 = 500;
-        let (mut lines, mut after, mut unchecked) = (Vec::new(), None, Vec::new());
+        let mut lines = Vec::new();
+        let mut after = None;
+        let mut unchecked = Vec::new();
         for _ in 0..COUNTED_MAX / usize::from(PAGE) {
             let filter = wire::ListFilter { limit: Some(PAGE.into()), after, ..filter.clone() };
             let page = self.list_within(filter, scope).await?;

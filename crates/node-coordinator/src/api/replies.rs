@@ -1,7 +1,9 @@
-//! Consumes the replies to commands, at each broker that has the setting `replies`.
+//! Reads the replies that services send through a message broker, and gives each reply to the saga
+//! step that waits for it. Each broker with the setting `replies` gets one background task, which
+//! [`consume`] starts.
 //!
-//! A batch is acknowledged when each of its replies is on disk, or can never count. A reply that
-//! comes again changes nothing.
+//! A batch is acknowledged only when each of its replies is on disk or can never count, so a crash
+//! loses none. A reply that comes again changes nothing.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -21,8 +23,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// The longest wait before the next subscription.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
-/// The replies of one resource.
-struct Replies {
+/// The task that consumes the replies of one resource.
+struct ReplyConsumer {
     api: Arc<Api>,
     rules: Arc<Growing<Rules>>,
     resource: String,
@@ -36,12 +38,14 @@ struct Replies {
 pub(crate) fn consume(api: &Arc<Api>, rules: &Arc<Growing<Rules>>, resource: &str) {
     let Some(publisher) = api.resources.publisher(resource).cloned() else { return };
     let Some(from) = publisher.replies.clone() else { return };
-    let (rules, resource) = (Arc::clone(rules), resource.to_owned());
-    let replies = Replies { api: Arc::clone(api), rules, resource, publisher, from, pause: PAUSE };
+    let rules = Arc::clone(rules);
+    let resource = resource.to_owned();
+    let replies =
+        ReplyConsumer { api: Arc::clone(api), rules, resource, publisher, from, pause: PAUSE };
     api.role.tasks().spawn(replies.run());
 }
 
-impl Replies {
+impl ReplyConsumer {
     async fn run(mut self) {
         let mut last_fault = String::new();
         loop {
@@ -58,7 +62,8 @@ impl Replies {
         }
     }
 
-    /// Returns why it stopped. The broker then hands out again what was not acknowledged.
+    /// Subscribes, and handles batches until a failure, which it returns. The broker then hands out
+    /// again what was not acknowledged.
     async fn consume(&mut self) -> Result<Infallible, String> {
         let cluster = self.api.runs.cluster();
         // No subscription has such a name. NATS allows no dots in it.
@@ -89,9 +94,11 @@ impl Replies {
         }
     }
 
-    /// Returns when the message may be acknowledged. The error says why this node must stop.
+    /// Gives one reply to its transaction, and returns when the message may be acknowledged. The
+    /// error says why this node must stop.
     async fn take(&self, message: &Incoming) -> Result<(), String> {
-        let (resource, place) = (&self.resource, message.place.as_deref());
+        let resource = &self.resource;
+        let place = message.place.as_deref();
         let (gid, reply) = match read_reply(message) {
             Ok(read) => read,
             Err(why) => {
@@ -104,7 +111,8 @@ impl Replies {
         let mut has_warned = false;
         while let Err(problem) = all.reply(gid, reply.clone(), &by).await {
             self.check_active().await?;
-            let (code, why) = (&problem.wire().code, problem.line());
+            let code = &problem.wire().code;
+            let why = problem.line();
             let open = [codes::NOT_WRITTEN, codes::NOT_ALONE, codes::UNKNOWN];
             let is_open = open.iter().any(|open| open.name == code);
             if code == codes::ON_HOLD.name {
@@ -128,7 +136,8 @@ impl Replies {
         why.to_string()
     }
 
-    /// Open work needs its replies also during a hand-over.
+    /// Fails if this node must not act. It passes during a hand-over, because open transactions
+    /// still need their replies then.
     async fn check_active(&self) -> Result<(), String> {
         let ownership = self.api.role.ownership();
         ownership.check_for_open_work().await.map_err(|problem| problem.line())

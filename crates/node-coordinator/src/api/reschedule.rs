@@ -1,4 +1,8 @@
-//! Checks the command that moves the time until which a branch waits.
+//! Checks an operator's request to move the time until which a branch waits, and turns it into the
+//! state machine's command. `transactions.rs` calls it for real commands and for dry runs.
+//!
+//! A wrong time could end a wait by accident, or have no effect. So a time is refused if it is in
+//! the past, too far away, or after a deadline that would abort the transaction first.
 
 use handfast_core::transaction::Command;
 use handfast_node_base::{
@@ -11,7 +15,7 @@ use handfast_wire as wire;
 use super::scoped::Scoped;
 
 impl Scoped<'_> {
-    /// The machine's command, and its reason.
+    /// Returns the machine's command, and the operator's reason for it.
     pub(super) async fn checked_reschedule(
         self,
         gid: &str,

@@ -1,7 +1,10 @@
-//! Transactions and resources as one token may use and see them.
+//! Defines [`Scoped`], the handle through which one token uses transactions and resources, and its
+//! checks of access. A *scope* limits a token to some resources, sagas and gid prefixes, so that
+//! teams can share a node.
 //!
-//! Each request is checked against the token's scope before it is passed on, and the names of
-//! others are taken out of its answer. Without a scope, nothing is looked at.
+//! Each request is checked against the scope before it is passed on, and names outside the scope
+//! are removed from its response. For a token without a scope, no transaction has to be looked up
+//! for this.
 
 use std::sync::Arc;
 
@@ -20,7 +23,7 @@ use handfast_wire as wire;
 
 use super::{
     Api,
-    search::promptly,
+    search::with_lookup_timeout,
     sessions::AddedSession,
     transactions::{OperatorCommand, note_gid},
 };
@@ -44,6 +47,7 @@ pub(super) struct SagaAndResources {
     saga: Option<String>,
     /// The name and the resource of each branch, but for those that other services have added.
     pub(super) branches: Vec<(String, String)>,
+    /// The resource that is asked whether the caller's local transaction has committed.
     asked: Option<String>,
 }
 
@@ -111,7 +115,7 @@ impl<'a> Scoped<'a> {
     #[doc(hidden)]
     pub async fn has(self, gid: &str) -> Result<bool, Problem> {
         let checked = match self.scope.resources().is_some() && !self.api.role.holds(gid) {
-            true => promptly(self.show(gid, false)).await.map(drop),
+            true => with_lookup_timeout(self.show(gid, false)).await.map(drop),
             false => self.content_in_scope(gid).await.map(drop),
         };
         match checked {
@@ -120,7 +124,7 @@ impl<'a> Scoped<'a> {
         }
     }
 
-    /// The checks of each request about one transaction that need no look at it.
+    /// The checks of a request about one transaction that do not need the transaction's state.
     pub(super) async fn check_gid(self, gid: &str) -> Result<(), Problem> {
         self.scope.check_name("gid", gid)?;
         self.api.role.ownership().check_for_open_work().await?;
@@ -161,7 +165,8 @@ impl<'a> Scoped<'a> {
         Ok(())
     }
 
-    /// Checks that a transaction is in scope. Returns its content, if that had to be looked at.
+    /// Checks that a transaction is in scope. Returns its saga and resources, if the check had to
+    /// read them.
     pub(super) async fn content_in_scope(
         self,
         gid: &str,
@@ -174,7 +179,7 @@ impl<'a> Scoped<'a> {
         let missing = || self.explain(Rejected::NoSuchTransaction);
         match Box::pin(self.content(gid)).await? {
             Some(content) if content.is_in(self.scope, gid) => Ok(Some(content)),
-            // Others use the same gids, so the answer must not tell whether one is taken.
+            // Other tokens use the same gids, so the response must not tell whether a gid is taken.
             _ if self.scope.prefixes().is_none() => Err(missing().cure(
                 "Check the gid. A transaction outside the token's scope gets this answer too: only \
                  a token without a scope can tell that it did not commit.",

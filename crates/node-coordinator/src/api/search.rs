@@ -1,4 +1,9 @@
-//! Finds transactions by the ids that other systems write into their logs.
+//! Finds transactions by the ids that other systems write into their logs: a branch id from a
+//! database, a trace id, a label's text, or a gid. An operator who investigates a problem often has
+//! only such an id.
+//!
+//! The node's search calls these lookups. Some ids are not indexed, so those lookups have a limit
+//! or say whether they have covered the whole log.
 
 use std::{cmp::Reverse, iter, ops::ControlFlow, sync::Arc};
 
@@ -65,7 +70,8 @@ impl Api {
         }
         let here = async { Ok::<_, Problem>(self.open_gid(id.run)) };
         let all = self.role.gather(Survey::OpenGid { run: id.run }, here).await?;
-        let (unchecked, open) = (all.unchecked("undecided ones"), all.found().flatten().next());
+        let unchecked = all.unchecked("undecided ones");
+        let open = all.found().flatten().next();
         if open.is_some() {
             return Ok(open);
         }
@@ -112,8 +118,9 @@ impl Api {
         Ok(gids)
     }
 
-    /// Up to `limit` transactions whose callers sent this trace id, and the one for which it was
-    /// made. A made id is not stored, so it is computed again for every transaction.
+    /// Up to `limit` transactions whose callers sent this trace id, and the transaction for which
+    /// the node generated it. A generated id is not stored, so it is computed again for every
+    /// transaction.
     pub async fn traced(
         self: &Arc<Self>,
         id: u128,
@@ -154,7 +161,7 @@ impl Scoped<'_> {
         if self.api.role.holds(gid) {
             return Ok(self.api.has(gid).await?);
         }
-        match promptly(self.show(gid, false)).await {
+        match with_lookup_timeout(self.show(gid, false)).await {
             Err(problem) if problem.wire().code == codes::NO_SUCH_TRANSACTION.name => Ok(false),
             Err(problem) if problem.wire().code != codes::DAMAGED.name => Err(problem),
             _ => Ok(true),
@@ -162,8 +169,9 @@ impl Scoped<'_> {
     }
 }
 
-/// A search does not wait until the blocks of a lost node are taken over.
-pub(super) async fn promptly<T>(
+/// Limits the time of a lookup at another node, so that a search does not wait until a lost node's
+/// transactions are taken over.
+pub(super) async fn with_lookup_timeout<T>(
     look: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
     let away = |_| Problem::new(&codes::NO_OWNER, "the node that holds the gid is unavailable");

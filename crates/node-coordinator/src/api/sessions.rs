@@ -1,5 +1,10 @@
-//! Session branches: the application works and prepares in its own connection, and the node hands
-//! out the statements, checks the vote and finishes the branch.
+//! The requests that add *session branches* (XA branches), in which an application works and
+//! prepares in its own database connection. The node hands out the SQL statements that begin and
+//! prepare the branch; later it checks the vote and finishes the branch.
+//!
+//! A branch is recorded before its statements are handed out, because recovery rolls back any
+//! prepared branch that the log does not know. A session is added when a transaction is opened, or
+//! by a later request.
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,7 +60,8 @@ impl Scoped<'_> {
             }
         }
         let owner = wanted.owner.clone().filter(|_| wanted.joinable);
-        let (is_try, asks) = (wanted.owner.is_some(), wanted.ask.is_some());
+        let is_try = wanted.owner.is_some();
+        let asks = wanted.ask.is_some();
         let mut begin = self.checked_begin(wanted, trace, permit)?;
         begin.is_new |= is_new;
         self.api.add_labels(&mut begin, labels.clone())?;
@@ -112,7 +118,8 @@ impl Scoped<'_> {
         wanted: wire::SessionBranch,
         joined_by: Option<&Joiner>,
     ) -> Result<AddedSession, Problem> {
-        let (resource, name) = (self.api.resources.get(&wanted.resource), wanted.name.clone());
+        let resource = self.api.resources.get(&wanted.resource);
+        let name = wanted.name.clone();
         let takes_sessions = resource.is_some_and(|resource| resource.can.takes_sessions);
         let added = async {
             let mut branch = self.rules.add_session(present, wanted, takes_sessions)?;
@@ -145,7 +152,7 @@ impl Api {
         if !present.is_decided
             && let Some(fault) = resource.refuses().await
         {
-            return Err(not_made(&refusal(codes::RESOURCE_DOWN.name, &fault)));
+            return Err(session_refusal(&refusal(codes::RESOURCE_DOWN.name, &fault)));
         }
         if let Some(why) = self.isolation.lock_for_session(present, &branch.resource).await? {
             if why.code == codes::DEADLOCK.name
@@ -183,11 +190,12 @@ impl Api {
         });
         made.map(|sql| view::session(id.to_string(), sql)).map_err(|why| {
             resource.start_probe();
-            not_made(&why)
+            session_refusal(&why)
         })
     }
 
-    /// Aborts a transaction through one of its sessions. `None` if none is recorded yet.
+    /// Aborts a deadlock's victim by a lost vote of one of its sessions. `None` if no session is
+    /// recorded yet.
     async fn give_way(
         &self,
         gid: &Arc<str>,
@@ -208,8 +216,9 @@ impl Api {
     }
 }
 
-/// The cures of these codes are for aborts, and this transaction is still open.
-fn not_made(why: &Refusal) -> Problem {
+/// The error for a session that got no statements. It has its own cure, because the usual cures of
+/// these codes are for aborts, and this transaction is still open.
+fn session_refusal(why: &Refusal) -> Problem {
     let code = codes::find(&why.code).unwrap_or(&codes::UNREACHABLE);
     let problem = Problem::new(code, why.message.as_str()).cure(
         "The transaction is still open: abort it, or send this request again when `handfast \

@@ -1,4 +1,10 @@
-//! Signals, replies and cancellations: what a transaction that waits is told from outside.
+//! The requests that reach a waiting transaction from outside: a *signal* ends a saga's wait, a
+//! *reply* reports the result of a call that a service had only accepted, and a *cancellation*
+//! stops a delayed delivery.
+//!
+//! Each request is checked here, goes to the transaction's state machine as a command, and is
+//! answered with a receipt. Senders repeat requests whose response was lost, so a repeat counts
+//! once, and its receipt says whether its data differ from the first.
 
 mod restarted;
 mod same_json;
@@ -67,9 +73,11 @@ impl Scoped<'_> {
         signal: &wire::SendSignal,
         by: &str,
     ) -> Result<wire::Receipt, Problem> {
-        let (data, now_ms) = (bounded("data", compact(&signal.data))?, self.arrival_ms(gid));
+        let data = bounded("data", compact(&signal.data))?;
+        let now_ms = self.arrival_ms(gid);
         let known = self.api.runs.known(gid).await?;
-        // The machine would take it for a repeat of the signal that this try has got.
+        // The run was restarted. Its machine would take the signal for a repeat of one that it has
+        // got, so the signal must go to the next try.
         if known.as_ref().is_some_and(|known| known.next_try().is_some()) {
             return Err(Problem::new(&codes::TOO_LATE, "the transaction has aborted"));
         }
@@ -86,7 +94,7 @@ impl Scoped<'_> {
         }
         let command =
             Command::Signal { name: signal.name.clone(), data: Proof(data.clone()), now_ms };
-        let receipt = self.tell(gid, command, ("", by)).await?;
+        let receipt = self.send_for_receipt(gid, command, ("", by)).await?;
         self.compare_repeat(receipt, &data, data_of_signal).await
     }
 
@@ -107,9 +115,9 @@ impl Scoped<'_> {
         Ok(receipt)
     }
 
-    /// Reports how a call ended that a service has accepted. The step is given by its name or id.
-    /// That is the word of the step's resource, so the token needs the resource: who may only run a
-    /// saga cannot say that its payment is done.
+    /// Reports the result of a call that a service has accepted. The step is given by its name or
+    /// id. A reply speaks for the step's resource, so the token needs that resource: a token that
+    /// may only run a saga cannot say that its payment is done.
     ///
     /// # Errors
     /// It does not count. After `not_written` it may: send it again.
@@ -140,7 +148,8 @@ impl Scoped<'_> {
         }
         self.api.runs.loss().check_signal(gid, known.as_ref())?;
         let plan = known.as_ref().and_then(|known| known.plan.clone());
-        let (output, reason) = (compact(&output), reason.unwrap_or_default());
+        let output = compact(&output);
+        let reason = reason.unwrap_or_default();
         let result = match (result, plan) {
             (ReplyResult::Refused, _) => Err(refusal(output, &reason)?),
             (ReplyResult::Done, _) if op == ReplyOp::Undo => Ok(Proof::default()),
@@ -149,7 +158,8 @@ impl Scoped<'_> {
             }
             (ReplyResult::Done, _) => Ok(Proof(bounded("output", output)?)),
         };
-        let (undo, now_ms) = (op == ReplyOp::Undo, self.arrival_ms(gid));
+        let undo = op == ReplyOp::Undo;
+        let now_ms = self.arrival_ms(gid);
         if let (Ok(output), Some(known), false) = (&result, &known, undo)
             && let Some(at) = index_of(known, &branch)
             && known.plan.as_ref().is_some_and(|plan| {
@@ -160,7 +170,7 @@ impl Scoped<'_> {
             Box::pin(self.api.execution.check_output((&gid, known.run, at), output)).await;
         }
         let command = Command::Reply { branch, undo, result: result.clone(), now_ms };
-        let receipt = self.tell(gid, command, ("", by)).await?;
+        let receipt = self.send_for_receipt(gid, command, ("", by)).await?;
         match result {
             Ok(Proof(output)) => self.compare_repeat(receipt, &output, output_of_step).await,
             Err(reason) => {
@@ -188,8 +198,8 @@ impl Scoped<'_> {
                         cancel the delivery again; or resolve it.";
             return Err(Problem::new(&codes::ON_HOLD, detail).cure(cure));
         }
-        let (command, end) =
-            (Command::Cancel { branch: branch.clone() }, Instant::now() + CANCEL_WAITS);
+        let command = Command::Cancel { branch: branch.clone() };
+        let end = Instant::now() + CANCEL_WAITS;
         loop {
             let answer = self.send_command(gid, command.clone(), ("cancelled", by)).await?;
             if answer != Some(Answer::CallUnderWay) || Instant::now() >= end {
@@ -204,8 +214,9 @@ impl Scoped<'_> {
         }
     }
 
-    /// The time against which timeouts are judged. None is over for a transaction that is held
-    /// after a loss: its abort would not undo the steps of the lost part.
+    /// The time against which timeouts are judged. It is 0 for a transaction that is on hold after
+    /// a data loss, so that no timeout has passed: its abort would not undo the steps whose records
+    /// are lost.
     fn arrival_ms(self, gid: &str) -> u64 {
         let api = self.api;
         if api.runs.loss().holds_gid(gid) { 0 } else { api.runs.now_ms() }
@@ -220,7 +231,8 @@ impl Scoped<'_> {
         Some(known.branches.get(usize::from(index)).filter(|_| is_its)?.name.clone())
     }
 
-    async fn tell(
+    /// Sends a command to the machine, and turns its answer into a receipt or an error.
+    async fn send_for_receipt(
         self,
         gid: &str,
         command: Command,
@@ -239,7 +251,8 @@ impl Scoped<'_> {
     ) -> Result<Option<Answer>, Problem> {
         let api = self.api;
         api.check_begun(gid).await?;
-        let (name, branch) = (command.name(), command.branch());
+        let name = command.name();
+        let branch = command.branch();
         tracing::debug!(gid, by, command = name, branch, "a transaction is told");
         let waiting = api.runs.callers().wait(ResponseDetail::AnswerOnly);
         let input = command_input(waiting.request, command, reason, by);
@@ -373,6 +386,7 @@ fn refusal(output: String, reason: &str) -> Result<String, Problem> {
     }
 }
 
+/// Refuses JSON that exceeds the limit for an output. `field` names it in the error.
 fn bounded(field: &str, json: String) -> Result<String, Problem> {
     if json.len() <= OUTPUT_BYTES_MAX {
         return Ok(json);
@@ -384,7 +398,8 @@ fn bounded(field: &str, json: String) -> Result<String, Problem> {
 /// The JSON without white space, so that a repeat is equal however it is laid out. Empty for null.
 fn compact(json: &RawJson) -> String {
     let text = if json.is_null() { "" } else { json.text() };
-    let (mut compact, mut rest) = (String::with_capacity(text.len()), 0);
+    let mut compact = String::with_capacity(text.len());
+    let mut rest = 0;
     for place in strings_in(text) {
         compact.extend(text[rest..place.start].split_ascii_whitespace());
         rest = place.end;

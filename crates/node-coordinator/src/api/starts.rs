@@ -1,4 +1,9 @@
-//! Checks the starts of sagas in a request, and fixes their versions and rights.
+//! Checks the branches by which a transaction starts a saga, and *fixes* each start: it pins the
+//! saga's version and the caller's rights, and writes them into the branch.
+//!
+//! The saga is started later, when the request and its token are gone and a newer version may
+//! exist. So these terms must be stored with the transaction. The handlers that begin a
+//! transaction, add a branch or edit a branch call this file.
 
 use handfast_core::{
     plan::Planned,
@@ -94,7 +99,8 @@ impl Scoped<'_> {
         Ok(())
     }
 
-    /// Unless the start `has_outputs`, its input is checked when the last of them comes.
+    /// Writes the terms of one start into its branch. Its input is checked now if it `has_outputs`,
+    /// that is, all outputs that it uses; otherwise when the last of them comes.
     async fn fix_start(
         self,
         parent: &StartingTransaction<'_>,
@@ -118,7 +124,8 @@ impl Scoped<'_> {
         }
         if has_outputs {
             let checked = self.api.execution.check_start(parent, &branch.planned, rules).await;
-            // The check has noted the gid of the run.
+            // The check has put the started run's gid into the log context, so restore the
+            // parent's.
             note_gid(parent.gid);
             checked?;
         }

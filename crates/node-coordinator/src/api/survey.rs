@@ -1,4 +1,9 @@
-//! What the owner of a spread cluster asks all shares: that which only their memory knows.
+//! The queries that the owner (leader) of a spread cluster sends to all *shares*, the nodes'
+//! partitions of the transactions.
+//!
+//! Undecided transactions and the latest errors of branches are only in the memory of the share
+//! that runs them. Lists, counts and searches would miss them if they read only the log, so they
+//! gather the shares' answers to a [`Survey`]. The same call moves the test clock at all shares.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,7 +46,7 @@ impl Call for Survey {
 }
 
 impl Survey {
-    /// Answers it at a share.
+    /// Runs at a share, and answers the query from its memory.
     pub(crate) async fn at(self, here: &Arc<Api>, members: &Members) -> Result<Part, Problem> {
         macro_rules! found {
             ($found:expr) => {
@@ -71,8 +76,8 @@ impl Api {
         runs.find_map(|run| self.runs.table().gid(run)).map(|gid: Arc<str>| (*gid).into())
     }
 
-    /// As [`Runs::skip`], at all shares. They are told a time, and no step: so a call can be
-    /// repeated, and a node that has joined since the last step catches up.
+    /// As [`Runs::skip`], at all shares. They are told the new time and not the difference, so a
+    /// call can be repeated, and a node that has joined since the last skip catches up.
     pub async fn skip_all(&self, ms: u64) -> Result<u64, Problem> {
         let all = (Blocks::ALL, FIRED_WITHIN);
         let to = |now_ms| self.role.gather_of(all, Survey::SkipTo { now_ms }, self.skip_to(now_ms));

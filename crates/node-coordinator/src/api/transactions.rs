@@ -1,4 +1,10 @@
-//! The requests about transactions and resources, as the wire has them.
+//! The handlers of the main requests about a transaction: begin, show, add a branch, commit,
+//! operator commands and their dry runs. It also lists and checks resources.
+//!
+//! Each handler takes the types of the wire, checks them and the token's scope, passes the checked
+//! request to `Api` or to the node that runs the transaction, and removes names outside the scope
+//! from the response. The HTTP server and the public handle `Transactions` both call these
+//! handlers, so both make the same checks.
 
 use handfast_core::{
     plan::Joiner,
@@ -48,7 +54,7 @@ pub enum OperatorCommand {
     AbortWith(wire::AbortTransaction),
     /// Tries the waiting branches again now.
     Retry {
-        /// Which, and why.
+        /// The branch, if only one is meant, and the operator's reason.
         wanted: wire::RetryNow,
         /// Sends the call of one branch under a new idempotency key.
         fresh_key: bool,
@@ -57,7 +63,7 @@ pub enum OperatorCommand {
     Edit(Box<wire::Edit>),
     /// Declares how a branch ended.
     Resolve {
-        /// Which, how, and why.
+        /// The branch, its outcome, and the operator's reason.
         wanted: wire::Resolve,
         /// Also if the branch can still end by itself.
         anyway: bool,
@@ -196,7 +202,8 @@ impl Scoped<'_> {
         mut branch: wire::Branch,
         joined_by: Option<&Joiner>,
     ) -> Result<(bool, wire::Transaction), Problem> {
-        let (api, execution) = (self.api, &self.api.execution);
+        let api = self.api;
+        let execution = &self.api.execution;
         present.resolve_durations(&mut branch)?;
         let rules = checks::rules_of(&branch);
         let mut branch = self.rules.add(present, branch, api.runs.now_ms())?;
@@ -217,7 +224,8 @@ impl Scoped<'_> {
         Ok(api.add(&present.gid, branch, rules, self.rules.limits.wait_ms_max).await?)
     }
 
-    /// Lets a request about this transaction wait without taking the place of others.
+    /// Frees the request's slot if the request may have to wait for a database's lock, so that the
+    /// lock's holder can still get its own requests through.
     pub async fn make_room(self, gid: &str, permit: &dyn Permit) -> Result<(), Problem> {
         self.content_in_scope(gid).await?;
         if !self.api.isolation.database_locks().is_held_by_others_only(gid) {
@@ -237,7 +245,8 @@ impl Scoped<'_> {
         mut wanted: wire::CommitTransaction,
         by: &str,
     ) -> Result<wire::Transaction, Problem> {
-        let (own, leased) = (std::mem::take(&mut wanted.own_commits), wanted.leased.take());
+        let own = std::mem::take(&mut wanted.own_commits);
+        let leased = wanted.leased.take();
         let Some(work) = leased else { return self.commit_known(gid, wanted, &own, by).await };
         if !wanted.joined.is_empty() || work.is_decide_sent && !own.is_empty() {
             let detail = "`leased` takes no `joined`, and with `is_decide_sent` no `own_commits`";
@@ -251,7 +260,8 @@ impl Scoped<'_> {
         Ok(ended)
     }
 
-    /// `own` are the sessions that the caller commits itself.
+    /// Commits a transaction that has a state machine. `own` names the sessions that the caller
+    /// commits itself.
     async fn commit_known(
         self,
         gid: &str,
@@ -266,7 +276,8 @@ impl Scoped<'_> {
                 wanted.ack = Some(wire::AckWhen::Decided);
             }
             let (command, reason) = self.checked_commit(gid, wanted)?;
-            let (api, wait_ms) = (self.api, self.rules.limits.wait_ms_max);
+            let api = self.api;
+            let wait_ms = self.rules.limits.wait_ms_max;
             let known = match command {
                 Command::CommitWith(commit) if commit.ack == AckWhen::PreparedApplied => {
                     api.commit_and_await_writes(gid, &commit, (&reason, by), wait_ms).await
@@ -302,7 +313,8 @@ impl Scoped<'_> {
         self.check_command(gid, &command).await?;
         let given = async {
             let (command, reason) = self.checked_command(gid, command).await?;
-            let (is_abort, wait_ms) = (command.is_abort(), self.rules.limits.wait_ms_max);
+            let is_abort = command.is_abort();
+            let wait_ms = self.rules.limits.wait_ms_max;
             let known = self.api.command(gid, command, (&reason, by), wait_ms).await;
             let known = known.map_err(|rejected| self.explain(rejected))?;
             if is_abort && known.outcome == wire::Outcome::Committed {
@@ -373,7 +385,7 @@ impl Scoped<'_> {
         Ok(findings)
     }
 
-    /// The machine's command, and its reason.
+    /// Checks an operator's command. Returns the machine's command, and the operator's reason.
     async fn checked_command(
         self,
         gid: &str,
@@ -421,7 +433,8 @@ impl Scoped<'_> {
         gid: &str,
         edit: wire::Edit,
     ) -> Result<(Command, String), Problem> {
-        let (api, resource) = (self.api, edit.branch.resource.clone());
+        let api = self.api;
+        let resource = edit.branch.resource.clone();
         let present = api.present(gid).await?;
         let (mut command, reason) = self.rules.edit(&present, edit, api.runs.now_ms())?;
         Box::pin(self.fix_edited_start(&present, &mut command)).await?;
@@ -452,7 +465,7 @@ impl Scoped<'_> {
         }
     }
 
-    /// The problem for a refusal, which may be due to a loss.
+    /// Turns a refusal into an error, which mentions a data loss if that may be the cause.
     pub(super) fn explain(self, rejected: Rejected) -> Problem {
         self.api.runs.loss().explain(rejected.into())
     }

@@ -1,6 +1,11 @@
-//! Keeps the tries of one business key apart, by the rule of [`handfast_core::tries`].
+//! Keeps two tries of the same work from running at once.
 //!
-//! Only the log lets a try run, and never memory: other shares may hold the other tries, and only
+//! A client retries aborted work under a new gid: `order-1`, then `order-1:try2`, which are *tries*
+//! of one business key. If a try began while an earlier one could still commit or undo, the work
+//! could be done twice or be removed. So `sessions.rs` opens such a transaction through this file,
+//! which reads the other tries and applies the rule of [`handfast_core::tries`].
+//!
+//! Only the log can let a try run, and never memory: other nodes may run the other tries, and only
 //! a stored end of an undo survives a crash.
 
 mod restart;
@@ -31,11 +36,11 @@ use crate::model::{Begin, Rejected, checks::Trace, known_from, view};
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 /// How long the holder of an earlier try may take to say whether it is still stuck.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
-/// Among how many of the newest transactions a shortened key is looked for at first.
+/// How many of the newest transactions are searched first for the whole key of a shortened gid.
 const NEWEST_LINES: usize = 100;
 /// Most lines of one list. All tries of a key fit.
 const LINES_MAX: usize = BLOCK_TRIES_MAX + 1;
-/// Among how many open transactions a shortened key is looked for.
+/// How many open transactions are searched for the whole key of a shortened gid.
 const OPEN_LINES_MAX: usize = 100_000;
 
 /// The tries of a key that the log has.
@@ -51,9 +56,12 @@ impl Scoped<'_> {
         begin: Begin,
         trace: &Trace,
     ) -> Result<wire::Transaction, Problem> {
-        let (api, gid, is_new) = (self.api, begin.gid.clone(), begin.is_new);
+        let api = self.api;
+        let gid = begin.gid.clone();
+        let is_new = begin.is_new;
         let number = split(&gid).1;
-        // A first try that does nothing by itself needs only the look after its begin.
+        // A first try that has only sessions does no work by itself, so the check after its begin
+        // is enough.
         let looks_first =
             number > 1 || begin.branches.iter().any(|it| !it.planned.work.is_session());
         if looks_first
@@ -62,7 +70,8 @@ impl Scoped<'_> {
             && let Some(later) = self.wait_for_earlier_tries(&gid).await?
         {
             // Without the request's branches, whose undos could hit the work of the later try.
-            let (name, owner) = (Some(gid.clone()), Some("superseded".into()));
+            let name = Some(gid.clone());
+            let owner = Some("superseded".into());
             let empty = wire::BeginTransaction { gid: name, open: true, owner, ..<_>::default() };
             api.check_and_begin(self.rules.begin(empty, trace, api.runs.now_ms())?, trace).await?;
             return self.give_way_to(&gid, &later).await;
@@ -82,11 +91,12 @@ impl Scoped<'_> {
         }
     }
 
-    /// Aborts a try before its caller has worked. To the caller it is the try of another owner, so
-    /// it costs no attempt, and every client goes on to the next.
+    /// Aborts a try before its caller has done any work. The caller is told that the gid belongs to
+    /// another owner, so this costs no attempt, and every client goes on to the next try.
     async fn give_way_to(self, gid: &str, other: &str) -> Result<wire::Transaction, Problem> {
         let reason = format!("`{other}` is another try of this work, so this try does not run");
-        let (by, wait_ms) = ((&*reason, "the node"), self.rules.limits.wait_ms_max);
+        let by = (&*reason, "the node");
+        let wait_ms = self.rules.limits.wait_ms_max;
         match self.api.command(gid, Command::AbortRetryable, by, wait_ms).await {
             Ok(ended) if ended.outcome == wire::Outcome::Aborted => {
                 Err(Rejected::OtherContent.into())
@@ -97,7 +107,8 @@ impl Scoped<'_> {
 
     /// Waits briefly until a new try may begin. Returns the gid of a later try if there is one.
     async fn wait_for_earlier_tries(self, gid: &str) -> Result<Option<String>, Problem> {
-        let (number, mut backoff) = (split(gid).1, Backoff::new());
+        let number = split(gid).1;
+        let mut backoff = Backoff::new();
         loop {
             let StoredTries { key, states } = self.api.stored_tries(gid).await?;
             // Another request has begun it meanwhile, and its machine responds.
@@ -124,8 +135,8 @@ impl Scoped<'_> {
         }
     }
 
-    /// Whether a try is no longer stuck. The log learns that a moment later than its holder.
-    /// Without the holder's response, the caller gets the refusal that it repeats.
+    /// Whether a try is no longer stuck. The log learns that a moment later than the node that runs
+    /// the try. If that node does not respond, the caller gets a refusal after which it retries.
     async fn is_repaired(self, gid: &str) -> Result<bool, Problem> {
         use wire::State::{Aborted, Aborting};
         let all = Scope::ALL;
@@ -140,8 +151,10 @@ impl Scoped<'_> {
 }
 
 impl Api {
-    /// Clients take the outcome of a used gid for that of their block. This refusal tells them when
-    /// that would claim work which has never run. An abort claims none. An outbox `asks`.
+    /// Refuses a gid that belongs to another kind of transaction. Clients take the outcome of a
+    /// used gid for the outcome of their own work, and would then report work that has never run.
+    /// An aborted gid passes, because it claims no work. `asks` is true if the request is an
+    /// outbox.
     pub(super) async fn refuse_gid_of_other_work(
         &self,
         gid: &str,
@@ -186,8 +199,10 @@ impl Api {
 impl StoredTries {
     /// Reads the tries of the key of `gid`. A first try that is alone gets none.
     fn read(reader: &dyn LogReader, gid: &str) -> Result<Self, LogError> {
-        let (mut key, number) = (BusinessKey::of_try(gid), split(gid).1);
-        // This look misses no later try that runs: that one has listed itself after its begin.
+        let mut key = BusinessKey::of_try(gid);
+        let number = split(gid).1;
+        // This lookup misses no later try that runs, because such a try lists the others after its
+        // own begin.
         if number == 1 && !may_have_later_try(reader, &key)? {
             return Ok(Self { key, states: Vec::new() });
         }

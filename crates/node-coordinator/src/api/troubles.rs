@@ -1,4 +1,10 @@
-//! Counts and lists the open transactions by their states, positions and troubles.
+//! Counts the open transactions by state, and lists those with a *trouble*: a branch that keeps
+//! failing, is stuck, or has ended against the decision. It also finds the steps at which open
+//! sagas stand.
+//!
+//! The operators' overview and the lists with an `error` filter use this. The log cannot answer
+//! them, because the latest errors are only in memory, in the table of `telemetry/troubles.rs`.
+//! State machines are visited in slices, so that a count does not hold up running transactions.
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
@@ -28,7 +34,8 @@ impl Api {
     /// The open transactions by their state, and grouped by their troubles. Work goes on meanwhile,
     /// so one that changes may be counted twice or not at all.
     pub(crate) async fn census(self: &Arc<Self>) -> Result<Census, Rejected> {
-        let (api, mut next) = (Arc::clone(self), Some(Arc::<str>::from("")));
+        let api = Arc::clone(self);
+        let mut next = Some(Arc::<str>::from(""));
         // After a start, the partition evicts machines before it answers.
         self.runs.ask_unless_store_is_down(|_| ()).await?;
         let noted = self.role.tasks().blocking(move || api.telemetry.troubles().census());
@@ -44,8 +51,8 @@ impl Api {
         Ok((counts, concerns))
     }
 
-    /// As [`Api::census`], for a scope and all shares, and what was not counted. Only a
-    /// list can tell what is in scope, so this counts a list.
+    /// As [`Api::census`], for one scope and across all nodes. Also returns what could not be
+    /// counted. Only a list can tell what is in scope, so this counts a list.
     pub async fn census_within(
         self: &Arc<Self>,
         scope: &Scope,
@@ -54,7 +61,8 @@ impl Api {
             return Ok(sum(self.role.gather(Survey::Census {}, self.census()).await?));
         }
         let open = |waiting| {
-            let (state, waiting) = (Some("open".into()), Some(waiting));
+            let state = Some("open".into());
+            let waiting = Some(waiting);
             self.lines_within(wire::ListFilter { state, waiting, ..Default::default() }, scope)
         };
         let (busy, waiting) = tokio::try_join!(open(false), open(true))?;
@@ -91,7 +99,8 @@ impl Api {
     /// The open runs of sagas that do more than wait, each once. Turns go on meanwhile, so this is
     /// not one moment.
     pub async fn positions(&self) -> Result<PositionsByGid, Rejected> {
-        let (mut all, mut next) = (PositionsByGid::new(), Some(Arc::<str>::from("")));
+        let mut all = PositionsByGid::new();
+        let mut next = Some(Arc::<str>::from(""));
         while let Some(first) = next {
             let slice;
             (slice, next) = self
@@ -113,13 +122,14 @@ impl Api {
         options: ListOptions,
         scope: Scope,
     ) -> Result<wire::DetailedPage, Rejected> {
-        let (wanted, is_spread) =
-            (TroubleFilter::new(filter.clone())?, self.runs.scans().has_many_writers());
+        let wanted = TroubleFilter::new(filter.clone())?;
+        let is_spread = self.runs.scans().has_many_writers();
         let state = filter.state.clone().filter(|state| state != "retrying");
         List::new(wire::ListFilter { state, ..wire::ListFilter::default() })?;
         let survey = Survey::Troubled { filter: filter.clone(), scope: scope.clone() };
         let all = self.role.gather(survey, self.troubled(filter, scope.clone())).await?;
-        let (unchecked, away) = (all.unchecked("failing transactions"), all.missing);
+        let unchecked = all.unchecked("failing transactions");
+        let away = all.missing;
         let mut found: SelectedRuns = all.found().flatten().collect();
         let page = self.runs.read_unless_store_is_down(move |reader| {
             found.sort_unstable_by_key(|(run, _)| Reverse(*run));
@@ -127,8 +137,9 @@ impl Api {
             let has_more = found.len() > wanted.limit;
             found.truncate(wanted.limit);
             let next = found.last().filter(|_| has_more).map(|(run, _)| run.to_string());
-            let lines =
-                found.iter().filter_map(|(_, gid)| line(reader, gid, &options, &scope).transpose());
+            let lines = found
+                .iter()
+                .filter_map(|(_, gid)| line_from_log(reader, gid, &options, &scope).transpose());
             let mut transactions: Vec<_> = lines.collect::<Result<_, _>>()?;
             transactions.retain(|line| options.selects(line));
             if is_spread {
@@ -137,19 +148,21 @@ impl Api {
             }
             Ok(page_of(transactions, next))
         });
-        let (mut page, all) = (page.await?, List::new(wire::ListFilter::default())?);
+        let mut page = page.await?;
+        let all = List::new(wire::ListFilter::default())?;
         page.unchecked.extend(unchecked);
-        self.tell_live(&all, &mut page, away).await?;
+        self.add_live_details(&all, &mut page, away).await?;
         Ok(page)
     }
 
-    /// Those of a page that this coordinator holds, and one more if there is one.
+    /// The failing runs of this coordinator that belong on a page, and one more if there is one.
     pub(super) async fn troubled(
         self: &Arc<Self>,
         filter: wire::ListFilter,
         scope: Scope,
     ) -> Result<SelectedRuns, Rejected> {
-        let (wanted, api) = (TroubleFilter::new(filter)?, Arc::clone(self));
+        let wanted = TroubleFilter::new(filter)?;
+        let api = Arc::clone(self);
         // A node that was replaced must not answer from its memory.
         self.runs.ask_unless_store_is_down(|_| ()).await?;
         self.runs
@@ -159,7 +172,7 @@ impl Api {
             .await
     }
 
-    /// Those of these branches of a transaction that have this error now.
+    /// Keeps only the branches that have this error now. Without an error, it keeps all.
     pub(super) async fn with_error(
         &self,
         gid: &str,
@@ -181,13 +194,14 @@ impl Api {
 }
 
 /// The line of a transaction, as the log has it.
-fn line(
+fn line_from_log(
     reader: &dyn LogReader,
     gid: &str,
     options: &ListOptions,
     scope: &Scope,
 ) -> Result<Option<DetailedLine>, LogError> {
-    let (entries, mut saved) = (reader.stream(gid)?, Saved::default());
+    let entries = reader.stream(gid)?;
+    let mut saved = Saved::default();
     for record in entries.iter().filter_map(|entry| serde_json::from_str(&entry.body).ok()) {
         saved.apply(&record);
     }

@@ -1,7 +1,11 @@
-//! The requests of workers, and the list of them.
+//! Serves the long poll by which a *worker*, a user's process that runs the functions of sagas,
+//! reports results, renews its leases and takes new calls. It also lists the workers and their
+//! queues for operators.
 //!
-//! A call waits at the holder of its run. In a spread cluster, the node that gets a worker's
-//! request therefore brings a part of it to each share: see [`shares`].
+//! The response is sent only after the reported results are synced, or tells the worker to send
+//! them again, so a crash loses none. A call is queued at the node that runs its transaction. In a
+//! spread cluster, the node that gets a poll therefore sends a part of it to each node: see
+//! [`shares`].
 
 mod leases;
 pub(super) mod shares;
@@ -48,11 +52,11 @@ const SAGA_BYTES_MAX: usize = 75;
 /// Most runs that are looked up to show the failures of workers to a token with resources.
 const CHECKED_RUNS_MAX: usize = 100;
 
-/// What one node, or all shares together, have for a worker.
+/// The orders that one node, or all nodes together, have for a worker.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Exchanged {
     orders: WorkerOrders,
-    /// Whether it has a function to stop of which it does not know yet.
+    /// Whether the worker must stop a function, and does not know that yet.
     has_news: bool,
 }
 
@@ -67,15 +71,18 @@ impl Scoped<'_> {
     ) -> Result<WorkerOrders, Problem> {
         self.scope.check_resource("resource", resource)?;
         self.api.role.ownership().check_for_open_work().await?;
-        let (api, workers) = (self.api, self.api.workers(resource)?);
+        let api = self.api;
+        let workers = self.api.workers(resource)?;
         let lease = workers.lease();
-        check(&poll)?;
+        check_poll(&poll)?;
         if self.scope.sagas().is_some() {
             let mut names = poll.sagas.iter().filter_map(|saga| saga.rsplit_once('@'));
             names.try_for_each(|(name, _)| self.scope.check_saga("sagas", name))?;
         }
         let over_at = Instant::now() + Duration::from_millis(poll.wait_ms).min(lease / 4);
-        let (at, mut share, mut is_waiting) = ((resource, self.scope), None, false);
+        let at = (resource, self.scope);
+        let mut share = None;
+        let mut is_waiting = false;
         let mut rounds = 0..ROUNDS_MAX;
         loop {
             let Exchanged { mut orders, has_news } = match api.role.ownership().members() {
@@ -88,7 +95,7 @@ impl Scoped<'_> {
             if has_orders || Instant::now() >= over_at || rounds.next().is_none() {
                 return Ok(orders);
             }
-            // If no place for waiting is free, it keeps the one that it has.
+            // If no slot for waiting requests is free, the request keeps its ordinary slot.
             is_waiting = is_waiting || permit.wait().is_ok();
             let woken = async {
                 match api.role.ownership().members() {
@@ -112,19 +119,21 @@ impl Scoped<'_> {
 
     /// The workers of the token's resources, and the calls that wait for them.
     pub async fn workers(self) -> Result<WorkerList, Problem> {
-        let (api, call) = (self.api, ListWorkers(self.scope.clone()));
+        let api = self.api;
+        let call = ListWorkers(self.scope.clone());
         api.role.ownership().check_for_open_work().await?;
         let here = async { Ok::<_, Problem>(api.own_workers(self.scope)) };
         let gathered = api.role.gather(call, here).await?;
         let unchecked = gathered.unchecked("the calls of workers");
-        let mut list = WorkerList { unchecked, ..joined(gathered.found()) };
+        let mut list = WorkerList { unchecked, ..merge_lists(gathered.found()) };
         if !self.scope.is_all() {
             Box::pin(self.hide_foreign_failures(&mut list.workers)).await;
         }
         Ok(list)
     }
 
-    /// A token may see a worker without seeing all runs that it works for.
+    /// Removes the failures of runs outside the scope. A token may see a worker without seeing all
+    /// runs that it works for.
     async fn hide_foreign_failures(self, workers: &mut [WorkerLine]) {
         let most = if self.scope.resources().is_some() { CHECKED_RUNS_MAX } else { usize::MAX };
         let mut gids = BTreeSet::new();
@@ -167,7 +176,8 @@ impl Api {
             std::mem::take(&mut poll.results).into_iter().partition(|it| is_here(&it.lease));
         poll.running.retain(|lease| is_here(lease));
         let reported = Vec::from_iter(results.iter().map(|it| it.lease.clone()));
-        let (table, (receipt, mut receipts)) = (self.runs.table(), mpsc::channel(1));
+        let table = self.runs.table();
+        let (receipt, mut receipts) = mpsc::channel(1);
         let is_taken_over = |gid: &str, run| match table.gid(run) {
             Some(own) => *own == *gid && table.has_begun_elsewhere(run),
             None => self.isolation.may_keep_locks(gid),
@@ -188,10 +198,10 @@ impl Api {
         }
         if !reported.is_empty() {
             receipts.recv().await;
-            // Its job runs after the turn that has taken these results, and has synced them.
+            // This empty job runs after the turn that has taken these results and synced them.
             self.runs.ask(|_| ()).await?;
         }
-        // A block that has left meanwhile has taken its leases along.
+        // A block (hash slot) that has moved to another node meanwhile has taken its leases along.
         orders.stop.retain(|stop| is_here(&stop.lease));
         orders.send_again.extend(reported.into_iter().filter(|lease| !is_here(lease)));
         orders.send_again.extend(elsewhere.into_iter().map(|result| result.lease));
@@ -263,7 +273,7 @@ impl Api {
     }
 }
 
-fn check(poll: &WorkerPoll) -> Result<(), Problem> {
+fn check_poll(poll: &WorkerPoll) -> Result<(), Problem> {
     let bad_name = |field: &str, why: &dyn std::fmt::Display| {
         Err(Problem::new(&codes::BAD_NAME, format!("`{field}`: {why}")))
     };
@@ -300,11 +310,13 @@ fn check(poll: &WorkerPoll) -> Result<(), Problem> {
     Err(Problem::new(&codes::BAD_CALL, detail).cure("Run more and smaller workers."))
 }
 
-/// Every share knows every worker, and has a part of the calls.
-fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
-    let (mut workers, mut queues) = (BTreeMap::new(), BTreeMap::new());
+/// Merges the lists of all nodes. Each node knows every worker, but has only a part of the calls.
+fn merge_lists(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
+    let mut workers = BTreeMap::new();
+    let mut queues = BTreeMap::new();
     let queue_of = |resource: &str, saga: &str| {
-        let (resource, saga) = (resource.to_owned(), saga.to_owned());
+        let resource = resource.to_owned();
+        let saga = saga.to_owned();
         ((resource.clone(), saga.clone()), WorkerQueue { resource, saga, ..Default::default() })
     };
     for list in lists {
@@ -344,6 +356,7 @@ fn joined(lists: impl Iterator<Item = WorkerList>) -> WorkerList {
             queues.entry(key).or_insert(empty).workers += 1;
         }
     }
-    let (workers, queues) = (workers.into_values().collect(), queues.into_values().collect());
+    let workers = workers.into_values().collect();
+    let queues = queues.into_values().collect();
     WorkerList { workers, queues, unchecked: None }
 }

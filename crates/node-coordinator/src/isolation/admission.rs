@@ -1,5 +1,6 @@
-//! Admission: a transaction prepares only when its rows and its connections are free. Until then it
-//! waits in a queue, where it holds no lock and no connection.
+//! The admission queue: a transaction prepares only when the rows that it will lock and the
+//! connections that it needs are free. Until then it waits here, where it holds no lock and no
+//! connection. Its place in the queue is its *ticket*.
 //!
 //! Without this, transactions that want one row fill the pools and wait in the databases, where
 //! they deadlock with each other and block everyone else. Admission decides only about order and
@@ -9,9 +10,9 @@
 //! that has begun already waits before its prepares: one with steps, one whose caller does not
 //! wait, and one that runs again.
 //!
-//! If the row of a transaction with steps is hot, it also waits before it begins, or all its steps
-//! would run only to be undone. When its turn comes it steps aside for its steps, and comes back to
-//! the place that its age gives it.
+//! If a transaction with steps wants a row for which others queue, it also waits before it begins,
+//! or all its steps would run only to be undone. When its turn comes it steps aside for its steps,
+//! and comes back to the place that its age gives it.
 //!
 //! A transaction with a session branch takes no ticket. Its application has locked rows that the
 //! queue does not know, so those ahead of it may be waiting for it. A serializable one takes its
@@ -45,7 +46,7 @@ use prometheus_client::registry::Registry;
 use tokio::{sync::watch, time::timeout_at};
 
 use self::{
-    line::Number,
+    line::TicketNumber,
     needs::Needs,
     tickets::{Status, Tickets},
 };
@@ -62,12 +63,12 @@ pub(crate) struct Admission(Mutex<Tickets>);
 /// The ticket of a transaction that has no run yet. It is given back when this is dropped.
 pub(crate) struct AdmissionTicketGuard<'a> {
     admission: &'a Admission,
-    number: Option<Number>,
+    number: Option<TicketNumber>,
 }
 
 /// A turn that has not come yet, or never will.
 pub(crate) enum QueueTurn {
-    Later { number: Number, deadline: Option<Instant>, status: watch::Receiver<Status> },
+    Later { number: TicketNumber, deadline: Option<Instant>, status: watch::Receiver<Status> },
     Never(Refusal),
 }
 
@@ -75,9 +76,9 @@ pub(crate) enum QueueTurn {
 #[derive(Clone)]
 pub(crate) struct RunNeeds(Result<Needs, Refusal>);
 
-/// The part of a timeout that a transaction may spend in the queue. Work that begins with less
-/// than the rest would often be aborted, and only delay the others.
-pub(crate) fn patience(timeout_ms: u64) -> Duration {
+/// The part of a timeout that a transaction may spend in the queue: nine tenths. Work that begins
+/// with less than the last tenth would often be aborted, and only delay the others.
+pub(crate) fn longest_wait(timeout_ms: u64) -> Duration {
     Duration::from_millis(timeout_ms - timeout_ms / 10)
 }
 
@@ -112,7 +113,7 @@ impl Isolation {
         let deadline_ms = begin.terms.as_ref().and_then(|terms| terms.deadline_ms);
         let left_ms =
             deadline_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.runs.now_ms()));
-        let deadline = since + patience(begin.timeout_ms.min(left_ms));
+        let deadline = since + longest_wait(begin.timeout_ms.min(left_ms));
         let answer_at = since + Duration::from_millis(begin.wait_ms);
         let (entry, turn) = admission.enter(gid, needs, deadline, begin);
         let has_steps = calls_first(begin);
@@ -130,7 +131,8 @@ impl Isolation {
         let Some(waited) = waited.await? else { return Ok(no_entry) };
         let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !has_steps {
-            // Either of two requests that share a turn may begin, so it has the time of both.
+            // Either of two equal requests that share a ticket may begin the transaction, so this
+            // request gets at least the time that the other has left.
             let shared = shared_until.map(|until| until.saturating_duration_since(Instant::now()));
             let shared_ms = u64::try_from(shared.unwrap_or_default().as_millis()).unwrap_or(0);
             begin.timeout_ms = begin.timeout_ms.saturating_sub(waited_ms).max(shared_ms).max(1);
@@ -139,7 +141,7 @@ impl Isolation {
         match waited {
             _ if self.role.is_stopping() => Err(Rejected::Stopping),
             Ok(true) => Ok(entry.step_aside_if(has_steps)),
-            // It waited with the ticket of an equal request, whose caller has left.
+            // This request waited with the ticket of an equal request, whose caller has left.
             Ok(false) => Box::pin(self.wait_for_turn(gid, begin)).await,
             Err(refusal) => Err(Rejected::Overloaded(refusal.message)),
         }
@@ -175,8 +177,8 @@ impl Isolation {
         if !enters_later && !calls_first(begin) {
             return Ok(Some(self.needs(begin)?).filter(|needs| !needs.is_empty()));
         }
-        // It prepares later. Its rows matter now only if others wait for them, and finding them
-        // takes time.
+        // The transaction prepares later. Its rows matter now only if others wait for them, and
+        // finding them takes time.
         let admission = &self.admission;
         if enters_later || !admission.lock().scheduler.has_row_lines() {
             return needs::connections(&self.resources, works(begin))
@@ -200,6 +202,7 @@ impl Isolation {
         Ok(needs)
     }
 
+    /// Lets at most seven eighths of the API's concurrent `requests` wait in the queue.
     pub(crate) fn limit_queue(&self, requests: usize) {
         self.admission.lock().places = Some(requests - requests / 8);
     }
@@ -225,7 +228,7 @@ impl Isolation {
             }
             _ => None,
         };
-        // A session of others stands in no ticket, but connects those that wait for it.
+        // A foreign database session has no ticket, but connects the branches that wait for it.
         let other = (RunId { epoch: 0, number: 0 }, 0);
         let pair = |wait: &Wait| Some((ours(&wait.waiter)?, ours(&wait.holder).unwrap_or(other)));
         let mut waits: Vec<_> = waits.iter().filter_map(pair).collect();
@@ -256,9 +259,10 @@ impl Isolation {
             let own = voting.works().filter(|(_, work)| !work.is_session());
             return needs::connections(&self.resources, own).err().map(QueueTurn::Never);
         }
-        let RunNeeds(needs) = self.wanted(voting);
-        let (mut tickets, now) = (self.admission.lock(), Instant::now());
-        let deadline = now + patience(plan.terms.timeout_ms);
+        let RunNeeds(needs) = self.needs_of_run(voting);
+        let mut tickets = self.admission.lock();
+        let now = Instant::now();
+        let deadline = now + longest_wait(plan.terms.timeout_ms);
         let number = match known {
             Some(number) => tickets.come_back(number, needs, deadline, now)?,
             None => tickets.add(gid, needs, deadline, now),
@@ -268,7 +272,7 @@ impl Isolation {
     }
 
     /// What a run without a session needs, with the outputs that it has now.
-    pub(crate) fn wanted(&self, voting: &Voting) -> RunNeeds {
+    pub(crate) fn needs_of_run(&self, voting: &Voting) -> RunNeeds {
         let outputs = voting.branches.iter().filter_map(|voter| match &voter.vote {
             Some(Vote::Yes(output)) => Some((voter.name.clone(), output.clone())),
             _ => None,
@@ -292,14 +296,14 @@ impl QueueTurn {
     }
 
     /// The turn of a run that has a ticket. After a collision, the ticket queues again.
-    fn resumed(tickets: &mut Tickets, number: Number) -> Option<Self> {
+    fn resumed(tickets: &mut Tickets, number: TicketNumber) -> Option<Self> {
         if tickets.get(number)?.status == Status::Paused {
             tickets.resume(number, Instant::now());
         }
         Self::of(tickets, number)
     }
 
-    fn of(tickets: &Tickets, number: Number) -> Option<Self> {
+    fn of(tickets: &Tickets, number: TicketNumber) -> Option<Self> {
         let ticket = tickets.get(number)?;
         match &ticket.status {
             Status::Refused(refusal) => Some(Self::Never(refusal.clone())),
@@ -334,8 +338,8 @@ impl Drop for AdmissionTicketGuard<'_> {
 }
 
 impl Admission {
-    /// Makes a ticket. If the gid has one, the request shares its turn, so that it is not told that
-    /// nothing has happened while the other one goes on.
+    /// Makes a ticket. If the gid has one already, this request shares its turn, so that its caller
+    /// is not told that nothing has happened while the other request goes on.
     fn enter(
         &self,
         gid: &Arc<str>,
@@ -395,7 +399,7 @@ impl Admission {
         }
     }
 
-    /// A branch has voted.
+    /// Notes a vote, which may free the branch's connection and the transaction's rows.
     pub(crate) fn voted(&self, run: RunId, branch: Index, vote: &Vote) {
         self.change(run, |tickets, number| tickets.voted(number, branch, vote));
     }
@@ -407,7 +411,7 @@ impl Admission {
         self.change(next, |tickets, number| tickets.pause(number, is_second));
     }
 
-    /// The decision leaves.
+    /// Notes that the run's decision is being sent to its branches.
     pub(crate) fn decided(&self, run: RunId) {
         self.change(run, Tickets::decided);
     }
@@ -451,7 +455,7 @@ impl Admission {
         tickets.of_gid(gid).and_then(|number| tickets.get(number)).is_some_and(|it| !it.has_run())
     }
 
-    fn change(&self, run: RunId, change: impl FnOnce(&mut Tickets, Number)) {
+    fn change(&self, run: RunId, change: impl FnOnce(&mut Tickets, TicketNumber)) {
         let mut tickets = self.lock();
         if let Some(number) = tickets.of_run(first_run_id(run)) {
             change(&mut tickets, number);

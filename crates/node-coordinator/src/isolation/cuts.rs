@@ -1,7 +1,11 @@
-//! Takes cuts: opens a snapshot at each of several resources, all with the same transactions.
+//! Takes *cuts*: consistent snapshots of several databases, which all show the same set of
+//! transactions. A commit reaches its databases at different times, so independent snapshots could
+//! show a transfer in one database and not in the other.
 //!
-//! A [snapshot transaction](reading) reads them at once. A [kept](kept) cut is read by an
-//! application.
+//! A cut closes the *gate* of each resource (see `gates.rs`), which delays later commits, waits for
+//! the earlier commits, opens the snapshot, and opens the gate again. If that takes too long, it
+//! lets the writers go on, and tries again. A [snapshot transaction](reading) reads the snapshots
+//! at once, while a [kept](kept) cut is read by an application.
 
 pub(super) mod across;
 mod kept;
@@ -40,13 +44,13 @@ use crate::{
     telemetry::metrics,
 };
 
-/// Most time that a cut waits for commits in doubt. It holds nobody meanwhile.
+/// The longest wait of a cut for commits in doubt. No writer is delayed meanwhile.
 const DOUBT_WAIT: Duration = Duration::from_secs(2);
 /// A participant gets this much longer than its limit, so that it can say itself what was slow.
 const MARGIN: Duration = Duration::from_millis(500);
 const LOSS_CURE: &str = "See `handfast loss status`.";
 
-/// What a node knows of cuts.
+/// A node's kept cuts, its cuts across nodes, and their metrics.
 pub(crate) struct Cuts {
     /// The nodes whose gates a cut closes, too.
     shares: Option<Members>,
@@ -71,7 +75,7 @@ impl Cuts {
     }
 }
 
-/// One resource of a cut.
+/// One resource of a cut, which the code also calls a *part*.
 pub(crate) struct CutResource {
     resource: Arc<Resource>,
     gate: Arc<Gate>,
@@ -79,7 +83,7 @@ pub(crate) struct CutResource {
     works: Vec<Work>,
 }
 
-/// A reader, and the turn that it has at its resource. The reader is dropped first.
+/// A reader, and its permit among the limited readers of its resource. The reader is dropped first.
 struct AdmittedReader {
     reader: Box<dyn Reader>,
     _turn: Option<OwnedSemaphorePermit>,
@@ -151,6 +155,7 @@ impl Isolation {
         cut
     }
 
+    /// Repeats attempts at a cut until one succeeds, a failure is final, or the deadline is near.
     async fn try_until(
         self: &Arc<Self>,
         parts: &Arc<[CutResource]>,
@@ -177,7 +182,7 @@ impl Isolation {
             let tried = self.role.in_task(tried);
             let late = match tried.await.ok_or(Rejected::Stopping)? {
                 Ok(readers) => {
-                    // The commits of a successor pass no gate of this node.
+                    // A node that has replaced this one would commit without passing these gates.
                     self.role.ownership().confirm().await?;
                     self.role.ownership().check_for_open_work().await?;
                     return Ok(readers);
@@ -193,7 +198,7 @@ impl Isolation {
                     continue;
                 }
             };
-            // Writers get as much time as they have lost.
+            // Before the next attempt, writers get as much time as this attempt has delayed them.
             let again = Instant::now() + since.elapsed();
             if again >= deadline {
                 let slow = format!(
@@ -234,15 +239,15 @@ impl Isolation {
     /// Gets the connections first, so that no writer waits for one to be made.
     async fn connect(&self, parts: &[CutResource], deadline: Instant) -> Result<Readers, CutError> {
         let mut readers = Vec::new();
-        let turns = turns(parts, deadline).await?;
+        let turns = reader_permits(parts, deadline).await?;
         for (at, (CutResource { resource, .. }, turn)) in parts.iter().zip(turns).enumerate() {
             let connect = async {
                 match resource.refuses().await {
                     Some(fault) => Err(refusal("resource_down", &fault)),
-                    None => resource.participant.reader(left(deadline)).await,
+                    None => resource.participant.reader(time_left(deadline)).await,
                 }
             };
-            match by(deadline, connect).await {
+            match call_until(deadline, connect).await {
                 Ok(reader) => readers.push(AdmittedReader { reader, _turn: turn }),
                 Err(refusal) => return Err(failed_at(at, &parts[at], refusal)),
             }
@@ -250,13 +255,16 @@ impl Isolation {
         Ok(readers)
     }
 
+    /// One attempt: closes all gates, opens the snapshots, and checks that no commit has slipped
+    /// in.
     async fn try_once(
         self: Arc<Self>,
         (parts, map): (Arc<[CutResource]>, Option<Arc<Map>>),
         mut readers: Readers,
         deadline: Instant,
     ) -> Result<Readers, AttemptError> {
-        let (all, since) = (Arc::clone(&parts), Instant::now());
+        let all = Arc::clone(&parts);
+        let since = Instant::now();
         let decisions = self.hold_decisions(&parts, deadline).await?;
         let shares = match self.cuts.shares.as_ref().zip(map) {
             Some((members, map)) => {
@@ -359,11 +367,11 @@ impl Isolation {
 
 /// Waits until each resource has a reader to spare, in the order of arrival. A quarter of the time
 /// is kept for reading, so that a late turn is not blamed on a resource.
-async fn turns(
+async fn reader_permits(
     parts: &[CutResource],
     deadline: Instant,
 ) -> Result<Vec<Option<OwnedSemaphorePermit>>, Problem> {
-    let until = Instant::now() + left(deadline) * 3 / 4;
+    let until = Instant::now() + time_left(deadline) * 3 / 4;
     let mut turns = Vec::new();
     for CutResource { resource, .. } in parts {
         let Some(readers) = resource.readers.clone() else {
@@ -415,12 +423,12 @@ fn no_snapshot(detail: String) -> Problem {
     Problem::new(&codes::NO_SNAPSHOT, detail)
 }
 
-fn left(deadline: Instant) -> Duration {
+fn time_left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1))
 }
 
 /// Ends a call of a participant that does not keep its time.
-async fn by<T>(
+async fn call_until<T>(
     deadline: Instant,
     call: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Refusal> {

@@ -1,4 +1,5 @@
-//! Deadlocks across several resources.
+//! Finds and breaks deadlocks that span several databases, which would otherwise last until a
+//! timeout.
 //!
 //! Each database breaks the deadlocks that it sees. But if transaction A waits for B in one
 //! database, and B waits for A in another, neither database sees a deadlock. So while a prepare
@@ -36,7 +37,7 @@ use crate::{model::refusal, resources::Resource};
 
 /// A prepare that takes longer than this may wait for a lock.
 const SLOW: Duration = Duration::from_millis(20);
-/// Least time between two questions to one resource.
+/// The least time between two queries for the lock waits of one resource.
 const PAUSE: Duration = Duration::from_millis(40);
 /// The time between two questions, as a multiple of the time that the answer took. Under load every
 /// prepare is slow, and the questions must not add to the load.
@@ -47,8 +48,9 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// Least time between two questions if only sessions are watched, and nobody waits.
 const QUIET_PAUSE: Duration = Duration::from_millis(200);
 
-/// If so many runs wait beside a deadlock, all of them run again in order. Otherwise each would
-/// cause the next deadlock, and only one is found with each question.
+/// If this many runs wait when a deadlock is found, all of them run again, with their branches
+/// preparing one after the other. Otherwise each would cause the next deadlock, and only one is
+/// found with each query.
 const CROWD: usize = 6;
 
 /// What is known of the waits at all resources.
@@ -68,16 +70,16 @@ struct WatchedResource {
     slow: usize,
     /// The number of session branches that are not decided.
     sessions: usize,
-    /// Its last answer, and the one before.
+    /// The waits that the resource has listed last, and those that it listed before.
     waits: [Vec<Wait>; 2],
 }
 
-/// One of the numbers of a watched resource.
-type Count = fn(&mut WatchedResource) -> &mut usize;
+/// Selects one of the two counters of a watched resource.
+type CounterField = fn(&mut WatchedResource) -> &mut usize;
 
 /// Counts a slow prepare or a session until it is dropped.
 struct WatchGuard<'a> {
-    count: Count,
+    count: CounterField,
     isolation: &'a Isolation,
     resource: &'a str,
 }
@@ -92,21 +94,26 @@ impl Isolation {
         if let Ok(prepared) = tokio::time::timeout(SLOW, &mut prepare).await {
             return prepared;
         }
-        let _slow = self.slow(resource, |watched| &mut watched.slow);
+        let _slow = self.start_watching(resource, |watched| &mut watched.slow);
         prepare.await
     }
 
     /// Searches for deadlocks at the resource of a session branch, until this is dropped.
     pub(super) async fn watch_session(self: Arc<Self>, resource: Arc<Resource>) {
         tokio::time::sleep(SLOW).await;
-        let _slow = self.slow(&resource, |watched| &mut watched.sessions);
+        let _slow = self.start_watching(&resource, |watched| &mut watched.sessions);
         std::future::pending().await
     }
 
-    fn slow<'a>(self: &'a Arc<Self>, resource: &'a Arc<Resource>, count: Count) -> WatchGuard<'a> {
+    /// Counts a reason to watch a resource, and starts the task that polls its waits if none runs.
+    fn start_watching<'a>(
+        self: &'a Arc<Self>,
+        resource: &'a Arc<Resource>,
+        count: CounterField,
+    ) -> WatchGuard<'a> {
         let mut all = self.deadlocks.lock();
         if !all.contains_key(&resource.name) {
-            self.role.tasks().spawn(ask(Arc::clone(self), Arc::clone(resource)));
+            self.role.tasks().spawn(poll_waits(Arc::clone(self), Arc::clone(resource)));
         }
         *count(all.entry(resource.name.clone()).or_default()) += 1;
         WatchGuard { count, isolation: self, resource: &resource.name }
@@ -164,9 +171,10 @@ impl Isolation {
         for (waiter, holder) in
             own.into_iter().filter(|(waiter, _)| waiter.cluster == *self.runs.cluster())
         {
-            self.end_own(waiter.run, waiter.index, holder).await;
+            self.abort_self_deadlock(waiter.run, waiter.index, holder).await;
         }
-        let (now, now_ms) = (Instant::now(), self.role.time_of_day_ms());
+        let now = Instant::now();
+        let now_ms = self.role.time_of_day_ms();
         let began = |node: &Node| {
             let run = node.run_of(self.runs.cluster())?;
             let open = self.runs.table().since(run).map(|since| (!self.sessions.has(run), since));
@@ -197,19 +205,20 @@ impl Isolation {
         reported.into_iter().for_each(|waits| self.report_waits(waits));
     }
 
-    /// Makes the victims give way, and those of the crowd that can then run in order.
+    /// Aborts the current run of each victim, and of each other waiting run (`crowd`) that can then
+    /// run again in order.
     async fn give_way(&self, mut victims: Vec<(RunId, Index)>, crowd: BTreeMap<RunId, Index>) {
         if !crowd.is_empty() {
-            victims.extend(self.unordered(crowd).await);
+            victims.extend(self.able_to_run_in_order(crowd).await);
         }
         for (run, branch) in victims {
             let why = "it waited for a lock in a deadlock that runs through several resources";
-            self.lose(run, branch, refusal("deadlock", why));
+            self.vote_lost(run, branch, refusal("deadlock", why));
         }
     }
 
     /// Those of these runs whose branches prepare side by side, and that can run again in order.
-    async fn unordered(&self, runs: BTreeMap<RunId, Index>) -> Vec<(RunId, Index)> {
+    async fn able_to_run_in_order(&self, runs: BTreeMap<RunId, Index>) -> Vec<(RunId, Index)> {
         let named = runs.into_iter().filter_map(|run| Some((self.runs.table().gid(run.0)?, run)));
         let named: Vec<_> = named.collect();
         let unordered = self.runs.ask(move |partition| {
@@ -226,11 +235,11 @@ impl Isolation {
 
     /// Ends a run in which one branch waits for a lock of another. The lock is kept until both have
     /// voted, so waiting cannot help.
-    async fn end_own(&self, run: RunId, waiter: Index, holder: Index) {
+    async fn abort_self_deadlock(&self, run: RunId, waiter: Index, holder: Index) {
         let Some(gid) = self.runs.table().gid(run) else {
             let message = "one of its sessions waits for a lock of another".into();
             let why = Refusal { code: "own_deadlock".into(), message, cause: Cause::Request };
-            return self.lose(run, waiter, why);
+            return self.vote_lost(run, waiter, why);
         };
         let names = self.runs.ask(move |partition| {
             let voting = partition.machine(&gid)?.1.voting.as_ref()?;
@@ -243,10 +252,11 @@ impl Isolation {
              keeps it until both have voted"
         );
         let why = Refusal { code: "own_deadlock".into(), message, cause: Cause::Request };
-        self.lose(run, waiter, why);
+        self.vote_lost(run, waiter, why);
     }
 
-    fn lose(&self, run: RunId, branch: Index, why: Refusal) {
+    /// Ends a run by giving its machine the vote `Lost` for this branch.
+    fn vote_lost(&self, run: RunId, branch: Index, why: Refusal) {
         let Some(gid) = self.runs.table().gid(run) else { return self.leases.give_way(run, why) };
         tracing::debug!(gid = &*gid, branch, code = why.code, "a branch gives way");
         // If it has voted meanwhile, this changes nothing.
@@ -255,7 +265,7 @@ impl Isolation {
 }
 
 /// Asks a resource for its waits as long as it has slow prepares, or sessions.
-async fn ask(isolation: Arc<Isolation>, resource: Arc<Resource>) {
+async fn poll_waits(isolation: Arc<Isolation>, resource: Arc<Resource>) {
     loop {
         let asked = Instant::now();
         let mut answer = resource.participant.waits().await;
@@ -266,8 +276,8 @@ async fn ask(isolation: Arc<Isolation>, resource: Arc<Resource>) {
             Ok(_) => (asked.elapsed() * PAUSE_PER_ANSWER).clamp(PAUSE, LONG_PAUSE),
             Err(_) => LONG_PAUSE,
         };
-        // Branches that go in order do not collide any more. That they wait for each other shows
-        // that they still would.
+        // Branches that prepare one after the other no longer deadlock. But if they still wait for
+        // each other, they would deadlock again, so the resource stays in that mode.
         let is_between_branches = |wait: &Wait| {
             matches!((&wait.waiter, &wait.holder), (Party::Branch(_), Party::Branch(_)))
         };
@@ -325,7 +335,7 @@ fn of_one_run(wait: &Wait) -> Option<(BranchId, Index)> {
     (is_own && waiter.index != holder.index).then(|| (waiter.clone(), holder.index))
 }
 
-/// A party that waits, or that others wait for.
+/// A node of the wait-for graph: a party that waits, or that others wait for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Node {
     /// A run, with its branches at all resources.
@@ -344,7 +354,7 @@ impl Node {
     }
 }
 
-/// A wait of one node for another.
+/// An edge of the wait-for graph: `from` waits for a lock of `to`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Edge {
     from: Node,

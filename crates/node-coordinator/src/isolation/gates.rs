@@ -1,8 +1,11 @@
-//! The gates of the resources, which keep snapshots and commits apart: see [`handfast_core::gate`].
+//! Orders commits and consistent snapshots (*cuts*) at each database, so that no snapshot shows
+//! half of a transaction. Each database has a *gate*: a cut closes it, waits for the commits that
+//! entered earlier, and delays later commits until its snapshot is open. [`handfast_core::gate`]
+//! has the rule; this file adds the waiting, and tracks each commit until it is applied.
 //!
-//! Commits enter on the partition's thread, before any effect of their turn leaves. One that goes
-//! well leaves in its own task. All others are *watched*: after each turn, the state of their
-//! machine says whether they stay. That covers every way in which they can end.
+//! Commits enter on the partition's thread, before any effect of their turn is released. A commit
+//! that succeeds leaves the gate in its own task. All others are *watched*: after each turn, the
+//! state of their machine says whether they stay, which covers every way in which they can end.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -30,16 +33,17 @@ use tokio::{
 use super::Isolation;
 use crate::resources::{Resource, ResourceTable};
 
-/// Most time for which a cut holds writers.
+/// The longest time for which a cut delays writers.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// A gate, and those who wait at it. Resources that are one database share it.
+/// A gate, and the tasks that wait at it. Resources that are one database share it.
 #[derive(Default)]
 pub(crate) struct Gate {
     state: Mutex<gate::Gate>,
     /// Wakes writers.
     opened: Notify,
-    /// Wakes those who wait for commits. They are counted, so that a commit need not look for them.
+    /// Wakes the cuts that wait for commits. They are counted in `listeners`, so that a commit need
+    /// not notify when no cut waits.
     changed: Notify,
     listeners: AtomicUsize,
 }
@@ -54,9 +58,9 @@ pub(crate) struct CutAtResource {
     pub(crate) until: Instant,
 }
 
-struct Listening<'a>(&'a AtomicUsize);
+struct ListenerGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Listening<'_> {
+impl Drop for ListenerGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
@@ -69,13 +73,15 @@ impl Gate {
         (!state.may_pass(ticket)).then(|| WriteWaitingForCut(Arc::clone(self), ticket))
     }
 
-    /// What a step or a delivery waits for. It may follow a commit that is not in a cut.
+    /// The wait of a step or a delivery while the gate is closed. Its write may follow from a
+    /// commit that is not in the cut, and so must not be in the snapshot either.
     pub(crate) fn holds_calls(self: &Arc<Self>) -> Option<WriteWaitingForCut> {
         let state = self.state.lock();
         (!state.may_pass(state.now())).then(|| WriteWaitingForCut(Arc::clone(self), state.now()))
     }
 
-    /// Takes a cut. This must run on the partition's thread, for all gates of the cut in one job.
+    /// Closes the gate for a cut. This must run on the partition's thread, for all gates of the cut
+    /// in one job.
     pub(crate) fn close(self: &Arc<Self>) -> CutAtResource {
         let cut = self.state.lock().close();
         CutAtResource { gate: Arc::clone(self), cut, until: Instant::now() + HOLD_MAX }
@@ -98,7 +104,7 @@ impl Gate {
 
     async fn until<T>(&self, found: impl Fn(&gate::Gate) -> Option<T>) -> T {
         self.listeners.fetch_add(1, Ordering::SeqCst);
-        let _listening = Listening(&self.listeners);
+        let _listening = ListenerGuard(&self.listeners);
         loop {
             let changed = self.changed.notified();
             if let Some(found) = found(&self.state.lock()) {
@@ -155,14 +161,15 @@ impl Drop for CutAtResource {
     }
 }
 
-/// The commits that do not simply leave by themselves, by their gids. Bounded by the open
-/// transactions.
+/// The watched commits, which do not leave their gates by themselves, by their gids. Bounded by the
+/// number of open transactions.
 #[derive(Default)]
 pub(crate) struct UnappliedCommits {
     /// Spares each turn the lock while the table is empty.
     has_entries: AtomicBool,
     table: Mutex<HashMap<Arc<str>, Vec<GateEntry>>>,
-    /// By resource: the branches that it has brought back, and whose commit has failed.
+    /// By resource: the committed branches that the database lists as prepared again, and whose
+    /// second commit has failed.
     brought_back: Mutex<BTreeMap<String, BTreeSet<BranchId>>>,
 }
 
@@ -257,8 +264,9 @@ impl Isolation {
         self.unapplied.add(gid, key, resource);
     }
 
-    /// Commits a branch that its database has brought back. Cuts and serializable transactions are
-    /// kept out until that has succeeded, or a search no longer lists the branch.
+    /// Commits a branch again that its database lists as prepared after its commit. Cuts and
+    /// serializable transactions are kept out until that has succeeded, or a search no longer lists
+    /// the branch.
     pub(crate) async fn commit_again(
         &self,
         resource: &Resource,
@@ -309,7 +317,8 @@ impl Isolation {
         })
     }
 
-    /// Takes out the commits of a transaction that has moved. Its next holder enters them.
+    /// Removes the commits of a transaction that has moved to another node. That node enters them
+    /// in its own gates.
     pub(super) fn leave_gates(&self, gid: &str) {
         for (key, resource) in self.unapplied.take(gid, |_| true) {
             self.gate(&resource).leave(key);
@@ -320,13 +329,13 @@ impl Isolation {
     fn follow(&self, gid: &Arc<str>, saved: &Saved, live: &Live) {
         let known = saved.known.as_ref();
         if let Some(known) = known.filter(|known| !known.finished) {
-            self.enter_untold(gid, known, live);
+            self.enter_without_commit_effect(gid, known, live);
         }
         if !self.unapplied.has_entries.load(Ordering::Acquire) {
             return;
         }
         let has_ended = |(run, at): Key| match known.filter(|known| known.run == run) {
-            Some(known) => !is_owed(known, live, at),
+            Some(known) => !may_be_unapplied(known, live, at),
             None => live.voting.as_ref().is_none_or(|voting| voting.run != run),
         };
         for (key, resource) in self.unapplied.take(gid, has_ended) {
@@ -336,10 +345,10 @@ impl Isolation {
 
     /// Registers a branch whose resource was added after its transaction was loaded.
     pub(crate) fn enter_late(&self, gid: &Arc<str>, known: &Known, live: &Live, at: Index) {
-        self.enter_untold(gid, known, live);
+        self.enter_without_commit_effect(gid, known, live);
         let commits = known.decision == Some(Decision::Commit) && known.kind(at) == Kind::Prepare;
         if commits
-            && is_owed(known, live, at)
+            && may_be_unapplied(known, live, at)
             && let Some(resource) = self.resources.get(&known.branches[usize::from(at)].resource)
         {
             let key = (known.run, at);
@@ -353,10 +362,10 @@ impl Isolation {
 
     /// Registers the branches that get no `Commit`, although a snapshot must not be taken without
     /// them: mixed ones, and after a restart those that shards may have decided.
-    fn enter_untold(&self, gid: &Arc<str>, known: &Known, live: &Live) {
+    fn enter_without_commit_effect(&self, gid: &Arc<str>, known: &Known, live: &Live) {
         for (at, branch) in (0..).zip(&known.branches) {
             let is_mixed = matches!(branch.fate, Fate::Heuristic(_) | Fate::Rerun(_));
-            if !(is_mixed || known.is_left_to_protocol()) || !is_owed(known, live, at) {
+            if !(is_mixed || known.is_left_to_protocol()) || !may_be_unapplied(known, live, at) {
                 continue;
             }
             let Some(resource) = self.resources.get(&branch.resource) else { continue };
@@ -372,13 +381,14 @@ impl Isolation {
     }
 }
 
-/// No branch has this index, so this key does not disturb what the machine has registered.
+/// The key of a branch's second commit. No branch has this index, so the key does not disturb what
+/// the machine has registered.
 fn second_key(branch: &BranchId) -> Key {
     (branch.run, Index::MAX - branch.index)
 }
 
 /// Whether the data of a branch's resource may still differ from how its transaction ends.
-fn is_owed(known: &Known, live: &Live, at: Index) -> bool {
+fn may_be_unapplied(known: &Known, live: &Live, at: Index) -> bool {
     let Some(branch) = known.branches.get(usize::from(at)) else { return false };
     if known.finished || live.activity(at) == Activity::Finished {
         return false;

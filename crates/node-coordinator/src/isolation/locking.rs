@@ -1,5 +1,11 @@
-//! Locks that a transaction holds from before its first branch until it has ended everywhere.
-//! A saga may release them earlier, when only its deliveries are left.
+//! Takes and releases the named locks that a request asks for, so that two transactions with the
+//! same lock never run at once. A transaction holds them from before its first branch until it has
+//! ended everywhere; a saga may release them earlier, when only its deliveries are left.
+//!
+//! A lock is released only when the transaction's end is on disk, and none of its steps can still
+//! run. Otherwise a crash or a slow step would let its work continue beside the next holder's. In a
+//! spread cluster the locks are at the owner (leader), and the other nodes reach them through
+//! [`LocksAtOwner`].
 
 mod running_steps;
 mod sweep;
@@ -131,16 +137,17 @@ impl Isolation {
         if are_needed || saved.known.is_some_and(keeps) {
             return;
         }
-        // Its end may not be on disk yet. After a crash it would go on without its locks.
+        // The transaction's end may not be on disk yet. After a crash it would go on without its
+        // locks.
         match partition.flush(self.runs.now_ms()) {
             Ok(()) => self.locks.release(gid),
             Err(error) => report_kept(gid, &error),
         }
     }
 
-    /// After a start: releases the locks of transactions that are not open. Of one that had not
-    /// been recorded, nothing can have happened. But if the log has lost its end, its records may
-    /// be gone.
+    /// After a start: releases the locks of transactions that are not open. If a transaction has no
+    /// record, none of its work can have happened. But if the log has lost its end, the records may
+    /// be gone, so those locks stay.
     pub(crate) fn release_ended<'a>(
         self: &Arc<Self>,
         partition: &mut Partition<Transaction>,
@@ -179,7 +186,7 @@ impl Isolation {
         is_unswept || self.steps.are_awaited(gid)
     }
 
-    /// The origin of a transaction that has ended here.
+    /// Whether a transaction that has ended here has also run at another node.
     fn origin(&self, gid: &str, known: &Known) -> Origin {
         let has_begun_here = match &self.locks {
             NamedLocks::Here(_) => known.run.epoch == self.runs.table().epoch,
@@ -196,7 +203,8 @@ impl Isolation {
 
     /// Runs [`Self::release_locks`] on the partition's thread.
     async fn ask_to_release_locks(self: Arc<Self>, gid: Arc<str>) {
-        // A stop cuts calls off, so it leaves the locks to the next start.
+        // A stop interrupts calls whose steps may still run, so it leaves the locks to the next
+        // start.
         while !self.role.is_stopping() {
             let isolation = Arc::clone(&self);
             let gid = Arc::clone(&gid);
@@ -204,7 +212,7 @@ impl Isolation {
             if asked.await.is_ok() {
                 return;
             }
-            sleep(table::BRIEFLY).await;
+            sleep(table::OPTIONAL_CALL_TIMEOUT).await;
         }
     }
 }
@@ -264,9 +272,10 @@ impl NamedLocks {
             return;
         }
         if locks.table.lock().unswept.contains(&*view.gid) {
-            // It has ended before this share heard of its locks, so nothing has released them.
+            // The transaction has ended before this share heard of its locks, so nothing has
+            // released them.
             let sweep = locks.sweep([block(&view.gid)].into_iter().collect());
-            let _ = Box::pin(timeout(table::BRIEFLY, sweep)).await;
+            let _ = Box::pin(timeout(table::OPTIONAL_CALL_TIMEOUT, sweep)).await;
         }
         if !locks.steps.are_awaited(&view.gid) {
             Box::pin(locks.until_released(&view.gid)).await;
@@ -283,14 +292,15 @@ impl NamedLocks {
             return;
         }
         let asked = locks.members.call(To::Owner, ListLocks::Of(view.gid.as_str().into()));
-        if let Ok(Ok(listed)) = timeout(table::BRIEFLY, asked).await {
+        if let Ok(Ok(listed)) = timeout(table::OPTIONAL_CALL_TIMEOUT, asked).await {
             let held = listed.held.iter().flat_map(|(_, held)| held);
             view.locks = held.map(|held| (*held.lock).into()).collect();
         }
     }
 }
 
-/// A share's way to the locks of the owner.
+/// The client by which a share (one node's partition of the transactions) uses the locks at the
+/// cluster's owner.
 pub(crate) struct LocksAtOwner {
     role: Arc<Role>,
     runs: Arc<Runs>,
@@ -306,7 +316,9 @@ impl LocksAtOwner {
         steps: &Arc<RunningSteps>,
         members: Members,
     ) -> Arc<Self> {
-        let (role, runs, steps) = (Arc::clone(runs.role()), Arc::clone(runs), Arc::clone(steps));
+        let role = Arc::clone(runs.role());
+        let runs = Arc::clone(runs);
+        let steps = Arc::clone(steps);
         let locks = Arc::new(Self { role, runs, steps, members, table: OwnersLocks::default() });
         locks.role.tasks().spawn(sweep::keep_sweeping(Arc::clone(&locks)));
         locks

@@ -1,12 +1,15 @@
-//! Serializable transactions: strict two-phase locking, with one lock for each database.
+//! Makes transactions serializable across databases, by strict two-phase locking with one lock for
+//! each database. Without it, two databases could each order the same two transactions differently.
+//! The part `execution` asks here before a branch prepares, and `api` before it adds a session.
 //!
 //! A run asks for all its locks when its first branch is to prepare, and no branch starts before it
-//! has them. It takes its ticket in [the queue](admission) only then: with a ticket, it
+//! has them. It takes its ticket in [the admission queue](admission) only then: with a ticket, it
 //! could keep the holder of a lock waiting while it waits for that lock. A session asks for its
 //! lock before it is recorded. `table` says when locks are released.
 //!
-//! Shared holders rely on row locks, which cover only statements that succeed. So the refusal of a
-//! shared holder counts only if it is repeated when all earlier commits are visible.
+//! A branch takes the lock in shared mode if its statements are *keyed*: their row locks cover all
+//! that they read. But row locks cover only statements that succeed. So the refusal of a shared
+//! holder counts only if it is repeated when all earlier commits are visible.
 
 mod metrics;
 pub(super) mod table;
@@ -25,10 +28,10 @@ use handfast_core::{
 use handfast_node_base::problem::codes;
 use tokio::{sync::OnceCell, time::timeout};
 
-use self::table::{LockName, NotHeld};
+use self::table::{LockName, LockWaitError};
 use super::{
     Isolation,
-    admission::{QueueTurn, RunNeeds, patience},
+    admission::{QueueTurn, RunNeeds, longest_wait},
 };
 use crate::{
     model::{Begin, Present, Rejected, refusal},
@@ -47,14 +50,14 @@ pub(crate) struct LockRequest {
     gid: Arc<str>,
     /// The statements of each branch at a database.
     branches: Vec<(LockName, Arc<Resource>, Sql)>,
-    /// `None` if it takes no ticket.
+    /// What the run will ask the admission queue for; `None` if it takes no ticket.
     ticket: Option<RunNeeds>,
     deadline: Instant,
-    /// The locks that it got, one for each branch.
-    answer: OnceCell<Result<Vec<(LockName, Mode)>, NotHeld>>,
+    /// The result of the wait: the locks that the run got, one for each branch.
+    answer: OnceCell<Result<Vec<(LockName, Mode)>, LockWaitError>>,
 }
 
-/// A lock that a run holds beside others.
+/// A lock that a run holds in shared mode.
 pub(crate) struct SharedLock {
     name: LockName,
     /// Until when the run may wait for other holders.
@@ -95,7 +98,8 @@ impl Isolation {
         });
         match asking {
             Some(asking) if asking.ticket.is_some() => Some(PrepareWait::Locks(asking)),
-            // It has a session. So it gets no ticket, but may have too many branches.
+            // The run has a session. So it gets no ticket, but may be refused for having too many
+            // branches.
             Some(asking) => Some(
                 self.turn(gid, run, voting).map_or(PrepareWait::Locks(asking), PrepareWait::Turn),
             ),
@@ -103,7 +107,7 @@ impl Isolation {
         }
     }
 
-    /// `None` if the run needs no lock besides those of its sessions.
+    /// Builds a run's request for locks; `None` if it needs no lock besides those of its sessions.
     fn asking(&self, gid: &Arc<str>, voting: &Voting, timeout_ms: u64) -> Option<LockRequest> {
         let branches = voting.works().filter_map(|(resource, work)| match work {
             Work::Sql(sql) if !work.is_session() => {
@@ -117,8 +121,8 @@ impl Isolation {
         Some(LockRequest {
             gid: Arc::clone(gid),
             branches,
-            ticket: (!has_session).then(|| self.wanted(voting)),
-            deadline: Instant::now() + patience(timeout_ms),
+            ticket: (!has_session).then(|| self.needs_of_run(voting)),
+            deadline: Instant::now() + longest_wait(timeout_ms),
             answer: OnceCell::new(),
         })
     }
@@ -136,8 +140,8 @@ impl Isolation {
         // Boxed, because every branch holds this future, and few come here.
         match Box::pin(asking.answer.get_or_init(|| self.lock(&asking))).await {
             Ok(_) => {}
-            Err(NotHeld::Decided) => return Ok(false),
-            Err(NotHeld::Refused(why)) => return Err(why.clone()),
+            Err(LockWaitError::Decided) => return Ok(false),
+            Err(LockWaitError::Refused(why)) => return Err(why.clone()),
         }
         let LockRequest { gid, ticket, deadline, .. } = &*asking;
         let enter = || self.admission.enter_run((gid, run), ticket.as_ref()?, *deadline);
@@ -151,7 +155,8 @@ impl Isolation {
 
     /// The lock that a run has got for a resource, unless it is exclusive.
     pub(crate) fn shared_lock(&self, asking: &LockRequest, resource: &str) -> Option<SharedLock> {
-        let (name, held) = (self.serial.name(resource)?, asking.answer.get()?.as_ref().ok()?);
+        let name = self.serial.name(resource)?;
+        let held = asking.answer.get()?.as_ref().ok()?;
         let mode = held.iter().filter(|(held, _)| held == name).map(|(_, mode)| *mode).max()?;
         (mode == Mode::Shared).then(|| SharedLock { name: name.clone(), deadline: asking.deadline })
     }
@@ -166,16 +171,17 @@ impl Isolation {
     async fn lock(
         self: &Arc<Self>,
         asking: &LockRequest,
-    ) -> Result<Vec<(LockName, Mode)>, NotHeld> {
+    ) -> Result<Vec<(LockName, Mode)>, LockWaitError> {
         // Statements count as not keyed if their database does not tell in this time.
         let within = asking.deadline.saturating_duration_since(Instant::now()) / 2;
         let mut wanted = Vec::new();
         for (name, resource, sql) in &asking.branches {
             wanted.push(async move {
-                // Its wait would be in vain, and delay those behind it at its other databases.
+                // The resource is down. The run's wait would be in vain, and would delay the runs
+                // behind it at its other databases.
                 if let Some(fault) = resource.refuses().await {
                     let why = format!("`{}`: {fault}", resource.name);
-                    return Err(NotHeld::Refused(refusal(codes::RESOURCE_DOWN.name, &why)));
+                    return Err(LockWaitError::Refused(refusal(codes::RESOURCE_DOWN.name, &why)));
                 }
                 let is_keyed = timeout(within, resource.participant.is_keyed(sql)).await;
                 let mode = if is_keyed == Ok(true) { Mode::Shared } else { Mode::Exclusive };
@@ -192,7 +198,7 @@ impl Isolation {
         gid: &Arc<str>,
         wanted: &[(LockName, Mode)],
         deadline: Instant,
-    ) -> Result<(), NotHeld> {
+    ) -> Result<(), LockWaitError> {
         match self.serial.owner() {
             Some(members) => self.serial.hold_at_owner(members, (gid, wanted), deadline).await,
             None => self.serial.hold(gid, wanted, deadline).await,
@@ -200,7 +206,7 @@ impl Isolation {
     }
 
     /// Takes the lock for a session that is about to be added, if its transaction needs one.
-    /// Returns why it did not get it.
+    /// Returns the refusal if the lock was not granted.
     pub(crate) async fn lock_for_session(
         self: &Arc<Self>,
         Present { gid, plan, .. }: &Present,
@@ -209,7 +215,8 @@ impl Isolation {
         let is_needed = plan.terms.serializable && plan.terms.open;
         let name = self.serial.name(resource).filter(|_| is_needed);
         let Some(name) = name else { return Ok(None) };
-        let (isolation, gid) = (Arc::clone(self), Arc::<str>::from(gid.as_str()));
+        let isolation = Arc::clone(self);
+        let gid = Arc::<str>::from(gid.as_str());
         let joining = Arc::clone(&gid);
         // On the partition's thread, so that no decision comes between the look and the entry.
         let joined = self.runs.ask_unless_store_is_down(move |partition| {
@@ -222,12 +229,12 @@ impl Isolation {
             // The machine takes no new branch.
             return Ok(None);
         }
-        let deadline = Instant::now() + patience(plan.terms.timeout_ms);
+        let deadline = Instant::now() + longest_wait(plan.terms.timeout_ms);
         let wanted = [(Arc::clone(name), Mode::Exclusive)];
         let held = self.hold(&gid, &wanted, deadline);
         match self.role.ownership().unless_stopping(held).await.ok_or(Rejected::Stopping)? {
-            Ok(()) | Err(NotHeld::Decided) => Ok(None),
-            Err(NotHeld::Refused(why)) => Ok(Some(why)),
+            Ok(()) | Err(LockWaitError::Decided) => Ok(None),
+            Err(LockWaitError::Refused(why)) => Ok(Some(why)),
         }
     }
 }

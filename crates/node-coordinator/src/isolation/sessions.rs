@@ -1,4 +1,9 @@
-//! Watches the session branches of open runs for deadlocks.
+//! Keeps the search for deadlocks running at each database where an application has an undecided
+//! session branch, or uses a session lease.
+//!
+//! Normally a slow prepare starts that search (`deadlocks.rs`). But an application runs a session's
+//! statements in its own connection, so the node never sees that one is slow. Each watch is a task,
+//! which is stopped when its run is decided or the database's leases are no longer in use.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -23,7 +28,7 @@ impl SessionWatches {
         self.0.lock().contains_key(&run)
     }
 
-    /// The run is decided, or over.
+    /// Stops the watches of a run that is decided or has ended.
     pub(crate) fn end(&self, run: RunId) {
         let watches = self.0.lock().remove(&run);
         watches.into_iter().flatten().for_each(|(_, task)| task.abort());
@@ -33,7 +38,8 @@ impl SessionWatches {
 impl Isolation {
     /// Watches the resources of leases, at which applications work unseen.
     pub(crate) async fn watch_leases(self: Arc<Self>) {
-        let (mut in_use, mut watches) = (self.leases.resources_in_use(), HashMap::new());
+        let mut in_use = self.leases.resources_in_use();
+        let mut watches = HashMap::new();
         loop {
             let names = in_use.borrow_and_update().clone();
             let ended = watches.extract_if(|name, _| !names.contains(name));

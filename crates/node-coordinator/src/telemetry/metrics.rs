@@ -1,4 +1,8 @@
-//! Metrics for Prometheus.
+//! Defines the coordinator's Prometheus metrics, and writes them as text for a scrape.
+//!
+//! Counters and histograms are updated while transactions run, and count from the start of the
+//! node. Gauges, such as the number of stuck transactions, are passed in by `api` for each scrape.
+//! Dashboards and alert rules depend on the names and labels, so these must not change.
 
 mod sagas;
 
@@ -30,7 +34,7 @@ pub struct Metrics {
     took: Family<DurationLabels, Histogram, fn() -> Histogram>,
     calls: Family<CallLabels, Histogram, fn() -> Histogram>,
     replies: Family<ReplyLabels, Counter>,
-    pub(crate) sagas: sagas::Sagas,
+    pub(crate) sagas: sagas::SagaMetrics,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -68,7 +72,8 @@ struct ReplyLabels {
 pub(crate) struct ResourceMetrics {
     resource: String,
     family: Family<CallLabels, Histogram, fn() -> Histogram>,
-    /// Those of SQL steps begin with their first call, since most databases get none.
+    /// A histogram for each kind of call. Those of SQL steps are created at their first call, since
+    /// most databases get none.
     calls: Vec<(CallKind, OnceLock<Histogram>)>,
     replies: Vec<(&'static str, Counter)>,
 }
@@ -107,7 +112,7 @@ fn reply_name(reply: &Reply) -> &'static str {
     }
 }
 
-/// From half a millisecond to half a minute and more.
+/// A histogram of seconds, with buckets from half a millisecond to half a minute and more.
 pub(crate) fn seconds() -> Histogram {
     Histogram::new(exponential_buckets(0.0005, 2.0, 17))
 }
@@ -115,7 +120,8 @@ pub(crate) fn seconds() -> Histogram {
 impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix("handfast");
-        let (begun, again) = (Counter::default(), Counter::default());
+        let begun = Counter::default();
+        let again = Counter::default();
         let answered = Family::<OutcomeLabel, Counter>::default();
         let took = Family::new_with_constructor(seconds as fn() -> Histogram);
         let calls = Family::new_with_constructor(seconds as fn() -> Histogram);
@@ -127,7 +133,8 @@ impl Metrics {
         registry.register("call_seconds", "How long participants took to answer", calls.clone());
         let replies = Family::<ReplyLabels, Counter>::default();
         registry.register("replies", "What services answered", replies.clone());
-        let (heuristic, orphans) = (Counter::default(), Counter::default());
+        let heuristic = Counter::default();
+        let orphans = Counter::default();
         registry.register("transactions_begun", "Requests to run a transaction", begun.clone());
         registry.register(
             "transactions_run_again",
@@ -151,7 +158,7 @@ impl Metrics {
             "Transactions that were not continued, because their records are damaged",
             damaged.clone(),
         );
-        let sagas = sagas::Sagas::new();
+        let sagas = sagas::SagaMetrics::new();
         sagas.register(&mut registry);
         Self {
             registry,
@@ -172,6 +179,7 @@ impl Metrics {
         self.begun.inc();
     }
 
+    /// Counts a run that follows a deadlock, a lock wait or a serialization failure.
     pub(crate) fn again(&self) {
         self.again.inc();
     }
@@ -230,7 +238,8 @@ impl Metrics {
         }
     }
 
-    /// Its series begin with the first start, since many nodes get none.
+    /// The metrics of a resource that starts sagas. Its series are created at the first start,
+    /// since many nodes get none.
     pub(crate) fn times_of_starts(&self, resource: &str) -> ResourceMetrics {
         ResourceMetrics {
             resource: resource.into(),
@@ -240,6 +249,7 @@ impl Metrics {
         }
     }
 
+    /// Counts a branch that has ended against the decision.
     pub(crate) fn heuristic(&self) {
         self.heuristic.inc();
     }

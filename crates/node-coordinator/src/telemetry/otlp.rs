@@ -1,4 +1,5 @@
-//! Sends spans to a collector, as OTLP over HTTP.
+//! Sends a batch of spans to an OpenTelemetry collector, as OTLP over HTTP, and says whether a
+//! failure is worth a retry. The task in `spans/export.rs` calls it.
 //!
 //! This is not built on the `opentelemetry` crates. Their tracer is for spans that begin and end in
 //! one process, while ours have computed ids and outlive it; what is left to use is an encoder for
@@ -29,8 +30,8 @@ pub(crate) struct Collector {
     resource: Vec<u8>,
 }
 
-/// Why spans were not taken.
-pub(crate) struct Failure {
+/// Why the collector did not take a batch of spans.
+pub(crate) struct SendFailure {
     /// The cause. It has nothing of the answer's body, which may repeat a secret.
     pub(crate) cause: String,
     /// The least wait before another try; `None` if that would not help.
@@ -52,12 +53,12 @@ impl Collector {
     }
 
     /// Sends spans once. Returns how many of them the collector has rejected.
-    pub(crate) async fn send(&self, spans: &[Span]) -> Result<u64, Failure> {
+    pub(crate) async fn send(&self, spans: &[Span]) -> Result<u64, SendFailure> {
         let body = encode::request(&self.resource, spans);
         let request = self.caller.request(Method::POST, &self.path, self.headers.clone(), body);
-        let request = request.map_err(|cause| Failure { cause, retry_after: None })?;
+        let request = request.map_err(|cause| SendFailure { cause, retry_after: None })?;
         let answer = self.caller.send(request, ANSWER_BYTES_MAX, self.timeout).await;
-        let answer = answer.map_err(|error| Failure {
+        let answer = answer.map_err(|error| SendFailure {
             cause: error.to_string(),
             retry_after: Some(Duration::ZERO),
         })?;
@@ -67,7 +68,7 @@ impl Collector {
         let asked = answer.headers.get(header::RETRY_AFTER);
         let asked = asked.and_then(|it| it.to_str().ok()?.parse().ok()).map(Duration::from_secs);
         let is_passing = matches!(answer.status.as_u16(), 429 | 502..=504);
-        Err(Failure {
+        Err(SendFailure {
             cause: format!("it answered {}", answer.status),
             retry_after: is_passing.then(|| asked.unwrap_or_default().min(RETRY_AFTER_MAX)),
         })

@@ -1,6 +1,9 @@
-//! How the latest transactions have ended: for the counts of a scope, and to find work that fails.
+//! Remembers how the latest transactions have ended, in memory and within fixed limits. The
+//! operators' overview uses this to count a scope's commits and aborts of the last hour, and to
+//! find a *workload* (a saga, or a set of resources) whose runs keep failing.
 //!
-//! A run that is aborted at once is never open for long, so the table of troubles does not see it.
+//! The table in `troubles.rs` cannot show such failures: it has only open transactions, and a run
+//! that is aborted at once is never open for long.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
@@ -25,7 +28,7 @@ const WORKLOADS_MAX: usize = 1_024;
 const FAILURES_MAX: usize = 100;
 /// So many commits in a row end the failures of a workload. One may be luck.
 const COMMITS_TO_RECOVER: u32 = 3;
-/// These aborts say nothing of the next run.
+/// The codes of aborts that do not suggest that the next run will fail.
 const NO_FAILURES: [&str; 3] = ["caller_abort", "node_restarted", "taken_over"];
 
 /// The latest outcomes at one coordinator.
@@ -37,7 +40,7 @@ pub(crate) struct Outcomes {
 #[derive(Default)]
 struct RecentRuns {
     ended: VecDeque<EndedRun>,
-    /// `ended` has all that has ended since then.
+    /// `ended` has every transaction that has ended since this time, in ms since 1970.
     since_ms: u64,
     /// By a hash of the workload, so that a known one is found without an allocation.
     streaks: HashMap<u64, Streak, RandomState>,
@@ -127,8 +130,8 @@ impl Outcomes {
             }
             Decision::Abort(_) => {}
         }
-        let (workload, is_committed) =
-            (Arc::clone(&streak.workload), *decision == Decision::Commit);
+        let workload = Arc::clone(&streak.workload);
+        let is_committed = *decision == Decision::Commit;
         if runs.ended.len() == ENDED_MAX {
             runs.since_ms = runs.ended.pop_front().map_or(at_ms, |first| first.at_ms);
         }
@@ -137,7 +140,8 @@ impl Outcomes {
 
     /// The last hour of a scope.
     pub(crate) fn within(&self, scope: &Scope, now_ms: u64) -> RecentOutcomes {
-        let (runs, from_ms) = (self.runs.lock(), now_ms.saturating_sub(HOUR_MS));
+        let runs = self.runs.lock();
+        let from_ms = now_ms.saturating_sub(HOUR_MS);
         let mut recent = RecentOutcomes::default();
         if !scope.is_all() {
             recent.since_ms = runs.since_ms.max(from_ms);
@@ -157,7 +161,7 @@ impl Outcomes {
     }
 }
 
-/// A refusal for business reasons is the system at work.
+/// Whether an abort shows a fault. A refusal for business reasons is normal work.
 fn is_failure(Reason { refusal, .. }: &Reason) -> bool {
     refusal.cause != Cause::Business && !NO_FAILURES.contains(&&*refusal.code)
 }
@@ -165,7 +169,7 @@ fn is_failure(Reason { refusal, .. }: &Reason) -> bool {
 impl RecentRuns {
     fn streak(&mut self, hash: u64, workload: impl FnOnce() -> Workload) -> &mut Streak {
         if self.streaks.len() >= WORKLOADS_MAX && !self.streaks.contains_key(&hash) {
-            // Half of the room at once, so that this is rare. The latest failures stay.
+            // Evict half of the workloads at once, so that this is rare. The latest failures stay.
             let mut all = Vec::from_iter(self.streaks.drain());
             all.sort_by_key(|(_, it)| (it.failures.back().map(|run| run.at_ms), it.worked_at_ms));
             self.streaks.extend(all.drain(WORKLOADS_MAX / 2..));

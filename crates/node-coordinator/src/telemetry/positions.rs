@@ -1,6 +1,8 @@
-//! Where the open runs of sagas are. Machines in memory are looked at when somebody asks. An
-//! evicted one cannot be, so its position is noted before it leaves. Runs that only wait are
-//! counted elsewhere, at less cost.
+//! Tells at which steps the open runs of sagas stand, so that operators can see where runs pile up.
+//!
+//! State machines in memory are inspected when `api` asks. An evicted machine could be inspected
+//! only by reading the log, so its position is noted here before it leaves memory. Runs that only
+//! wait are counted in `troubles/waiting.rs`, at less cost.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -86,20 +88,22 @@ impl Positions {
         }
         let Table { runs, distinct, names } = &mut *self.0.lock();
         match RunPosition::of(known, live, names) {
-            Some(position) => drop(runs.insert(Arc::clone(gid), share(distinct, position))),
+            Some(position) => drop(runs.insert(Arc::clone(gid), intern(distinct, position))),
             None if runs.remove(gid).is_some() && runs.is_empty() => runs.shrink_to_fit(),
             None => {}
         }
     }
 
-    /// A copy, so that the partition's thread does not wait for more than that.
+    /// The positions of the evicted runs. The table is copied first, so that the partition's thread
+    /// waits only for that copy.
     pub(crate) fn evicted(&self) -> PositionsByGid {
         let runs = self.0.lock().runs.clone();
         runs.into_iter().map(|(gid, position)| (gid, RunPosition::clone(&position))).collect()
     }
 }
 
-fn share(
+/// Returns the one stored copy of a position, and drops unused copies when the set is full.
+fn intern(
     distinct: &mut HashSet<Arc<RunPosition>, RandomState>,
     position: RunPosition,
 ) -> Arc<RunPosition> {
@@ -119,12 +123,14 @@ fn share(
 /// Runs by gid.
 pub(crate) type PositionsByGid = Vec<(Arc<str>, RunPosition)>;
 
-/// The runs among the next machines, and where to go on.
+/// The positions of one slice of the machines, from the gid `first` on, and the gid at which the
+/// next slice begins.
 pub(crate) fn in_memory(
     partition: &Partition<Transaction>,
     first: &str,
 ) -> (PositionsByGid, Option<Arc<str>>) {
-    let (mut machines, mut names) = (partition.machines_from(first), HashSet::default());
+    let mut machines = partition.machines_from(first);
+    let mut names = HashSet::default();
     let found = machines.by_ref().take(SLICE).filter_map(|(gid, saved, live)| {
         Some((Arc::clone(gid), RunPosition::of(saved.known.as_ref()?, live, &mut names)?))
     });

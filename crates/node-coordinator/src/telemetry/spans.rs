@@ -1,11 +1,14 @@
-//! The spans of transactions, of their branches, and of each attempt to call a participant.
+//! Makes the OpenTelemetry spans of transactions, of their branches, and of each attempt to call a
+//! participant, so that users see the node's work in their own traces. `api` reports each new run,
+//! and [`Spans::follow`] sees the effects of each turn.
 //!
-//! The span of an attempt leaves when the attempt ends, the others when the transaction does. Their
-//! ids are computed from the run, so the node that finishes a transaction sends the parents of the
-//! attempts that an earlier node has sent.
+//! The span of an attempt is exported when the attempt ends, and the other spans when the
+//! transaction ends. The ids of those others are computed from the run. So a node that finishes a
+//! transaction after a failover can send the parents of the attempts that an earlier node has sent.
 //!
-//! Only a plan records the caller's trace. Without one, the attempts are held back until the end,
-//! so that a crash leaves no spans without a parent.
+//! Only a transaction with a plan, such as a saga's run, stores the caller's trace. Without a plan,
+//! the attempts' spans are held back until the end, so that a crash leaves no spans without a
+//! parent.
 
 pub(super) mod attempt;
 mod ended;
@@ -37,7 +40,7 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use self::attempt::AttemptSpan;
 use self::{
-    ended::Ended,
+    ended::EndedTransaction,
     export::{Item, Queue},
 };
 use crate::{
@@ -64,12 +67,12 @@ struct Tracer {
 /// The trace of one run.
 struct RunTrace {
     gid: Arc<str>,
-    /// Those of the transaction's span.
+    /// The ids of the transaction's span.
     ids: Ids,
     /// The flags of the `traceparent`.
     flags: u8,
     state: String,
-    /// When its request came, if this entry is as old as that.
+    /// When the run's request arrived, in ns since 1970; `None` if this entry was made later.
     began_ns: Option<u64>,
     seen: Mutex<TracedAttempts>,
 }
@@ -100,7 +103,8 @@ impl Spans {
         log: &dyn NodeLog,
     ) -> Result<Self, String> {
         let Some(traces) = &config.traces else { return Ok(Self(None)) };
-        let (cluster, host) = (log.cluster().clone(), host_name());
+        let cluster = log.cluster().clone();
+        let host = host_name();
         let instance = format!("{cluster}-{}", log.epoch());
         let attributes = [
             ("service.version", env!("CARGO_PKG_VERSION")),
@@ -161,7 +165,9 @@ impl Spans {
         let Some(tracer) = &self.0 else { return };
         for traced in tracer.runs.lock().values() {
             if traced.is_sampled() && traced.release(&tracer.queue) {
-                tracer.queue.push(Item::Ended(Box::new(Ended::unknown(Arc::clone(traced)))));
+                tracer.queue.push(Item::EndedTransaction(Box::new(EndedTransaction::unknown(
+                    Arc::clone(traced),
+                ))));
             }
         }
         // Now, while the log can still be read.
@@ -201,7 +207,8 @@ impl Tracer {
             if let Some(Plan { terms, .. }) = plan(saved, live) {
                 return Arc::new(self.traced(gid.clone(), run, &terms.trace, &terms.trace_state));
             }
-            // Its first trace has ended with its node. This one differs in bits that do not sample.
+            // The run's first trace has ended with its node. The new trace id differs only in bits
+            // that do not affect sampling.
             let mut traced = self.traced(gid.clone(), run, "", "");
             traced.ids.trace ^= u128::from(self.epoch) << 64;
             traced.seen.get_mut().held = Some(Vec::new());
@@ -216,7 +223,8 @@ impl RunTrace {
         self.flags & SAMPLED != 0
     }
 
-    /// The transaction's id is a hash, so those that follow it are as unlikely to be another's.
+    /// The id of a branch's span. The id of the transaction's span is a hash, so the numbers after
+    /// it are just as unlikely to collide.
     fn branch_id(&self, branch: Index) -> u64 {
         self.ids.span.wrapping_add(1 + u64::from(branch)).max(1)
     }
@@ -235,12 +243,14 @@ impl RunTrace {
         let all = known.map(|it| (&it.name, &it.resource)).chain(voters);
         let branches = &mut self.seen.lock().branches;
         for (name, resource) in all.skip(branches.len()) {
-            let (name, resource) = (name.clone(), resource.clone());
+            let name = name.clone();
+            let resource = resource.clone();
             branches.push(TracedBranch { name, resource, times_ns: None });
         }
     }
 
-    /// Lets the attempts leave that were held back. Returns whether it held them back.
+    /// Queues the attempts' spans that were held back. Returns whether this run was holding spans
+    /// back.
     fn release(&self, queue: &Queue) -> bool {
         let held = self.seen.lock().held.take();
         held.map(|held| held.into_iter().for_each(|span| queue.push(Item::Span(span)))).is_some()
@@ -268,7 +278,8 @@ impl Spans {
             else {
                 continue;
             };
-            // The run of a repeated request is closed without being the machine's.
+            // A repeated request has a run id of its own, which is closed without ever being the
+            // machine's run.
             let is_its = |(saved, live): &(&Saved, &Live)| {
                 view::run(saved, live).map(first_run_id) == Some(first_run_id(*run))
             };
@@ -287,7 +298,9 @@ impl Spans {
                 && let Some(view) = view_of(gid, saved, live)
             {
                 traced.release(&tracer.queue);
-                tracer.queue.push(Item::Ended(Box::new(Ended::new(traced, known, view))));
+                tracer.queue.push(Item::EndedTransaction(Box::new(EndedTransaction::new(
+                    traced, known, view,
+                ))));
             }
         }
     }

@@ -1,4 +1,9 @@
-//! Warnings about branches that wait for an operator: one each time that a branch becomes stuck.
+//! Writes a warning to the node's log output when a branch becomes stuck or a step is paused,
+//! because an operator must then act.
+//!
+//! A stuck branch is still retried, and a warning for each retry would flood the output. So
+//! [`StuckLog`] remembers the branches that it has reported, and warns once each time that a branch
+//! becomes stuck. Ids and numbers are removed from the quoted error.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +25,11 @@ impl StuckLog {
     /// logged yet.
     pub(crate) fn tried_again(&mut self, gid: &str, known: &Known, branch: Index) {
         let Some(at) = known.branches.get(usize::from(branch)) else { return };
-        let Some(answer) = self.news(known.run, branch, &at.fate) else { return };
-        // It may repeat the input, such as a card number, and many people read a log.
+        let Some(answer) = self.unlogged_answer(known.run, branch, &at.fate) else { return };
+        // The answer may repeat the input, such as a card number, and many people read a log.
         let answer = pattern(without_stack(known, branch, answer));
-        let (branch, resource) = (&*at.name, &*at.resource);
+        let branch = &*at.name;
+        let resource = &*at.resource;
         tracing::warn!(
             gid,
             branch,
@@ -35,7 +41,12 @@ impl StuckLog {
     }
 
     /// The answer of a stuck branch, if it was not logged since the branch became stuck.
-    fn news<'f>(&mut self, run: RunId, branch: Index, fate: &'f Fate) -> Option<&'f str> {
+    fn unlogged_answer<'f>(
+        &mut self,
+        run: RunId,
+        branch: Index,
+        fate: &'f Fate,
+    ) -> Option<&'f str> {
         match fate {
             Fate::Stuck(answer) => self.0.insert((run, branch)).then_some(answer),
             _ => {
@@ -45,7 +56,8 @@ impl StuckLog {
         }
     }
 
-    /// Forgets the runs that have moved away, if the blocks have changed since the last call.
+    /// Forgets the runs that have moved to another node, if this node's blocks (hash slots) have
+    /// changed since the last call.
     pub(crate) fn follow(&mut self, blocks: Blocks, is_here: impl Fn(RunId) -> bool) {
         if std::mem::replace(&mut self.1, blocks) != blocks {
             self.0.retain(|(run, _)| is_here(*run));
@@ -61,7 +73,7 @@ impl StuckLog {
     }
 }
 
-/// A paused step is not retried, so [`StuckLog`] never hears of it.
+/// Warns that a step is paused. Such a step is not retried, so [`StuckLog`] never hears of it.
 pub(super) fn warn_of_pause(gid: &str, known: &Known, branch: Index) {
     let Some(step) = known.branches.get(usize::from(branch)) else { return };
     let Fate::Stuck(answer) = &step.fate else { return };
@@ -82,16 +94,17 @@ mod tests {
 
     #[test]
     fn a_branch_that_stays_stuck_is_told_once() {
-        let (mut stuck_log, run) = (StuckLog::default(), RunId { epoch: 1, number: 7 });
+        let mut stuck_log = StuckLog::default();
+        let run = RunId { epoch: 1, number: 7 };
         let other = RunId { epoch: 1, number: 8 };
         let stuck = Fate::Stuck("400".into());
-        assert_eq!(stuck_log.news(run, 0, &Fate::Open), None);
-        assert_eq!(stuck_log.news(run, 0, &stuck), Some("400"));
-        assert_eq!(stuck_log.news(run, 0, &stuck), None);
-        assert_eq!(stuck_log.news(run, 1, &stuck), Some("400"));
-        assert_eq!(stuck_log.news(other, 0, &stuck), Some("400"));
-        assert_eq!(stuck_log.news(run, 0, &Fate::Open), None, "it goes on");
-        assert_eq!(stuck_log.news(run, 0, &stuck), Some("400"), "and is stuck anew");
+        assert_eq!(stuck_log.unlogged_answer(run, 0, &Fate::Open), None);
+        assert_eq!(stuck_log.unlogged_answer(run, 0, &stuck), Some("400"));
+        assert_eq!(stuck_log.unlogged_answer(run, 0, &stuck), None);
+        assert_eq!(stuck_log.unlogged_answer(run, 1, &stuck), Some("400"));
+        assert_eq!(stuck_log.unlogged_answer(other, 0, &stuck), Some("400"));
+        assert_eq!(stuck_log.unlogged_answer(run, 0, &Fate::Open), None, "it goes on");
+        assert_eq!(stuck_log.unlogged_answer(run, 0, &stuck), Some("400"), "and is stuck anew");
         stuck_log.close(run);
         assert_eq!(stuck_log.0.iter().collect::<Vec<_>>(), [&(other, 0)]);
     }

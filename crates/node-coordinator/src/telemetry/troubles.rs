@@ -1,9 +1,13 @@
-//! The open transactions that fail or are evicted, by what is wrong with them.
+//! Keeps a table of the open transactions that have a *trouble* (a branch that keeps failing, is
+//! stuck, or has ended against the decision) or are evicted from memory. Metrics, the operators'
+//! overview and lists by error are answered from it.
 //!
-//! The last answers of branches are only in memory, and an evicted machine cannot be looked at
+//! The last errors of branches are only in memory, and an evicted state machine cannot be inspected
 //! without reading the log. So the partition's thread notes both here after each turn. Transactions
-//! with equal troubles share one [`FailureSignature`]. One that goes well has no entry, and takes
-//! no lock while the table is empty. Neither has one that only waits: see [`WaitCounts`].
+//! with equal troubles share one [`FailureSignature`].
+//!
+//! A healthy transaction in memory has no entry, and takes no lock while the table is empty. A
+//! transaction that only waits has no entry either: see [`WaitCounts`].
 
 pub(super) mod list;
 pub(super) mod pattern;
@@ -57,15 +61,16 @@ struct Table {
     entries: BTreeMap<Arc<str>, TroubledRun>,
     /// The evicted runs without a trouble. A backlog may have millions, so nothing walks them.
     untroubled: BTreeMap<Arc<str>, Arc<FailureSignature>>,
-    shapes: HashMap<Arc<FailureSignature>, TransactionsOfSignature, RandomState>,
+    signatures: HashMap<Arc<FailureSignature>, TransactionsOfSignature, RandomState>,
 }
 
 #[derive(Clone)]
 struct TroubledRun {
     run: RunId,
-    /// When it got this entry; for one from before this process, when it last changed.
+    /// When the run got this entry, in ms since 1970. For a run from before this process, when it
+    /// last changed.
     since_ms: u64,
-    shape: Arc<FailureSignature>,
+    signature: Arc<FailureSignature>,
 }
 
 /// All that counts and filters need to know of a transaction.
@@ -88,7 +93,7 @@ struct Trouble {
     error: String,
 }
 
-/// The transactions of a shape.
+/// The transactions that share one signature.
 struct TransactionsOfSignature {
     count: u64,
     /// For each trouble, a recent answer.
@@ -122,28 +127,29 @@ impl Troubles {
             only_waits
         });
         let known = saved.known.as_ref().filter(|known| !known.finished && !only_waits);
-        let Some(known) = known.filter(|known| is_evicted || found(known, live).next().is_some())
+        let Some(known) =
+            known.filter(|known| is_evicted || failing_calls(known, live).next().is_some())
         else {
             if self.has_entries.load(Ordering::Relaxed) {
                 let mut table = self.table.lock();
                 table.remove(gid);
-                self.has_entries.store(!table.shapes.is_empty(), Ordering::Relaxed);
+                self.has_entries.store(!table.signatures.is_empty(), Ordering::Relaxed);
             }
             return;
         };
-        let (shape, answers) = shape(known, live);
+        let (signature, answers) = signature_and_answers(known, live);
         let mut table = self.table.lock();
-        let shape = table.share(shape, answers);
+        let signature = table.count_signature(signature, answers);
         let before = table.remove(gid);
         self.has_entries.store(true, Ordering::Relaxed);
-        if shape.troubles.is_empty() {
-            table.untroubled.insert(Arc::clone(gid), shape);
+        if signature.troubles.is_empty() {
+            table.untroubled.insert(Arc::clone(gid), signature);
             return;
         }
-        let paused_before = before.as_ref().map_or(0, |entry| entry.shape.paused_steps);
-        let newly_paused = shape.paused_steps & !paused_before;
+        let paused_before = before.as_ref().map_or(0, |entry| entry.signature.paused_steps);
+        let newly_paused = signature.paused_steps & !paused_before;
         let since_ms = before.map_or_else(|| self.clock.now_ms(), |entry| entry.since_ms);
-        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, shape });
+        table.entries.insert(Arc::clone(gid), TroubledRun { run: known.run, since_ms, signature });
         drop(table);
         for at in branches(known).filter(|at| newly_paused & (1 << *at) != 0) {
             stuck_log::warn_of_pause(gid, known, at);
@@ -164,7 +170,8 @@ impl Troubles {
             all.reserve(AT_ONCE);
             let after =
                 all.last().map_or(Bound::Unbounded, |it| Bound::Excluded(Arc::clone(&it.0)));
-            let (before, table) = (all.len(), self.table.lock());
+            let before = all.len();
+            let table = self.table.lock();
             let piece = table.entries.range((after, Bound::Unbounded)).take(AT_ONCE);
             all.extend(piece.map(|(gid, entry)| (Arc::clone(gid), entry.clone())));
             MutexGuard::unlock_fair(table);
@@ -180,7 +187,7 @@ impl Troubles {
         table.entries.keys().filter(|gid| blocks.holds(gid)).take(limit).cloned().collect()
     }
 
-    /// Tells since when a transaction from before this process waits.
+    /// Sets the time since which a transaction from before this process has had its trouble.
     pub(crate) fn date(&self, gid: &str, at_ms: u64) {
         if let Some(entry) = self.table.lock().entries.get_mut(gid) {
             entry.since_ms = entry.since_ms.min(at_ms);
@@ -189,27 +196,35 @@ impl Troubles {
 }
 
 impl Table {
-    fn share(&mut self, shape: FailureSignature, answers: Vec<String>) -> Arc<FailureSignature> {
-        let before = self.shapes.remove_entry(&shape).map(|(shape, them)| (shape, them.count));
-        let (shape, count) = before.unwrap_or_else(|| (Arc::new(shape), 0));
-        self.shapes
-            .insert(Arc::clone(&shape), TransactionsOfSignature { count: count + 1, answers });
-        shape
+    /// Counts one more transaction with this signature, and returns the signature's shared copy.
+    fn count_signature(
+        &mut self,
+        signature: FailureSignature,
+        answers: Vec<String>,
+    ) -> Arc<FailureSignature> {
+        let before = self
+            .signatures
+            .remove_entry(&signature)
+            .map(|(signature, transactions)| (signature, transactions.count));
+        let (signature, count) = before.unwrap_or_else(|| (Arc::new(signature), 0));
+        self.signatures
+            .insert(Arc::clone(&signature), TransactionsOfSignature { count: count + 1, answers });
+        signature
     }
 
     /// Returns the entry, if the run had a trouble.
     fn remove(&mut self, gid: &str) -> Option<TroubledRun> {
         let entry = self.entries.remove(gid);
-        let shape = match &entry {
-            Some(entry) => Arc::clone(&entry.shape),
+        let signature = match &entry {
+            Some(entry) => Arc::clone(&entry.signature),
             None => self.untroubled.remove(gid)?,
         };
-        let sharers = self.shapes.get_mut(&shape)?;
-        sharers.count -= 1;
-        if sharers.count == 0 {
-            self.shapes.remove(&shape);
+        let transactions = self.signatures.get_mut(&signature)?;
+        transactions.count -= 1;
+        if transactions.count == 0 {
+            self.signatures.remove(&signature);
         }
-        if self.shapes.is_empty() {
+        if self.signatures.is_empty() {
             // Frees the memory that an outage needed.
             *self = Self::default();
         }
@@ -225,12 +240,12 @@ fn branches(known: &Known) -> impl Iterator<Item = Index> {
     (0..).take(known.branches.len())
 }
 
-fn shape(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
+fn signature_and_answers(known: &Known, live: &Live) -> (FailureSignature, Vec<String>) {
     let trouble = |(kind, resource, answer): FailingCall| {
         let trouble = Trouble { kind, resource: resource.into(), error: pattern(answer) };
         (trouble, view::stuck::short_answer(answer))
     };
-    let mut all: Vec<_> = found(known, live).map(trouble).collect();
+    let mut all: Vec<_> = failing_calls(known, live).map(trouble).collect();
     all.sort_unstable();
     all.dedup_by(|one, other| one.0 == other.0);
     let (troubles, answers) = all.into_iter().unzip();
@@ -249,15 +264,22 @@ fn state(known: Option<&Known>, live: &Live) -> &'static str {
     }
 }
 
-fn found<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = FailingCall<'a>> {
-    branches(known).filter_map(|at| of_branch(known, live, at)).chain(of_question(known, live))
+fn failing_calls<'a>(known: &'a Known, live: &'a Live) -> impl Iterator<Item = FailingCall<'a>> {
+    branches(known)
+        .filter_map(|at| failing_call_of_branch(known, live, at))
+        .chain(failing_ask_call(known, live))
 }
 
-fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingCall<'a>> {
+/// The trouble of one branch, if it is mixed or stuck, or its calls keep failing.
+fn failing_call_of_branch<'a>(
+    known: &'a Known,
+    live: &'a Live,
+    at: Index,
+) -> Option<FailingCall<'a>> {
     let branch = &known.branches[usize::from(at)];
     let (kind, answer) = match &branch.fate {
         Fate::Heuristic(found) => (ConcernKind::Mixed, found.as_str()),
-        // It stays stuck in the log until its transaction ends.
+        // The branch has finished, but stays stuck in the log until its transaction ends.
         Fate::Stuck(_) if live.activity(at) == Activity::Finished => return None,
         Fate::Stuck(_) => (ConcernKind::Stuck, known.needs_operator(live, at)?),
         Fate::Open | Fate::Applied | Fate::Resolved { .. } | Fate::Rerun(_) => {
@@ -271,8 +293,9 @@ fn of_branch<'a>(known: &'a Known, live: &'a Live, at: Index) -> Option<FailingC
     Some((kind, &branch.resource, without_stack(known, at, answer)))
 }
 
-/// The service that is asked whether its caller's local transaction has committed.
-fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<FailingCall<'a>> {
+/// The failing call, if any, that asks the caller's service whether its local transaction has
+/// committed.
+fn failing_ask_call<'a>(known: &'a Known, live: &'a Live) -> Option<FailingCall<'a>> {
     let answer = live.ask_answer.as_ref().or(known.ask_stuck.as_ref())?;
     let ask = known.plan.as_ref().filter(|_| known.decision.is_none())?.terms.ask.as_ref()?;
     let kind = match known.ask_stuck {
@@ -283,7 +306,7 @@ fn of_question<'a>(known: &'a Known, live: &'a Live) -> Option<FailingCall<'a>> 
 }
 
 impl Trouble {
-    /// A wait has none.
+    /// The resource; `None` for a wait, which has none.
     fn resource(&self) -> Option<String> {
         Some(self.resource.clone()).filter(|resource| !resource.is_empty())
     }

@@ -1,4 +1,9 @@
-//! Effects of a dry run, as the steps that it shows.
+//! Turns the effects that the state machine returns in a dry run into the steps that the operator
+//! sees, such as a call with its method and path.
+//!
+//! It fills in each call's templates and looks whether the resource is down, but calls nothing. If
+//! a call could not be made, it also returns the input that the machine would then get, so that
+//! `dry_run.rs` can go on.
 
 use handfast_core::{
     id::RunId,
@@ -17,7 +22,7 @@ use crate::{
 
 /// An effect that would be visible outside of the node.
 pub(super) struct PredictedEffect {
-    /// The branch of the effect.
+    /// `None` for an effect of the whole transaction, such as a message to a peer.
     pub(super) branch: Option<Index>,
     pub(super) step: DryStep,
     /// The machine's next input if the call cannot be made: a value is missing, or a branch that
@@ -64,11 +69,12 @@ impl PredictedEffect {
             }
             Effect::Abort { branch, resource, .. } => to(CallKind::Abort.name(), branch, resource),
             Effect::Rerun { branch, resource, sql, .. } => {
-                to("rerun", branch, resource).detail(counted(&sql))
+                to("rerun", branch, resource).detail(statement_count(&sql))
             }
             Effect::Ask { resource, .. } => of_no_branch(step(api, CallKind::Ask.name(), resource)),
             Effect::Send { to, message } => {
-                let (action, detail) = ("inform".into(), sent(&to, &message));
+                let action = "inform".into();
+                let detail = describe_message(&to, &message);
                 of_no_branch(DryStep { action, detail, ..DryStep::default() })
             }
             Effect::Reply { .. }
@@ -94,7 +100,7 @@ impl PredictedEffect {
         let resource = self.step.resource.as_deref();
         let content_type = resource.and_then(|name| api.resources.get(name)?.content_type());
         match filling.call_with_type(verb, branch, false, content_type.as_deref()) {
-            Ok(plan::Call { sql: Some(sql), .. }) => self.detail(counted(&sql)),
+            Ok(plan::Call { sql: Some(sql), .. }) => self.detail(statement_count(&sql)),
             Ok(call) => self.calls(format!("{} {}", call.method, call.path)),
             Err(missing) => self.not_called(missing, |missing| {
                 let reply = unfilled(verb, filling.is_polled(branch), missing);
@@ -113,6 +119,7 @@ impl PredictedEffect {
         self
     }
 
+    /// Marks the step as a call that cannot be made, and notes the machine's input for that.
     fn not_called(mut self, missing: Refusal, told: impl FnOnce(Refusal) -> Input) -> Self {
         (self.step.when, self.step.fault) = (DryWhen::Now, Some(missing.message.clone()));
         Self { instead: Some(told(missing)), ..self }
@@ -123,7 +130,7 @@ fn voted_no(run: RunId, branch: Index, why: Refusal) -> Input {
     Input::Voted { run, branch, vote: Vote::No(why), tried: None }
 }
 
-fn counted(sql: &Sql) -> String {
+fn statement_count(sql: &Sql) -> String {
     match sql.statements.len() {
         1 => "1 statement".into(),
         many => format!("{many} statements"),
@@ -139,7 +146,7 @@ pub(super) fn step(api: &Api, action: &str, resource: String) -> DryStep {
 
 /// Describes a message to a peer. Only a decision is named: the other messages mean nothing without
 /// knowledge of the protocol.
-fn sent(to: &Peer, message: &Message) -> String {
+fn describe_message(to: &Peer, message: &Message) -> String {
     let Content::Decided { commit, .. } = message.content else {
         return format!("ask {to} for the outcome");
     };

@@ -1,4 +1,9 @@
-//! The lines of a list, from memory and from the words in the log.
+//! Builds the lines of a list of transactions, one for each transaction, for `page.rs`.
+//!
+//! A line comes from a state machine in memory, or from the log's index. The index has a label of
+//! words for each transaction: its resources, and words that begin with `!` for other facts, such
+//! as `!stuck` and `!saga=order@3`. Parsing these words spares a list from reading the records of
+//! most transactions.
 
 use handfast_core::{
     labels,
@@ -53,7 +58,8 @@ pub(crate) fn is_in_scope(line: &Line, scope: &Scope) -> bool {
     scope.has_transaction(&line.name, saga_in(line), resources)
 }
 
-/// It gets its steps only if its records must be read anyway.
+/// Builds a line from the log's index. It gets its steps only if the transaction's records must be
+/// read anyway.
 pub(super) fn recorded_line(reader: &dyn LogReader, line: Line, has_steps: bool) -> DetailedLine {
     let words: Vec<&str> = line.label.split(' ').collect();
     let resources = words.iter().filter(|word| !word.starts_with('!'));
@@ -80,8 +86,8 @@ pub(super) fn recorded_line(reader: &dyn LogReader, line: Line, has_steps: bool)
     DetailedLine { base, extra }
 }
 
-/// A transaction by the log. It is empty if its records cannot be read: the list then still shows
-/// the other transactions.
+/// A transaction's state, replayed from the log. It is empty if the records cannot be read: the
+/// list then still shows the other transactions.
 pub(super) fn recorded(reader: &dyn LogReader, gid: &str) -> Saved {
     stuck::saved(&reader.stream(gid).unwrap_or_default())
 }

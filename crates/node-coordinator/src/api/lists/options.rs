@@ -1,4 +1,8 @@
-//! What a list selects and shows beyond its [`wire::ListFilter`].
+//! The options of a list of transactions beyond its [`wire::ListFilter`]: labels, a range of times,
+//! and whether lines show their current steps. Lists and bulk commands check them here.
+//!
+//! The log applies the labels and times to its own lines. Lines from other sources, such as memory,
+//! must pass [`ListOptions::selects`], so that a page obeys one filter throughout.
 
 use handfast_core::{labels, transaction::Saved};
 use handfast_node_base::{
@@ -45,7 +49,7 @@ impl ListOptions {
         Ok(Self { selection: LogSelection { words, since_ms, until_ms }, ..Self::default() })
     }
 
-    /// Whether a line fits that the log has not selected.
+    /// Whether a line fits these options. This is for lines that the log has not filtered.
     pub(crate) fn selects(&self, line: &DetailedLine) -> bool {
         let LogSelection { words, since_ms, until_ms } = &self.selection;
         let has_label = |word: &String| {

@@ -1,10 +1,13 @@
-//! Pages of transactions, from memory and from the log.
+//! Builds one page of a list of transactions for `lists.rs`: it turns the filter into a query to
+//! the log, merges the result with the transactions in memory, and makes the cursor of the next
+//! page.
 //!
 //! Transactions that only memory knows come first, the last begun at the top. Those in the log
 //! follow, the last changed at the top.
 //!
-//! In a spread cluster, run ids are in the order of time only within one epoch. So the epochs are
-//! merged by time, and a cursor has the last run of each.
+//! In a spread cluster each node numbers its runs under its own epoch, so run ids are in the order
+//! of time only within one epoch. The epochs are therefore merged by time, and a cursor has the
+//! last run of each.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -36,13 +39,13 @@ use crate::{
 const LINES_MAX: usize = 500;
 const LINES: usize = 50;
 /// Most pages of the log that are read for one page of a scope.
-const SIFTED_MAX: usize = 20;
+const LOG_PAGES_MAX: usize = 20;
 
 /// The query for one page.
 #[derive(Clone)]
 pub(crate) struct List {
     filter: wire::ListFilter,
-    after: Option<After>,
+    after: Option<Cursor>,
     limit: usize,
     /// The query to the log; `None` if only memory knows the wanted state.
     log: Option<ListQuery>,
@@ -80,14 +83,14 @@ impl LiveLineDetails {
 
 /// The end of the previous page.
 #[derive(Clone)]
-enum After {
-    /// In memory.
+enum Cursor {
+    /// The page ended among the lines from memory, with these runs.
     Runs(Vec<RunId>),
-    /// In the log.
+    /// The page ended at this position of the log.
     Position(Position),
 }
 
-impl After {
+impl Cursor {
     fn parse(text: &str) -> Option<Self> {
         match text.contains('.') {
             true => text.split('-').map(parse_run).collect::<Option<_>>().map(Self::Runs),
@@ -100,14 +103,14 @@ impl List {
     pub(crate) fn new(filter: wire::ListFilter) -> Result<Self, Rejected> {
         let after = filter.after.as_ref().map(|after| {
             let no_page = || Rejected::WrongState(format!("`{after}` is no page"));
-            After::parse(after).ok_or_else(no_page)
+            Cursor::parse(after).ok_or_else(no_page)
         });
         let after = after.transpose()?;
         let limit = filter.limit.map_or(LINES, |limit| limit as usize).clamp(1, LINES_MAX);
-        let log = in_log(&filter)?.map(|query| ListQuery {
+        let log = log_query(&filter)?.map(|query| ListQuery {
             before: match after {
-                Some(After::Position(position)) => Some(position),
-                Some(After::Runs(_)) | None => None,
+                Some(Cursor::Position(position)) => Some(position),
+                Some(Cursor::Runs(_)) | None => None,
             },
             ..query
         });
@@ -149,7 +152,7 @@ impl List {
     }
 
     /// A page of the log's lines that are in scope. It is short if many others come first.
-    fn sift(
+    fn read_log_page(
         &self,
         reader: &dyn LogReader,
         scans: &Scans,
@@ -160,8 +163,9 @@ impl List {
         if self.scope.is_all() && version.is_none() {
             return scans.selected_page(reader, &query, &self.options.selection);
         }
-        let (limit, mut lines) = (query.limit, Vec::new());
-        for _ in 0..SIFTED_MAX {
+        let limit = query.limit;
+        let mut lines = Vec::new();
+        for _ in 0..LOG_PAGES_MAX {
             let page = scans.selected_page(reader, &query, &self.options.selection)?;
             let is_short = page.lines.len() < query.limit;
             lines.extend(page.lines.into_iter().filter(|line| {
@@ -188,11 +192,11 @@ impl List {
             && may_have_labels
             && !self.options.only_aborted
             && self.filter.waiting != Some(true)
-            && !matches!(self.after, Some(After::Position(_)))
+            && !matches!(self.after, Some(Cursor::Position(_)))
     }
 
-    /// Lines for transactions that wait for votes, which the log does not know. If there are too
-    /// many for the page, one more than it has room for: at a share, of each epoch.
+    /// The lines of transactions that wait for votes, which the log does not know. If they exceed
+    /// the page, it returns one more than fits: in a spread cluster, of each epoch.
     pub(crate) fn voting(
         &self,
         partition: &mut Partition<Transaction>,
@@ -219,7 +223,7 @@ impl List {
         if !self.is_spread {
             return Some(last.to_string());
         }
-        let before = if let Some(After::Runs(runs)) = &self.after { &runs[..] } else { &[] };
+        let before = if let Some(Cursor::Runs(runs)) = &self.after { &runs[..] } else { &[] };
         let runs = before.iter().chain(voting.iter().map(|(run, _)| run));
         let lasts: BTreeMap<_, _> = runs.map(|run| (run.epoch, run.to_string())).collect();
         Some(lasts.into_values().collect::<Vec<_>>().join("-"))
@@ -240,8 +244,8 @@ impl List {
         let is_below =
             |last: &RunId| voting.run < *last || self.is_spread && voting.run.epoch != last.epoch;
         let is_later = match &self.after {
-            Some(After::Runs(lasts)) => lasts.iter().all(is_below),
-            Some(After::Position(_)) | None => true,
+            Some(Cursor::Runs(lasts)) => lasts.iter().all(is_below),
+            Some(Cursor::Position(_)) | None => true,
         };
         let is_of = |name: &String| {
             saga_of(voting).is_some_and(|saga| saga == name || saga.split('@').next() == Some(name))
@@ -284,7 +288,8 @@ impl List {
             Some(_) if is_full => last,
             Some(query) => {
                 let limit = self.limit - transactions.len();
-                let recorded = self.sift(reader, scans, ListQuery { limit, ..query.clone() })?;
+                let recorded =
+                    self.read_log_page(reader, scans, ListQuery { limit, ..query.clone() })?;
                 let lines = recorded.lines.into_iter();
                 let has_steps = self.options.has_steps;
                 transactions.extend(lines.map(|line| recorded_line(reader, line, has_steps)));
@@ -304,7 +309,7 @@ impl List {
     /// Adds what memory knows. The log knows that a transaction with a plan runs, but only memory
     /// knows that it is held. For stuck transactions, memory knows newer answers. It also knows the
     /// waits of a transaction that is busy with other branches.
-    pub(crate) fn tell_live(
+    pub(crate) fn add_live_details(
         &self,
         mut latest: BTreeMap<String, LiveLineDetails>,
         page: &mut wire::DetailedPage,
@@ -347,7 +352,7 @@ impl List {
 }
 
 /// The query to the log for a filter; `None` if only memory knows the wanted state.
-fn in_log(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
+fn log_query(filter: &wire::ListFilter) -> Result<Option<ListQuery>, Rejected> {
     let mut query = ListQuery {
         prefix: filter.prefix.clone(),
         label: filter.resource.clone(),

@@ -1,4 +1,9 @@
-//! Brings a signal to the newest try of a run that was restarted.
+//! Forwards a signal to the newest try of a restarted saga.
+//!
+//! When an operator restarts the aborted run `order-1`, it continues as `order-1:try2`, but senders
+//! of signals still know only the first gid. So when a signal is refused as too late or as having
+//! no transaction, `signals.rs` calls this file, which follows the restarts and sends the signal
+//! again.
 
 use handfast_core::id::check_name;
 use handfast_node_base::problem::{Problem, codes};
@@ -7,7 +12,8 @@ use handfast_wire as wire;
 use super::{ForwardedCommand, Scoped};
 
 impl Scoped<'_> {
-    /// After `requested` has refused a signal. The refusal stands if no restart follows that gid.
+    /// Sends a signal that the gid `requested` has refused to its later tries. The refusal stands
+    /// if no restart follows that gid.
     pub(super) async fn signal_newest_try(
         self,
         requested: &str,
@@ -28,6 +34,7 @@ impl Scoped<'_> {
         Err(refusal)
     }
 
+    /// The gid of the try that should get a signal which `gid` has refused, if there is one.
     async fn later_receiver(self, gid: &str, refusal: &Problem) -> Result<Option<String>, Problem> {
         let is_late = refusal.wire().code == codes::TOO_LATE.name;
         let is_missing = refusal.wire().code == codes::NO_SUCH_TRANSACTION.name;

@@ -1,4 +1,8 @@
-//! Compares JSON texts by their values.
+//! Compares two JSON texts by their values.
+//!
+//! The receipt of a repeated signal or reply says whether its data differ from the first. A sender
+//! may serialize the same data differently each time, so `signals.rs` cannot compare the texts
+//! alone. Numbers are not parsed as floats, which could make two different long ids equal.
 
 use std::collections::BTreeMap;
 

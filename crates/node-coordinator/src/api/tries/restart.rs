@@ -1,4 +1,10 @@
-//! Judges and records the restart of an aborted run, and finds the tries that restarts have begun.
+//! Checks and records an operator's restart of an aborted saga run, and follows recorded restarts
+//! to the newest run.
+//!
+//! A restart runs the saga again as the next *try* of its gid, such as `order-1:try2`. It is
+//! refused while an earlier try is not fully undone, because a late undo could remove the new try's
+//! work. The node's restart command calls the checks and then records the next try; signals and
+//! aborts use the lookups to find the try that now does the work.
 
 use std::time::Duration;
 
@@ -32,12 +38,13 @@ use crate::{
 
 /// How long a restart waits for the result of a delivery's call that is under way.
 const CALL_ENDS_WITHIN: Duration = Duration::from_secs(2);
-/// How often it asks for that result.
+/// The time between two requests for that result.
 const ASKS_EVERY: Duration = Duration::from_millis(10);
 const NOT_BEGUN: &str = "the log does not have: abort that try once it has begun";
 
 impl Scoped<'_> {
-    /// At the holder of a run: whether it can be restarted. Nothing changes.
+    /// Checks whether a run can be restarted, and changes nothing. It must run at the node that has
+    /// the run's state machine.
     #[doc(hidden)]
     pub async fn check_restart(self, gid: &str) -> Result<RestartCheck, Problem> {
         let api = self.api;
@@ -113,7 +120,7 @@ impl Scoped<'_> {
         known.may_have_announced_abort(&live).then_some(Objection::Announced)
     }
 
-    /// As [`Scoped::show`], for a gid that another share may hold.
+    /// As [`Scoped::show`], for a gid that another node may run.
     #[doc(hidden)]
     pub async fn show_at_holder(self, gid: &str) -> Result<wire::Transaction, Problem> {
         let call =
@@ -123,7 +130,7 @@ impl Scoped<'_> {
 }
 
 impl Api {
-    /// A run as the log has it, whichever share holds it.
+    /// A run as the log has it, whichever node runs it.
     pub async fn stored_run(&self, gid: &str) -> Result<Option<Known>, Rejected> {
         let entries = self.runs.entries(gid).await?;
         if entries.is_empty() {

@@ -1,4 +1,10 @@
-//! Tells the machines of attempts for which no call waits in the table.
+//! Handles a worker's report about an attempt for which no call waits in the workers' queue, for
+//! example after the node has restarted or the attempt's lease has expired. The lease names the
+//! attempt's transaction and branch.
+//!
+//! If the attempt still runs, its branch is woken so that it takes the attempt over. If it has
+//! ended late, the transaction's state machine is told, because the attempt may have taken effect
+//! after its undo. `workers.rs` calls both while it handles a poll.
 
 use futures_util::future::join_all;
 use handfast_core::transaction::{Input, Timer};
@@ -10,15 +16,16 @@ use crate::{
 };
 
 impl Api {
-    /// The call of an attempt that has attached may sleep in the backlog, and must claim the
-    /// attempt before the time for that is over.
+    /// Wakes the branch of an attempt that a worker has reported as running. Its call may sleep in
+    /// the backlog, and must claim the attempt before the time for that is over.
     pub(super) fn wake_call_of(&self, lease: &CallLease) {
         if let Some((id, _)) = lease.branch_and_item() {
             self.runs.send(&lease.gid, Input::Fired(Timer::Retry(id.run, id.index)));
         }
     }
 
-    /// Returns the leases of the results that the worker must send again.
+    /// Tells the machines of late results. Returns the leases of the results that the worker must
+    /// send again.
     pub(super) async fn send_late_results(
         &self,
         resource: &str,

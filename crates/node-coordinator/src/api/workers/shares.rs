@@ -1,6 +1,9 @@
-//! Brings a worker's request to the shares of a spread cluster.
+//! Distributes a worker's poll over the *shares* of a spread cluster, which are the nodes'
+//! partitions of the transactions. A worker talks to one node, but its calls are queued at
+//! whichever share runs their transaction. `workers.rs` therefore splits each poll by lease, and
+//! merges the responses here.
 //!
-//! A request waits at all of them without taking anything, and then takes from the one that has
+//! A poll waits at all shares without taking anything, and then takes calls from the share that has
 //! woken it. So no call is handed to a request that has returned already.
 
 use std::time::Duration;
@@ -36,7 +39,8 @@ pub(crate) struct ExchangeWithWorker {
     resource: String,
     scope: Scope,
     poll: WorkerPoll,
-    /// Whether the worker has a suspect, or another share may hand it one in this round.
+    /// Whether the worker must get no *suspect*, a call that may have crashed its worker before. It
+    /// has one already, or another share may hand it one in this round.
     #[serde(default)]
     bars_suspects: bool,
 }
@@ -60,7 +64,7 @@ pub(crate) struct WaitForWorker {
     resource: String,
     worker: String,
     takes: bool,
-    /// The steps of which the worker wants no further do.
+    /// The steps for which the worker has no room for another action.
     #[serde(default)]
     full_steps: Vec<String>,
     #[serde(default)]
@@ -112,12 +116,12 @@ pub(super) async fn exchange(
     let map = members.spread.map();
     let is_asked = |share: &&Share| only.is_none_or(|epoch| share.epoch == epoch);
     let mut asked = Vec::from_iter(map.shares.iter().filter(is_asked));
-    // The first ones get what an even split leaves, so each must be first at times.
+    // The first shares get the remainder of an even split, so each must be first at times.
     let first = uuid::Uuid::now_v7().as_u64_pair().1 as usize % asked.len().max(1);
     asked.rotate_left(first);
     let has_suspect = has_suspect(poll);
-    let (mut results, running) =
-        (std::mem::take(&mut poll.results), std::mem::take(&mut poll.running));
+    let mut results = std::mem::take(&mut poll.results);
+    let running = std::mem::take(&mut poll.running);
     let mut calls = Vec::new();
     for (at, share) in asked.iter().enumerate() {
         let is_there = |lease: &str| share.blocks.holds(CallLease::gid_in(lease));
@@ -152,7 +156,8 @@ pub(super) async fn exchange(
     all
 }
 
-/// Without a share's response there are only the leases of the results that were sent to it.
+/// Adds one share's response. If the share was silent, `Err` has the leases of the results that
+/// were sent to it, which the worker must send again.
 fn add_response(all: &mut Exchanged, response: Result<Exchanged, Vec<String>>) {
     match response {
         Ok(Exchanged { orders, has_news }) => {

@@ -1,15 +1,18 @@
-//! Learns hot rows that no statement names, such as those that a function or a trigger changes.
+//! Learns hot rows that no statement names, such as those that a database function or a trigger
+//! changes. The admission queue cannot predict these rows, so their users would fill the connection
+//! pool while they wait in the database.
 //!
-//! If many branches wait for each other in a database, what their statements have in common stands
-//! for the row. New transactions that have it too are then admitted a few at a time, so that they
-//! leave connections for the others. It is a few and not one, because the guess may be too wide.
+//! If many branches wait for each other in a database, the *features* (hashes of statements and
+//! values) that they have in common form a *pattern*, which stands for the row. `tickets.rs` then
+//! admits new transactions that match the pattern a few at a time, so that they leave connections
+//! for the others. It admits a few and not one, because the guess may be too wide.
 
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
 
-use super::{line::Number, rows::Row};
+use super::{line::TicketNumber, rows::Row};
 
 /// How many transactions that match a pattern run at once.
 const AT_ONCE: u64 = 4;
@@ -17,8 +20,8 @@ const AT_ONCE: u64 = 4;
 const GROUP_MIN: usize = 3;
 /// Most patterns. Every transaction with an unknown row is compared with each.
 const PATTERNS_MAX: usize = 32;
-/// A pattern keeps its own cause from showing, so it is dropped after this time, and learnt again
-/// if it still holds.
+/// A pattern prevents the waits from which it was learnt, so it is dropped after this time, and
+/// learnt again if it still holds.
 const LASTS: Duration = Duration::from_secs(10);
 
 /// The patterns: features that the users of one row have in common, and when that was seen.
@@ -53,7 +56,7 @@ impl HiddenRows {
     }
 
     /// The row that stands for the first pattern which these features match.
-    pub(super) fn row(&self, features: &[u64], number: Number, now: Instant) -> Option<Row> {
+    pub(super) fn row(&self, features: &[u64], number: TicketNumber, now: Instant) -> Option<Row> {
         let mut patterns = self.0.iter().filter(|(_, since)| now < *since + LASTS);
         let (pattern, _) = patterns.find(|(pattern, _)| is_part(pattern, features))?;
         let id = pattern.iter().fold(number % AT_ONCE, |id, feature| id.wrapping_add(*feature));
@@ -94,7 +97,8 @@ mod tests {
         // The features of a branch: its statement, its row, and an amount of its own.
         let features = |branch: u64| vec![1, 100 + branch / 10, 1_000 + branch];
         let waits = [(11, 10), (12, 11), (13, 11), (21, 20), (22, 20)];
-        let (mut hidden, now) = (HiddenRows::default(), Instant::now());
+        let mut hidden = HiddenRows::default();
+        let now = Instant::now();
         assert!(hidden.learn(&waits, features, now));
         assert!(!hidden.learn(&waits, features, now));
         let row = |branch, number, now| hidden.row(&features(branch), number, now);

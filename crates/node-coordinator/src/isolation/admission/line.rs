@@ -1,4 +1,8 @@
-//! The transactions that wait for one row or for the same connections, and how fast they move.
+//! One waiting line of the admission queue: the transactions that wait for one row, or for the same
+//! connections.
+//!
+//! The line measures how fast it moves. The scheduler uses that estimate to refuse a transaction
+//! early if its turn would come after its deadline, instead of letting its caller wait in vain.
 
 use std::{
     collections::BTreeSet,
@@ -6,7 +10,7 @@ use std::{
 };
 
 /// The number of a transaction in the order of arrival.
-pub(super) type Number = u64;
+pub(super) type TicketNumber = u64;
 
 /// The pace is not trusted before it was measured for this many seconds and turns.
 const TRUSTED: (f64, f64) = (0.5, 4.0);
@@ -18,7 +22,7 @@ const RECENT_TURNS: f64 = 16.0;
 /// A line exists as long as a transaction waits in it.
 #[derive(Default)]
 pub(super) struct Line {
-    pub(super) waiting: BTreeSet<Number>,
+    pub(super) waiting: BTreeSet<TicketNumber>,
     last_turn: Option<Instant>,
     /// The times between two turns, in seconds: their moving average, sum and maximum.
     recent: f64,
@@ -57,7 +61,7 @@ impl Line {
     }
 
     /// How many wait before this transaction.
-    pub(super) fn ahead_of(&self, number: Number) -> usize {
+    pub(super) fn ahead_of(&self, number: TicketNumber) -> usize {
         match self.waiting.last() == Some(&number) {
             true => self.waiting.len() - 1,
             false => self.waiting.range(..number).count(),

@@ -1,4 +1,9 @@
-//! The metrics of the queue.
+//! The Prometheus metrics of the admission queue: how many transactions wait for a row or a
+//! connection, how long they wait, and how many are refused. They show an operator whether a hot
+//! row or a small pool limits the throughput.
+//!
+//! `tickets.rs` updates them. The refusals of the latest overload are counted separately, so that
+//! the node can report an overload while it lasts.
 
 use std::time::{Duration, Instant};
 
@@ -51,7 +56,7 @@ impl QueueMetrics {
         self.overload.filter(|(_, at)| at.elapsed() < OVERLOAD_LASTS).map_or(0, |(count, _)| count)
     }
 
-    /// Adds them, with the numbers of transactions that wait now.
+    /// Adds the metrics to a registry, with the numbers of transactions that wait now.
     pub(super) fn register(&self, (rows, connections): (usize, usize), registry: &mut Registry) {
         let queued = Family::<WaitsFor, Gauge>::default();
         for (label, count) in [(ROW, rows), (CONNECTION, connections)] {

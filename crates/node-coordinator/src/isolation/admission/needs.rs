@@ -1,4 +1,9 @@
-//! What a transaction needs before its branches can prepare.
+//! Works out what a transaction needs before its branches can prepare: the rows that they will
+//! probably lock, and a connection for each branch. The admission queue hands these out all at
+//! once, so that no transaction holds some while it waits for others.
+//!
+//! A transaction that needs more connections at once than a resource can ever give is refused here,
+//! because it could never prepare.
 
 use handfast_core::{
     transaction::Index,
@@ -15,7 +20,8 @@ use crate::{resources::Resources, runs::ResourceIndex};
 pub(crate) struct Needs {
     /// Each row once, with a branch that locks it.
     pub(super) rows: Vec<(Row, Index)>,
-    /// Of branches with statements whose rows are not known: their features.
+    /// For each branch with statements whose rows are not known: hashes of these statements and
+    /// their values, from which `hidden` learns hot rows.
     pub(super) features: Vec<(Index, Vec<u64>)>,
     pub(super) connections: Vec<Connection>,
     /// The number of branches that vote.

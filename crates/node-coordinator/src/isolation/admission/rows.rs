@@ -1,4 +1,5 @@
-//! Predicts from the work of a branch which rows it will lock.
+//! Predicts from a branch's SQL statements or shard operations which rows it will lock. The
+//! admission queue uses this to run transactions that want the same row one after the other.
 //!
 //! A row is named by its table and by the columns that a statement compares with values. The
 //! prediction only orders the queue; the database's locks protect the data. A missed row costs a
@@ -35,7 +36,8 @@ pub(super) struct Row {
 /// statements whose rows are not known, for [`super::hidden`].
 pub(super) fn of(resource: &str, work: &Work) -> (Vec<Row>, Vec<u64>) {
     let mut scope = hash(resource);
-    let (mut rows, mut features) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut features = Vec::new();
     match work {
         Work::Sql(sql) => {
             let mut all = Vec::with_capacity(32);
@@ -62,7 +64,8 @@ pub(super) fn of(resource: &str, work: &Work) -> (Vec<Row>, Vec<u64>) {
                 KeyOp::Put { key, .. } | KeyOp::Add { key, .. } | KeyOp::Delete { key } => {
                     (key, false)
                 }
-                // Those that check a range and then write into it would deadlock across shards.
+                // A scan is exclusive if the branch also writes into its range. Two such
+                // transactions would otherwise deadlock across shards.
                 KeyOp::Scan(scan) => {
                     let mut written = ops.iter().filter_map(KeyOp::written);
                     let is_shared = !written.any(|key| key.starts_with(&scan.prefix));

@@ -1,5 +1,6 @@
-//! Gives transactions their rows, and then their connections, each all at once. No clock and no
-//! I/O: the time is an argument.
+//! The scheduler of the admission queue: it gives each transaction all its rows at once, and then
+//! all its connections at once. `tickets.rs` drives it and reads its events. It has no clock and no
+//! I/O, so the time is an argument.
 //!
 //! A transaction that cannot have its rows joins the longest line of those that block it, and no
 //! other. So while it waits for a hot row, it does not delay the users of its other rows. Once it
@@ -15,7 +16,7 @@ use std::{
 use foldhash::fast::RandomState;
 
 use super::{
-    line::{Line, Number},
+    line::{Line, TicketNumber},
     rows::Row,
 };
 use crate::runs::ResourceIndex;
@@ -30,7 +31,7 @@ pub(super) type Connections = Vec<ResourceIndex>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Blocker {
     /// A row, and the transaction that got it last.
-    Row(u64, Number),
+    Row(u64, TicketNumber),
     /// A connection to this resource.
     Connection(ResourceIndex),
 }
@@ -46,15 +47,15 @@ pub(super) struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     /// It has its rows and connections.
-    Admitted(Number),
+    Admitted(TicketNumber),
     /// It would have to wait so long, which is beyond its deadline. It has left the scheduler.
-    TooLate(Number, Position, Duration),
+    TooLate(TicketNumber, Position, Duration),
 }
 
 /// The rows and connections that transactions have or wait for.
 #[derive(Default)]
 pub(super) struct Scheduler {
-    requests: HashMap<Number, Request, RandomState>,
+    requests: HashMap<TicketNumber, Request, RandomState>,
     rows: HashMap<u64, RowState, RandomState>,
     /// How many of the rows have a line.
     row_lines: usize,
@@ -75,7 +76,7 @@ struct Request {
 }
 
 enum Stage {
-    /// It is in the lines of these rows.
+    /// The transaction waits in the lines of these rows.
     Rows(Vec<u64>),
     Connections,
     Admitted,
@@ -85,17 +86,17 @@ enum Stage {
 struct RowState {
     holders: usize,
     is_shared: bool,
-    last_holder: Number,
+    last_holder: TicketNumber,
     line: Option<Box<Line>>,
 }
 
 impl RowState {
-    fn blocks(&self, number: Number, row: Row) -> bool {
+    fn blocks(&self, number: TicketNumber, row: Row) -> bool {
         let is_held = self.holders > 0 && !(self.is_shared && row.is_shared);
         is_held || self.first().is_some_and(|first| first < number)
     }
 
-    fn first(&self) -> Option<Number> {
+    fn first(&self) -> Option<TicketNumber> {
         self.line.as_ref()?.waiting.first().copied()
     }
 
@@ -115,7 +116,7 @@ impl Scheduler {
     /// Adds a transaction. No row may be in `rows` twice.
     pub(super) fn add(
         &mut self,
-        number: Number,
+        number: TicketNumber,
         (rows, connections): (Vec<Row>, Connections),
         deadline: Option<Instant>,
         now: Instant,
@@ -126,7 +127,7 @@ impl Scheduler {
     }
 
     /// Removes a transaction, with all that it has or waits for.
-    pub(super) fn remove(&mut self, number: Number) {
+    pub(super) fn remove(&mut self, number: TicketNumber) {
         let Some(request) = self.requests.remove(&number) else { return };
         match request.stage {
             Stage::Rows(lines) => return self.leave_rows(number, lines),
@@ -139,13 +140,13 @@ impl Scheduler {
     }
 
     /// Takes the rows back from an admitted transaction.
-    pub(super) fn release_rows(&mut self, number: Number) {
+    pub(super) fn release_rows(&mut self, number: TicketNumber) {
         let rows = self.admitted(number).map(|request| std::mem::take(&mut request.rows));
         self.free(rows.unwrap_or_default());
     }
 
     /// Takes one connection back from an admitted transaction.
-    pub(super) fn release_connection(&mut self, number: Number, resource: ResourceIndex) {
+    pub(super) fn release_connection(&mut self, number: TicketNumber, resource: ResourceIndex) {
         if let Some(Request { connections, .. }) = self.admitted(number)
             && let Ok(at) = connections.binary_search(&resource)
         {
@@ -174,7 +175,7 @@ impl Scheduler {
     }
 
     /// Where a transaction waits; `None` if it does not.
-    pub(super) fn position(&self, number: Number) -> Option<Position> {
+    pub(super) fn position(&self, number: TicketNumber) -> Option<Position> {
         let Request { stage, connections, .. } = self.requests.get(&number)?;
         let (blocker, line) = match stage {
             Stage::Rows(lines) => {
@@ -210,12 +211,12 @@ impl Scheduler {
         (for_rows.count(), self.lines.values().map(|line| line.waiting.len()).sum())
     }
 
-    fn admitted(&mut self, number: Number) -> Option<&mut Request> {
+    fn admitted(&mut self, number: TicketNumber) -> Option<&mut Request> {
         self.requests.get_mut(&number).filter(|request| matches!(request.stage, Stage::Admitted))
     }
 
     /// Gives a transaction all its rows, or puts it in the line of one that blocks it.
-    fn try_rows(&mut self, number: Number, now: Instant) {
+    fn try_rows(&mut self, number: TicketNumber, now: Instant) {
         let Some(request) = self.requests.get_mut(&number) else { return };
         let Stage::Rows(lines) = &mut request.stage else { return };
         let blocking = request.rows.iter().filter_map(|row| {
@@ -223,7 +224,7 @@ impl Scheduler {
             Some((lines.contains(&row.id), state.len(), row.id))
         });
         match blocking.max() {
-            // It is looked at again when that line moves.
+            // The transaction is in that line already, and is tried again when the line moves.
             Some((true, ..)) => {}
             Some((false, _, id)) => {
                 lines.push(id);
@@ -251,7 +252,7 @@ impl Scheduler {
         }
     }
 
-    fn try_connections(&mut self, number: Number, now: Instant) {
+    fn try_connections(&mut self, number: TicketNumber, now: Instant) {
         let connections = &self.requests[&number].connections;
         if connections.is_empty() || self.lines.is_empty() && fits(connections, &self.pools) {
             return self.connect(number);
@@ -263,7 +264,7 @@ impl Scheduler {
 
     /// The oldest transaction that can have its connections without taking one that the first of
     /// an older line needs. So a resource that hangs delays only its own transactions.
-    fn next_to_connect(&self) -> Option<Number> {
+    fn next_to_connect(&self) -> Option<TicketNumber> {
         if !self.lines.keys().any(|connections| fits(connections, &self.pools)) {
             return None;
         }
@@ -281,7 +282,7 @@ impl Scheduler {
         None
     }
 
-    fn connect(&mut self, number: Number) {
+    fn connect(&mut self, number: TicketNumber) {
         let Some(request) = self.requests.get_mut(&number) else { return };
         request.connections.iter().for_each(|at| self.pools[usize::from(*at)].0 += 1);
         request.stage = Stage::Admitted;
@@ -300,7 +301,8 @@ impl Scheduler {
     /// Removes the last transaction of a line if its turn would come too late.
     fn refuse_last(&mut self, line: impl Fn(&Self) -> Option<&Line>, now: Instant) -> bool {
         let late = line(self).and_then(|line| {
-            let (last, wait) = (*line.waiting.last()?, line.expected_wait());
+            let last = *line.waiting.last()?;
+            let wait = line.expected_wait();
             let is_late = !wait.is_zero() && now + wait > self.requests[&last].deadline?;
             Some((last, is_late.then(|| self.position(last))??, wait))
         });
@@ -310,7 +312,7 @@ impl Scheduler {
         true
     }
 
-    fn leave_rows(&mut self, number: Number, lines: impl IntoIterator<Item = u64>) {
+    fn leave_rows(&mut self, number: TicketNumber, lines: impl IntoIterator<Item = u64>) {
         for id in lines {
             self.change_row(id, |row| {
                 row.line.take_if(|line| line.waiting.remove(&number) && line.waiting.is_empty());
@@ -318,7 +320,7 @@ impl Scheduler {
         }
     }
 
-    fn leave_line(&mut self, number: Number, connections: &Connections) {
+    fn leave_line(&mut self, number: TicketNumber, connections: &Connections) {
         let Some(line) = self.lines.get_mut(connections) else { return };
         line.waiting.remove(&number);
         if line.waiting.is_empty() {

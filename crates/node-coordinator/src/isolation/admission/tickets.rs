@@ -1,4 +1,6 @@
-//! The ticket of each transaction: when it waits, and when it gives back its rows and connections.
+//! Follows each transaction's *ticket*, its place in the admission queue, from its arrival to its
+//! decision. `admission.rs` reports votes and decisions here; this file tells the scheduler what is
+//! free again, and wakes the requests that are admitted or refused.
 //!
 //! A connection is free at its branch's vote, unless the branch keeps it. The rows are free at the
 //! last vote: from then on the transaction waits for no lock, so the next one cannot deadlock with
@@ -22,7 +24,7 @@ use tokio::sync::watch;
 
 use super::{
     hidden::HiddenRows,
-    line::Number,
+    line::TicketNumber,
     metrics::QueueMetrics,
     needs::Needs,
     scheduler::{Blocker, Event, Position, Scheduler},
@@ -55,19 +57,19 @@ pub(super) struct Tickets {
     hidden: HiddenRows,
     /// How many callers can wait, if that is limited.
     pub(super) places: Option<usize>,
-    /// How many do.
+    /// How many callers wait now.
     callers: usize,
-    last: Number,
-    all: HashMap<Number, Ticket, RandomState>,
-    by_gid: HashMap<Arc<str>, Number, RandomState>,
-    /// By the first run.
-    by_run: HashMap<RunId, Number, RandomState>,
+    last: TicketNumber,
+    all: HashMap<TicketNumber, Ticket, RandomState>,
+    by_gid: HashMap<Arc<str>, TicketNumber, RandomState>,
+    /// By the id of the transaction's first run, which stays the same when it runs again.
+    by_run: HashMap<RunId, TicketNumber, RandomState>,
 }
 
 pub(super) struct Ticket {
     pub(super) gid: Arc<str>,
     pub(super) status: Status,
-    /// It is refused if it still waits then.
+    /// The ticket is refused if it still waits at this time.
     pub(super) deadline: Option<Instant>,
     /// The name and the resource of each branch, while it waits and has no run.
     pub(super) branches: Vec<(String, String)>,
@@ -81,9 +83,9 @@ pub(super) struct Ticket {
     /// Branches that are prepared, and have not answered the decision.
     prepared: usize,
     is_decided: bool,
-    /// It is paused for its steps.
+    /// Whether it has given up its rows while the transaction's steps run.
     is_aside: bool,
-    /// If it never was, no branch was asked to prepare.
+    /// Whether it was admitted. If not, no branch was asked to prepare.
     pub(super) was_admitted: bool,
 }
 
@@ -95,7 +97,7 @@ impl Tickets {
         needs: Result<Needs, Refusal>,
         deadline: Instant,
         now: Instant,
-    ) -> Number {
+    ) -> TicketNumber {
         self.last += 1;
         let number = self.last;
         let (status, needs) = match needs {
@@ -124,7 +126,7 @@ impl Tickets {
     }
 
     /// Puts a paused ticket in the queue, at the place that its age gives it.
-    pub(super) fn resume(&mut self, number: Number, now: Instant) {
+    pub(super) fn resume(&mut self, number: TicketNumber, now: Instant) {
         let paused = self.all.get_mut(&number).filter(|ticket| ticket.status == Status::Paused);
         let Some(ticket) = paused else { return };
         ticket.add_hidden_rows(&self.hidden, number, now);
@@ -164,20 +166,20 @@ impl Tickets {
         moved.into_iter().for_each(|number| self.resume(number, now));
     }
 
-    pub(super) fn get(&self, number: Number) -> Option<&Ticket> {
+    pub(super) fn get(&self, number: TicketNumber) -> Option<&Ticket> {
         self.all.get(&number)
     }
 
-    pub(super) fn of_gid(&self, gid: &str) -> Option<Number> {
+    pub(super) fn of_gid(&self, gid: &str) -> Option<TicketNumber> {
         self.by_gid.get(gid).copied()
     }
 
-    pub(super) fn of_run(&self, first: RunId) -> Option<Number> {
+    pub(super) fn of_run(&self, first: RunId) -> Option<TicketNumber> {
         self.by_run.get(&first).copied()
     }
 
     /// Notes that a request waits with its ticket, or refuses it if too many do.
-    pub(super) fn add_caller(&mut self, number: Number, branches: Vec<(String, String)>) {
+    pub(super) fn add_caller(&mut self, number: TicketNumber, branches: Vec<(String, String)>) {
         let Some(position) = self.scheduler.position(number) else { return };
         let free = self.places.map(|places| places.saturating_sub(self.callers));
         if free.is_some_and(|free| position.ahead > free * LINE_PER_FREE_PLACE) {
@@ -189,7 +191,7 @@ impl Tickets {
     }
 
     /// Hands a ticket to its run.
-    pub(super) fn begun(&mut self, number: Number, run: RunId) {
+    pub(super) fn begun(&mut self, number: TicketNumber, run: RunId) {
         let Some(ticket) = self.all.get_mut(&number) else { return };
         self.callers -= usize::from(std::mem::take(&mut ticket.has_caller));
         ticket.run = Some(run);
@@ -197,11 +199,11 @@ impl Tickets {
     }
 
     /// Refuses a ticket if it still waits.
-    pub(super) fn refuse(&mut self, number: Number, why: &str) {
+    pub(super) fn refuse(&mut self, number: TicketNumber, why: &str) {
         let Some(position) = self.scheduler.position(number) else { return };
         self.scheduler.remove(number);
         let now = Instant::now();
-        self.tell_refused(number, position, why, now);
+        self.end_wait_with_refusal(number, position, why, now);
         self.settle(now);
     }
 
@@ -213,7 +215,7 @@ impl Tickets {
         callers.into_iter().rev().for_each(|number| self.refuse(number, why));
     }
 
-    pub(super) fn voted(&mut self, number: Number, branch: Index, vote: &Vote) {
+    pub(super) fn voted(&mut self, number: TicketNumber, branch: Index, vote: &Vote) {
         let admitted = self.all.get_mut(&number).filter(|ticket| ticket.status == Status::Admitted);
         let Some(ticket) = admitted else { return };
         let may_be_prepared = matches!(vote, Vote::Yes(_) | Vote::Lost(_));
@@ -221,7 +223,7 @@ impl Tickets {
         if let Some(connection) = connection.filter(|one| !(one.is_kept && may_be_prepared)) {
             self.scheduler.release_connection(number, connection.resource);
         }
-        // After a vote no, the rows are kept: it may run again at once.
+        // After a vote no, the rows are kept, because the transaction may run again at once.
         if matches!(vote, Vote::Yes(_) | Vote::ReadOnly) {
             ticket.unvoted = ticket.unvoted.saturating_sub(1);
             ticket.prepared += usize::from(may_be_prepared);
@@ -232,17 +234,20 @@ impl Tickets {
         self.settle(Instant::now());
     }
 
-    pub(super) fn decided(&mut self, number: Number) {
+    /// Gives a ticket back at the decision, unless it must keep its rows until its prepared
+    /// branches have answered.
+    pub(super) fn decided(&mut self, number: TicketNumber) {
         match self.all.get_mut(&number) {
             Some(ticket) if ticket.needs.keeps_rows && ticket.prepared > 0 => {
                 ticket.is_decided = true;
             }
-            // It stays until the run is closed, as the proof that nothing has to be rolled back.
+            // A ticket that was never admitted stays until the run is closed, as the proof that
+            // nothing has to be rolled back.
             Some(ticket) if !ticket.was_admitted => {
                 self.scheduler.remove(number);
-                let (aborted, now) =
-                    (refusal("aborted", "it was aborted in the queue"), Instant::now());
-                self.tell(number, Status::Refused(aborted), now);
+                let aborted = refusal("aborted", "it was aborted in the queue");
+                let now = Instant::now();
+                self.end_wait(number, Status::Refused(aborted), now);
                 self.settle(now);
             }
             _ => self.remove(number),
@@ -250,7 +255,7 @@ impl Tickets {
     }
 
     /// A branch answered the decision, in whatever way.
-    pub(super) fn acked(&mut self, number: Number) {
+    pub(super) fn acked(&mut self, number: TicketNumber) {
         if let Some(ticket) = self.all.get_mut(&number).filter(|ticket| ticket.is_decided) {
             ticket.prepared -= 1;
             self.decided(number);
@@ -259,7 +264,7 @@ impl Tickets {
 
     /// Takes everything back from a transaction whose run collided. From now on only the machine's
     /// timeout ends its waits.
-    pub(super) fn pause(&mut self, number: Number, resumes_at_once: bool) {
+    pub(super) fn pause(&mut self, number: TicketNumber, resumes_at_once: bool) {
         let Some(ticket) = self.all.get_mut(&number) else { return };
         (ticket.status, ticket.deadline) = (Status::Paused, None);
         self.scheduler.remove(number);
@@ -269,7 +274,7 @@ impl Tickets {
         }
     }
 
-    pub(super) fn remove(&mut self, number: Number) {
+    pub(super) fn remove(&mut self, number: TicketNumber) {
         let Some(Ticket { gid, run, has_caller, .. }) = self.all.remove(&number) else { return };
         self.callers -= usize::from(has_caller);
         run.map(|run| self.by_run.remove(&run));
@@ -281,27 +286,27 @@ impl Tickets {
     }
 
     /// Takes the rows back from a transaction until its steps are done.
-    pub(super) fn step_aside(&mut self, number: Number) {
+    pub(super) fn step_aside(&mut self, number: TicketNumber) {
         // Equal requests may wait with this ticket.
-        self.tell(number, Status::Admitted, Instant::now());
+        self.end_wait(number, Status::Admitted, Instant::now());
         self.pause(number, false);
         if let Some(ticket) = self.all.get_mut(&number) {
             (ticket.is_aside, ticket.was_admitted) = (true, false);
         }
     }
 
-    pub(super) fn is_aside(&self, number: Number) -> bool {
+    pub(super) fn is_aside(&self, number: TicketNumber) -> bool {
         self.get(number).is_some_and(|ticket| ticket.is_aside)
     }
 
     /// Puts a ticket that stepped aside in the queue again. Its needs may depend on its steps.
     pub(super) fn come_back(
         &mut self,
-        number: Number,
+        number: TicketNumber,
         needs: Result<Needs, Refusal>,
         deadline: Instant,
         now: Instant,
-    ) -> Option<Number> {
+    ) -> Option<TicketNumber> {
         let ticket = self.all.get_mut(&number)?;
         (ticket.is_aside, ticket.deadline) = (false, Some(deadline));
         match needs {
@@ -313,12 +318,13 @@ impl Tickets {
     }
 
     /// The branch that has to wait, and for what.
-    pub(super) fn waits_for(&self, number: Number) -> Option<(Index, String)> {
+    pub(super) fn waits_for(&self, number: TicketNumber) -> Option<(Index, String)> {
         self.describe(number, self.scheduler.position(number)?)
     }
 
-    fn describe(&self, number: Number, position: Position) -> Option<(Index, String)> {
-        let (needs, ahead) = (&self.all.get(&number)?.needs, position.ahead);
+    fn describe(&self, number: TicketNumber, position: Position) -> Option<(Index, String)> {
+        let needs = &self.all.get(&number)?.needs;
+        let ahead = position.ahead;
         Some(match position.blocker {
             Blocker::Row(id, holder) => {
                 let (_, branch) = needs.rows.iter().find(|(row, _)| row.id == id)?;
@@ -340,28 +346,35 @@ impl Tickets {
         })
     }
 
+    /// Lets the scheduler move its lines, and wakes the tickets that it admits or refuses.
     fn settle(&mut self, now: Instant) {
         self.scheduler.settle(now);
         while let Some(event) = self.scheduler.events.pop() {
             match event {
-                Event::Admitted(number) => self.tell(number, Status::Admitted, now),
+                Event::Admitted(number) => self.end_wait(number, Status::Admitted, now),
                 Event::TooLate(number, position, wait) => {
                     let wait = Duration::from_millis(wait.as_millis() as u64);
                     let why = format!("which would take {wait:?}, too long for its `timeout_ms`");
-                    self.tell_refused(number, position, &why, now);
+                    self.end_wait_with_refusal(number, position, &why, now);
                 }
             }
         }
     }
 
-    fn tell_refused(&mut self, number: Number, position: Position, why: &str, now: Instant) {
+    fn end_wait_with_refusal(
+        &mut self,
+        number: TicketNumber,
+        position: Position,
+        why: &str,
+        now: Instant,
+    ) {
         self.metrics.refused(position.blocker);
         let (branch, others) = self.describe(number, position).unwrap_or_default();
         let message = format!("`branches[{branch}]` has to wait for {others}, {why}");
-        self.tell(number, Status::Refused(refusal("timeout", &message)), now);
+        self.end_wait(number, Status::Refused(refusal("timeout", &message)), now);
     }
 
-    fn tell(&mut self, number: Number, status: Status, now: Instant) {
+    fn end_wait(&mut self, number: TicketNumber, status: Status, now: Instant) {
         let Some(ticket) = self.all.get_mut(&number) else { return };
         self.callers -= usize::from(std::mem::take(&mut ticket.has_caller));
         if let Some((since, listeners)) = ticket.waiting.take() {
@@ -375,7 +388,7 @@ impl Tickets {
 
 impl Ticket {
     /// Adds the learnt rows that it wants; returns whether one of them is new.
-    fn add_hidden_rows(&mut self, hidden: &HiddenRows, number: Number, now: Instant) -> bool {
+    fn add_hidden_rows(&mut self, hidden: &HiddenRows, number: TicketNumber, now: Instant) -> bool {
         let Needs { rows, features, .. } = &mut self.needs;
         let before = rows.len();
         for (branch, features) in features.iter() {
@@ -386,7 +399,7 @@ impl Ticket {
         rows.len() > before
     }
 
-    /// Tells the end of its wait; `None` if it does not wait.
+    /// A receiver that learns how the wait ends; `None` if the ticket does not wait.
     pub(super) fn listen(&self) -> Option<watch::Receiver<Status>> {
         self.waiting.as_ref().map(|(_, listeners)| listeners.subscribe())
     }

@@ -1,4 +1,7 @@
-//! Searches and splits the tokens of a statement outside of parentheses, for [`super::rows`].
+//! Searches and splits the tokens of an SQL statement, and skips everything inside parentheses.
+//! [`super::rows`] uses these helpers to find the clauses of a statement without a full parser.
+//! Without the skipping, a `WHERE` or a comma in a subquery would be taken for part of the outer
+//! statement.
 
 use handfast_participants::sql_token::Token;
 

@@ -1,4 +1,6 @@
-//! Cuts in a spread cluster. The owner opens the snapshots, and each share has gates of its own.
+//! Takes a cut (a consistent snapshot of several databases) in a spread cluster. The owner (leader)
+//! opens the snapshots, but each node's *share* of the transactions commits through its own gates.
+//! So all shares must delay their commits at one moment, which `cuts.rs` arranges in four steps:
 //!
 //! 1. [`CutStep::Check`]: all shares answer, and have no commit in doubt. Nobody is held yet.
 //! 2. [`CutStep::Close`]: each closes its gates, and takes no turn. A later transaction could
@@ -37,41 +39,44 @@ use crate::{
     model::Rejected,
 };
 
-/// Most time for which a share takes no turn.
+/// The longest time for which a share's partition is paused, and so decides nothing.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long a share may take to answer a check, beyond its wait for commits.
 const CHECK_WITHIN: Duration = Duration::from_secs(1);
 /// The time between two checks while blocks move.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The owner's epoch, and its count of tries.
-type Id = (u32, u64);
+/// Identifies one attempt at a cut: the owner's epoch, and its count of attempts.
+type CutAttemptId = (u32, u64);
 
 /// What the owner asks of each share.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CutStep {
     Check { resources: Vec<String>, wait_ms: u64 },
-    Close { id: Id, resources: Vec<String> },
-    Clear { id: Id },
-    Open { id: Id },
+    Close { id: CutAttemptId, resources: Vec<String> },
+    Clear { id: CutAttemptId },
+    Open { id: CutAttemptId },
 }
 
 impl Call for CutStep {
     const NAME: &'static str = "cut";
     const MAY_REPEAT: bool = false;
-    /// The blocks for which the share vouches. None if the step has failed.
+    /// The blocks (hash slots) for whose transactions the step has succeeded. Empty if it has
+    /// failed.
     type Response = Blocks;
 }
 
 /// The cuts that are under way.
 #[derive(Default)]
 pub(super) struct CutsAtShares {
-    /// At the owner: held while shares take no turn. Two cuts could otherwise wait for each other.
+    /// At the owner: held while the shares are paused. Two cuts could otherwise wait for each
+    /// other.
     closing: tokio::sync::Mutex<()>,
     tries: AtomicU64,
-    /// At a share: each is removed after [`HOLD_MAX`] at the latest.
-    closed: Mutex<HashMap<Id, Arc<ClosedGates>>>,
+    /// At a share: the cuts whose gates are closed. Each is removed after [`HOLD_MAX`] at the
+    /// latest.
+    closed: Mutex<HashMap<CutAttemptId, Arc<ClosedGates>>>,
     /// At a share: how often blocks have left, and with them commits that a cut may wait for.
     moves: AtomicU64,
 }
@@ -86,16 +91,17 @@ struct ClosedGates {
 }
 
 /// The gates of all shares, as the owner has closed them. They open when this is dropped.
-pub(super) struct AllClosed {
+pub(super) struct ClosedShares {
     isolation: Arc<Isolation>,
     members: Members,
     map: Arc<Map>,
-    id: Id,
+    id: CutAttemptId,
     is_open: bool,
 }
 
 impl Isolation {
-    /// Makes the cuts fail that are under way. Runs on the partition's thread.
+    /// Makes the running cuts fail, because blocks move away with commits that a cut may wait for.
+    /// Runs on the partition's thread.
     pub(crate) fn blocks_leave_cuts(&self) {
         self.cuts.across.moves.fetch_add(1, Ordering::SeqCst);
     }
@@ -108,7 +114,8 @@ impl Isolation {
         (doubts_until, deadline): (Instant, Instant),
     ) -> Result<Arc<Map>, Problem> {
         loop {
-            let (map, wait) = (members.spread.map(), doubts_until.duration_since(Instant::now()));
+            let map = members.spread.map();
+            let wait = doubts_until.duration_since(Instant::now());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             let check = members.call_all(&map, CutStep::Check { resources: names(parts), wait_ms });
             let answers = timeout(wait + CHECK_WITHIN, check).await.unwrap_or_default();
@@ -116,15 +123,15 @@ impl Isolation {
             if let Some(refusal) = refusals.find(|it| it.wire().code == codes::NO_SNAPSHOT.name) {
                 return Err(refusal.wire().clone().into());
             }
-            if are_all(&answers) {
+            if cover_all_blocks(&answers) {
                 return Ok(map);
             }
-            if Instant::now() + AGAIN >= deadline {
+            if Instant::now() + RETRY_PAUSE >= deadline {
                 let detail = "a node of the cluster does not answer, or its share is moving";
                 let cure = "Send it again. `handfast cluster status` shows the nodes.";
                 return Err(no_snapshot(detail.into()).cure(cure));
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -135,12 +142,13 @@ impl Isolation {
         members: &Members,
         map: Arc<Map>,
         parts: &[CutResource],
-    ) -> Option<AllClosed> {
-        let (isolation, members) = (Arc::clone(self), members.clone());
+    ) -> Option<ClosedShares> {
+        let isolation = Arc::clone(self);
+        let members = members.clone();
         let across = &self.cuts.across;
         let id = (isolation.runs.table().epoch, across.tries.fetch_add(1, Ordering::Relaxed));
         let closing = across.closing.lock().await;
-        let all = AllClosed { isolation, members, map, id, is_open: false };
+        let all = ClosedShares { isolation, members, map, id, is_open: false };
         let until = Instant::now() + HOLD_MAX;
         all.take(CutStep::Close { id, resources: names(parts) }, Instant::now() + PAUSE_MAX)
             .await?;
@@ -173,7 +181,8 @@ impl Isolation {
                 let Some(cut) = across.closed.lock().remove(&id) else { return Ok(Blocks::NONE) };
                 let blocks = cut.vouched(across, Instant::now()).await;
                 drop(cut);
-                // The commits of a later holder of its blocks pass no gate here.
+                // A share that has taken over these blocks would commit without passing these
+                // gates.
                 self.role.ownership().confirm().await?;
                 Ok(blocks)
             }
@@ -191,22 +200,25 @@ impl Isolation {
         resources.iter().map(part).collect()
     }
 
-    /// Returns while the partition's thread still waits.
+    /// Closes this share's gates, and pauses its partition. Returns while the partition's thread
+    /// still waits.
     async fn close_here(
         self: &Arc<Self>,
-        id: Id,
+        id: CutAttemptId,
         parts: Vec<CutResource>,
     ) -> Result<Blocks, Problem> {
-        let (isolation, (tell, told)) = (Arc::clone(self), oneshot::channel());
+        let isolation = Arc::clone(self);
+        let (tell, told) = oneshot::channel();
         let job = move |_: &mut _| {
             if tell.is_closed() {
                 return;
             }
-            let (across, (resume, resumed)) = (&isolation.cuts.across, mpsc::sync_channel(1));
+            let across = &isolation.cuts.across;
+            let (resume, resumed) = mpsc::sync_channel(1);
             let gates = parts.iter().map(|part| part.gate.close()).collect();
             isolation.resources.own_commits().hurry_all();
-            let (blocks, moves) =
-                (isolation.role.held_blocks(), across.moves.load(Ordering::SeqCst));
+            let blocks = isolation.role.held_blocks();
+            let moves = across.moves.load(Ordering::SeqCst);
             if tell.send(ClosedGates { gates, blocks, moves, resume }).is_ok() {
                 let _ = resumed.recv_timeout(PAUSE_MAX);
             }
@@ -216,7 +228,8 @@ impl Isolation {
             .tasks()
             .spawn_unboxed(async move { drop(runs.ask_unless_store_is_down(job).await) });
         let cut = told.await.map_err(|_| Rejected::Busy)?;
-        let (isolation, blocks) = (Arc::clone(self), cut.blocks);
+        let isolation = Arc::clone(self);
+        let blocks = cut.blocks;
         let until = cut.gates.iter().map(|gate| gate.until).min().unwrap_or_else(Instant::now);
         isolation.cuts.across.closed.lock().insert(id, Arc::new(cut));
         self.role.tasks().spawn_unboxed(async move {
@@ -228,7 +241,8 @@ impl Isolation {
 }
 
 impl ClosedGates {
-    /// Its blocks, if their earlier commits are applied by this time, and none has left.
+    /// The share's blocks, if their earlier commits are applied by the time `by`, and no block has
+    /// moved away. Otherwise no blocks.
     async fn vouched(&self, across: &CutsAtShares, by: Instant) -> Blocks {
         let until = self.gates.iter().map(|gate| gate.until).fold(by, Instant::min);
         let clear =
@@ -239,7 +253,7 @@ impl ClosedGates {
     }
 }
 
-impl AllClosed {
+impl ClosedShares {
     /// Opens the gates. Returns whether all shares have held their commits until now.
     pub(super) async fn open(mut self, deadline: Instant) -> bool {
         self.is_open = true;
@@ -249,14 +263,16 @@ impl AllClosed {
 
     async fn take(&self, step: CutStep, until: Instant) -> Option<()> {
         let answers = timeout_at(until, self.members.call_all(&self.map, step)).await.ok()?;
-        are_all(&answers).then_some(())
+        cover_all_blocks(&answers).then_some(())
     }
 }
 
-impl Drop for AllClosed {
+impl Drop for ClosedShares {
     fn drop(&mut self) {
         if !self.is_open {
-            let (members, map, id) = (self.members.clone(), Arc::clone(&self.map), self.id);
+            let members = self.members.clone();
+            let map = Arc::clone(&self.map);
+            let id = self.id;
             self.isolation.role.tasks().spawn_unboxed(async move {
                 drop(timeout(HOLD_MAX, members.call_all(&map, CutStep::Open { id })).await);
             });
@@ -265,7 +281,7 @@ impl Drop for AllClosed {
 }
 
 /// Whether every share has answered, and each block is at exactly one of them.
-fn are_all(answers: &[Result<Blocks, Problem>]) -> bool {
+fn cover_all_blocks(answers: &[Result<Blocks, Problem>]) -> bool {
     let add = |all: Blocks, answer: &Result<Blocks, Problem>| {
         let blocks = *answer.as_ref().ok()?;
         (blocks.without(all) == blocks).then(|| all.with(blocks))

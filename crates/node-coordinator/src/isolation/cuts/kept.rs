@@ -1,4 +1,9 @@
-//! Cuts that are kept for a while, so that applications can read them in their own connections.
+//! Keeps a cut (a consistent snapshot of several databases) open for a while, so that an
+//! application can read it in its own connections. The application gets, for each resource, the
+//! statements with which a connection joins the snapshot.
+//!
+//! Each kept cut occupies a reader at each of its resources. So their number is limited, and a cut
+//! expires unless it is released earlier. `api/cuts.rs` has the requests that take and release it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -21,7 +26,7 @@ use tokio::{
     time::{Duration, Instant, sleep, timeout_at},
 };
 
-use super::{AdmittedReader, CutError, CutResource, by, no_snapshot};
+use super::{AdmittedReader, CutError, CutResource, call_until, no_snapshot};
 use crate::isolation::Isolation;
 
 /// Most kept cuts with one resource. Each has a reader, and some must remain for transactions.
@@ -32,7 +37,7 @@ const KEPT_MAX: usize = 2;
 pub(super) struct KeptCuts {
     /// By id, each with its resources.
     tasks: Mutex<HashMap<String, (AbortHandle, Vec<String>)>>,
-    /// By resource.
+    /// By resource: a permit for each cut that may still be kept there.
     room: Mutex<BTreeMap<String, Arc<Semaphore>>>,
 }
 
@@ -43,7 +48,11 @@ impl KeptCuts {
         gauge
     }
 
-    async fn place(&self, name: &str, deadline: Instant) -> Result<OwnedSemaphorePermit, Problem> {
+    async fn reserve_room(
+        &self,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, Problem> {
         let new = || Arc::new(Semaphore::new(KEPT_MAX));
         let room = Arc::clone(self.room.lock().entry(name.into()).or_insert_with(new));
         timeout_at(deadline, room.acquire_owned()).await.ok().and_then(Result::ok).ok_or_else(
@@ -58,6 +67,7 @@ impl KeptCuts {
 }
 
 impl Isolation {
+    /// Takes a cut, and starts the task that keeps its readers for `keep_ms`.
     pub(crate) async fn keep_cut(
         self: &Arc<Self>,
         id: String,
@@ -65,15 +75,16 @@ impl Isolation {
         deadline: Instant,
         keep_ms: u64,
     ) -> Result<wire::Cut, Problem> {
-        let (kept, mut places) = (&self.cuts.kept, Vec::new());
+        let kept = &self.cuts.kept;
+        let mut places = Vec::new();
         for part in &*parts {
-            places.push(kept.place(&part.resource.name, deadline).await?);
+            places.push(kept.reserve_room(&part.resource.name, deadline).await?);
         }
         let refused = |failed| refusal(&parts, failed);
         let mut readers = self.cut(&parts, deadline).await.map_err(refused)?;
         let mut resources = BTreeMap::new();
         for (at, AdmittedReader { reader, .. }) in readers.iter_mut().enumerate() {
-            let shared = by(deadline, reader.share()).await;
+            let shared = call_until(deadline, reader.share()).await;
             let Shared { snapshot, begin, position } =
                 shared.map_err(|why| refused(CutError::At(at, why)))?;
             let name = parts[at].resource.name.clone();

@@ -1,4 +1,9 @@
-//! Snapshot transactions. They change nothing, so they have no machine and no record.
+//! Runs a transaction with the isolation `snapshot`: it takes a cut (a consistent snapshot of
+//! several databases), runs each branch's queries in it, and returns the rows. `api/cuts.rs` calls
+//! it.
+//!
+//! Such a transaction changes nothing, so it needs no two-phase commit, no state machine and no
+//! record. After a failure it can be sent again under the same gid.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,17 +16,17 @@ use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 use tokio::time::{Duration, Instant};
 
-use super::{AdmittedReader, CutError, CutResource, by, left};
+use super::{AdmittedReader, CutError, CutResource, call_until, time_left};
 use crate::{
     isolation::Isolation,
     model::{Begin, Rejected, view},
 };
 
 /// The rows of branches, by their names.
-type Results = Vec<(String, Vec<wire::ResultSet>)>;
+type RowsByBranch = Vec<(String, Vec<wire::ResultSet>)>;
 
-/// For each part, the names of its branches.
-type Names = Vec<Vec<String>>;
+/// For each resource of the cut, the names of its branches.
+type BranchNames = Vec<Vec<String>>;
 
 impl Isolation {
     /// Runs a transaction with the isolation `snapshot`. If the future is dropped, its statements
@@ -41,6 +46,8 @@ impl Isolation {
         }
     }
 
+    /// Refuses a snapshot if this node does not run its gid now, or another transaction has that
+    /// gid.
     pub(crate) async fn check_snapshot_gid(&self, begin: &Begin) -> Result<(), Rejected> {
         if self.role.is_stopping() || !self.role.holds(&begin.gid) {
             return Err(Rejected::Stopping);
@@ -84,7 +91,7 @@ impl Isolation {
     }
 
     /// One part for each resource, and the names of its branches.
-    fn parts(&self, branches: Vec<Branch>) -> Result<(Arc<[CutResource]>, Names), Problem> {
+    fn parts(&self, branches: Vec<Branch>) -> Result<(Arc<[CutResource]>, BranchNames), Problem> {
         let mut all = BTreeMap::new();
         for Branch { name, resource, planned } in branches {
             let empty = self.part(&resource).map_err(|problem| problem.branch(&name))?;
@@ -103,10 +110,10 @@ async fn read(
     part: &CutResource,
     names: &[String],
     deadline: Instant,
-) -> Result<Results, Reason> {
+) -> Result<RowsByBranch, Reason> {
     let mut results = Vec::new();
     for (at, (work, name)) in part.works.iter().zip(names).enumerate() {
-        let rows = by(deadline, admitted.reader.read(at, work, left(deadline))).await;
+        let rows = call_until(deadline, admitted.reader.read(at, work, time_left(deadline))).await;
         let rows = rows.map_err(|refusal| reason(name, refusal))?;
         if !rows.is_empty() {
             results.push((name.clone(), rows.into_iter().map(view::result_set).collect()));

@@ -1,8 +1,11 @@
-//! Deadlocks between the transactions of several shares.
+//! Finds deadlocks between transactions that run on different nodes of a spread cluster. Each
+//! node's *share* of the transactions knows only its own runs, so it cannot choose the victim of
+//! such a cycle.
 //!
-//! A share breaks the cycles among its own runs, and reports the other waits to the owner. Each run
-//! of a cycle waits, so its share is asking a resource, and reports it. The owner joins the
-//! reports, picks the victims, and tells their shares.
+//! A share breaks the cycles among its own runs (`deadlocks.rs`), and reports the other waits to
+//! the owner (leader). Every run of a cycle waits, so its share is polling a resource for waits,
+//! and reports that run. The owner joins the reports into one graph, picks the victims, and tells
+//! their shares to abort them.
 
 use std::{
     collections::BTreeMap,
@@ -27,8 +30,8 @@ use crate::isolation::Isolation;
 
 /// A report counts this long. A share whose runs still wait has sent the next one by then.
 const REPORT_LASTS: Duration = LONG_PAUSE.saturating_mul(3);
-/// So long a victim is taken to give way. Its waits may still be reported, and a second victim of
-/// the same cycle would run again without need.
+/// For this long, a victim is assumed to be aborting. Its waits may still be reported, and a second
+/// victim of the same cycle would run again without need.
 const VICTIM_LASTS: Duration = Duration::from_millis(500);
 /// Most time for a call. A later one would be about other waits.
 const CALL_WITHIN: Duration = LONG_PAUSE;
@@ -37,14 +40,14 @@ const CALL_WITHIN: Duration = LONG_PAUSE;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReportWaits {
     epoch: u32,
-    /// Those of its own runs, and of parties that are no runs of this cluster.
+    /// The waits of the share's own runs, and of parties that are not runs of this cluster.
     edges: Vec<Edge>,
     /// Its runs that wait.
     runs: Vec<(RunId, Rank)>,
 }
 
-/// The highest of a cycle gives way: whether the node can run it again, and when it began, in ms
-/// since 1970 by the cluster's clock.
+/// The run with the highest rank in a cycle is the victim. The rank is whether the node can run it
+/// again, and when it began, in ms since 1970 by the cluster's clock.
 type Rank = (bool, u64);
 
 impl Call for ReportWaits {
@@ -57,7 +60,7 @@ impl Call for ReportWaits {
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GiveWay {
     victims: Vec<(RunId, Index)>,
-    /// These give way if they can run again in order.
+    /// Other waiting runs. They give way too, if they can run again with their branches in order.
     crowd: Vec<(RunId, Index)>,
 }
 
@@ -69,10 +72,10 @@ impl Call for GiveWay {
 
 /// At a share: the reports on their way.
 #[derive(Default)]
-pub(super) struct Outbox(Mutex<Sending>);
+pub(super) struct Outbox(Mutex<OutboxState>);
 
 #[derive(Default)]
-struct Sending {
+struct OutboxState {
     /// Only the newest report waits.
     next: Option<ReportWaits>,
     is_under_way: bool,
@@ -152,7 +155,7 @@ impl GiveWay {
 }
 
 impl Reports {
-    /// Adds a report. Returns who gives way, by the epoch of the share.
+    /// Adds a report. Returns the runs that must give way, by the epoch of their share.
     fn add(&mut self, new: ReportWaits, cluster: &Cluster, now: Instant) -> BTreeMap<u32, GiveWay> {
         self.last.insert(new.epoch, (now, new));
         self.last.retain(|_, (at, report)| now < *at + REPORT_LASTS && !report.edges.is_empty());
@@ -207,7 +210,8 @@ mod tests {
 
     #[test]
     fn one_run_of_a_cycle_through_three_shares_gives_way() {
-        let (mut reports, now) = (Reports::default(), Instant::now());
+        let mut reports = Reports::default();
+        let now = Instant::now();
         let mut add = |report, after| reports.add(report, &cluster(), now + after);
         assert_eq!(add(waits(1, (true, 20), 2), Duration::ZERO), [].into());
         assert_eq!(add(waits(2, (false, 30), 3), Duration::ZERO), [].into());

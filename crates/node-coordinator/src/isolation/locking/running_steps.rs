@@ -1,7 +1,9 @@
-//! Keeps the locks of a transaction that has ended while one of its steps may still run.
+//! Keeps the named locks of an ended transaction while one of its steps may still run. Otherwise
+//! the next holder of a lock would work at the same time as that step. `locking.rs` and the sweep
+//! ask here before they release locks.
 //!
-//! The machine waits for a step only in order to undo it. So it ends beside a step without an undo,
-//! and beside a function that has outrun its timeout.
+//! The state machine waits for a step only in order to undo it. So a transaction can end while a
+//! step without an undo still runs, or a worker's function that has exceeded its timeout.
 //!
 //! Nothing is stored for this. A later node or share finds the locks still held, and the log shows
 //! the steps that may run. It waits until their workers have had the time to renew their leases,
@@ -32,7 +34,7 @@ pub(crate) struct RunningSteps {
     calls: Mutex<HashMap<Arc<str>, usize>>,
     /// The ended transactions whose locks wait for a step.
     awaited: Mutex<HashSet<Arc<str>>>,
-    /// When each block came to this process.
+    /// When each block (hash slot of gids) came to this process.
     came_at: Mutex<Vec<Instant>>,
 }
 
@@ -45,7 +47,7 @@ pub(crate) struct StepCall<'a> {
 /// Where a transaction has run.
 #[derive(Clone, Copy)]
 pub(super) enum Origin {
-    /// Only in this process, which so knows all of its calls.
+    /// Only in this process, which therefore knows all of its calls.
     Here,
     /// Also at an earlier node or share, whether it has ended there or here.
     Elsewhere,
@@ -56,7 +58,7 @@ pub(super) enum Origin {
 /// A step that an earlier node or share may have called.
 enum InheritedStep {
     Function(Arc<Workers>),
-    /// With its time limit.
+    /// A call to a service, with its time limit.
     Call(Duration),
 }
 
@@ -76,7 +78,8 @@ impl RunningSteps {
     }
 
     pub(crate) fn blocks_came(&self, blocks: Blocks) {
-        let (mut came_at, now) = (self.came_at.lock(), Instant::now());
+        let mut came_at = self.came_at.lock();
+        let now = Instant::now();
         blocks.iter().for_each(|block| came_at[usize::from(block)] = now);
     }
 
@@ -96,7 +99,8 @@ impl RunningSteps {
         if !self.are_awaited(gid) && !self.may_run(gid, &inherited) {
             return false;
         }
-        let (steps, gid) = (Arc::clone(self), Arc::<str>::from(gid));
+        let steps = Arc::clone(self);
+        let gid = Arc::<str>::from(gid);
         if self.awaited.lock().insert(Arc::clone(&gid)) {
             tracing::info!(gid = &*gid, "its locks are kept while one of its steps may still run");
             self.resources.runs().role().tasks().spawn(async move {

@@ -1,11 +1,15 @@
-//! A share compares the locks that the owner has in its blocks with its transactions.
+//! In a spread cluster, named locks are at the owner (leader), while each node's *share* runs the
+//! transactions of some *blocks* (hash slots of gids). In a *sweep*, a share's background task
+//! compares the owner's locks for its blocks with its transactions.
 //!
-//! So it learns the locks of transactions that have moved here, and releases those that nobody
-//! would: their answer or their release was lost, or their share died before the run began.
+//! The share thus learns the locks of transactions that have moved here. It also releases the locks
+//! that would otherwise be held forever: their grant or their release was lost, or their share died
+//! before the run began.
 //!
-//! A lease belongs to the one try that asked for it. If this share holds the block and does not
-//! have that try, no run can begin with the lease any more. It is then needed only if the log shows
-//! an open transaction that needs its locks, or one with a step that may still run.
+//! A lock belongs to the one attempt that asked for it. If this share has the block and does not
+//! know that attempt, no run can begin with the lock any more. The lock is then needed only if the
+//! log shows an open transaction that needs its locks, or an ended one with a step that may still
+//! run.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -20,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use super::{LocksAtOwner, running_steps::Origin};
 use crate::model::Rejected;
 
-/// Time between two sweeps, unless blocks have come.
+/// The time between two sweeps, unless blocks have moved to this share.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// What each listed transaction adds to that time, so that sweeps stay a small part of the load.
 const PAUSE_EACH: Duration = Duration::from_micros(100);
@@ -31,7 +35,7 @@ const LOOKED_UP_MAX: usize = 64;
 
 /// How many transactions a sweep has found with locks.
 #[derive(Default)]
-struct Swept {
+struct SweepCounts {
     listed: u32,
     released: usize,
 }
@@ -41,7 +45,8 @@ pub(super) async fn keep_sweeping(locks: Arc<LocksAtOwner>) {
     let members = &locks.members;
     let mut due = Instant::now();
     while !locks.role.is_stopping() {
-        let (held, is_due) = (members.holding.blocks(), Instant::now() >= due);
+        let held = members.holding.blocks();
+        let is_due = Instant::now() >= due;
         let blocks = if is_due { held } else { held.without(locks.table.lock().known) };
         if !blocks.is_empty() {
             match locks.try_sweep(blocks).await {
@@ -57,13 +62,15 @@ pub(super) async fn keep_sweeping(locks: Arc<LocksAtOwner>) {
 }
 
 impl LocksAtOwner {
-    /// Returns of how many transactions it has released locks.
+    /// Sweeps these blocks once. Returns the number of transactions whose locks it has released; 0
+    /// after a failure.
     pub(super) async fn sweep(self: &Arc<Self>, blocks: Blocks) -> usize {
         self.try_sweep(blocks).await.unwrap_or_default().released
     }
 
-    async fn try_sweep(self: &Arc<Self>, mut blocks: Blocks) -> Result<Swept, Rejected> {
-        let (members, mut swept) = (&self.members, Swept::default());
+    async fn try_sweep(self: &Arc<Self>, mut blocks: Blocks) -> Result<SweepCounts, Rejected> {
+        let members = &self.members;
+        let mut swept = SweepCounts::default();
         while !blocks.is_empty() {
             let listed = members.call(To::Owner, ListLocks::In(blocks)).await;
             let listed = listed.map_err(|_| Rejected::Busy)?;
@@ -85,7 +92,7 @@ impl LocksAtOwner {
         Ok(swept)
     }
 
-    /// Those of these locks that no transaction needs. It adopts the others.
+    /// Returns the listed locks that no transaction needs, and adopts the others.
     async fn unneeded(self: &Arc<Self>, mut listed: ByGid) -> Result<ByGid, Rejected> {
         let is_open = |run| self.runs.table().gid(run).is_some();
         listed.retain_mut(|(gid, held)| {
@@ -94,9 +101,11 @@ impl LocksAtOwner {
         });
         let mut unneeded = Vec::new();
         for some in listed.chunks(LOOKED_UP_MAX) {
-            let (locks, some) = (Arc::clone(self), some.to_vec());
-            unneeded
-                .extend(self.runs.ask(move |partition| locks.of_ended(partition, some)).await??);
+            let locks = Arc::clone(self);
+            let some = some.to_vec();
+            unneeded.extend(
+                self.runs.ask(move |partition| locks.locks_of_ended(partition, some)).await??,
+            );
         }
         Ok(unneeded)
     }
@@ -113,14 +122,14 @@ impl LocksAtOwner {
 
     /// The locks of the transactions that need none now. On the partition's thread, so that no run
     /// ends between the look at it and the adoption of its locks.
-    fn of_ended(
+    fn locks_of_ended(
         &self,
         partition: &mut Partition<Transaction>,
         listed: ByGid,
     ) -> Result<ByGid, Rejected> {
         let mut ended = Vec::new();
         for (gid, mut held) in listed.into_iter().filter(|(gid, _)| self.role.holds(gid)) {
-            // Nobody knows whether one with damaged records is open.
+            // A transaction with damaged records may be open, so its locks stay.
             let Ok(seen) = partition.look(&gid) else { continue };
             let (saved, live) = seen.unwrap_or_default();
             let open = match live.voting {
@@ -152,7 +161,8 @@ impl LocksAtOwner {
             ended.extend((!held.is_empty()).then_some((gid, held)));
         }
         if !ended.is_empty() {
-            // An end may not be written yet. The next holder would go on without the locks.
+            // A transaction's end may not be on disk yet. The next node to run it would go on
+            // without the locks.
             partition.flush(self.runs.now_ms())?;
         }
         Ok(ended)

@@ -1,4 +1,10 @@
-//! What a share knows of the locks that its transactions have at the owner, or ask for.
+//! Takes and releases named locks at the owner (leader) of a spread cluster, for the transactions
+//! of one node's *share*, and remembers them. `locking.rs` uses it when the locks are not on this
+//! node.
+//!
+//! A response can be lost, and a transaction's block (hash slot) can move to another node during a
+//! request. So each attempt to take locks has its own id, and is noted before the owner hears of
+//! it. The sweep can then tell the locks that are in use from those that were left behind.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,46 +35,47 @@ use tokio::{
 use super::LocksAtOwner;
 use crate::model::{Rejected, WantedLocks};
 
-/// Most time for a call that only makes an answer more exact.
-pub(super) const BRIEFLY: Duration = Duration::from_secs(1);
-/// Most tries to take the locks of one request. Each but the last has lost its owner, or has met
-/// the locks of an earlier try.
-const TRIES: usize = 4;
+/// The time limit of a call that only makes an answer more exact.
+pub(super) const OPTIONAL_CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most attempts to take the locks of one request. Each but the last has lost the cluster's
+/// owner, or has met the locks of an earlier attempt.
+const ATTEMPTS_MAX: usize = 4;
 
 /// The locks that the transactions of a share have at the owner.
 #[derive(Default)]
 pub(crate) struct OwnersLocks {
     table: Mutex<Table>,
-    last_try: AtomicU64,
-    /// The owner's last word was that it grants locks.
+    last_attempt: AtomicU64,
+    /// Whether the owner's last response said that it grants locks, and is not on hold.
     pub(super) are_granted: AtomicBool,
 }
 
 #[derive(Default)]
 pub(super) struct Table {
-    by_gid: HashMap<Arc<str>, Vec<Entry>>,
-    /// The blocks of which it has all locks that open transactions hold.
+    by_gid: HashMap<Arc<str>, Vec<LockAttempt>>,
+    /// The blocks for which this table has all locks that open transactions hold.
     pub(super) known: Blocks,
     /// The transactions that were loaded with their blocks, until a sweep has found their locks.
     pub(super) unswept: HashSet<Arc<str>>,
 }
 
-/// The locks of one try.
-struct Entry {
+/// One attempt to take a transaction's locks, and the locks that it got.
+struct LockAttempt {
     asker: Asker,
-    state: State,
+    state: AttemptState,
     /// Whether a request of this share has asked for them, and their block has not left since.
     is_taken_here: bool,
     held: Vec<Held>,
     /// Closes when the entry is removed.
-    life: watch::Sender<()>,
+    removal: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum AttemptState {
     /// A request waits for them, or has them and is about to begin.
     Taking,
-    Kept(RunId),
+    /// This run has begun with the locks.
+    HeldByRun(RunId),
     Releasing,
 }
 
@@ -92,29 +99,30 @@ impl OwnersLocks {
     /// The names of the locks that a transaction holds.
     pub(super) fn names(&self, gid: &str) -> Vec<String> {
         let table = self.lock();
-        let kept = table.of(gid).filter(|entry| matches!(entry.state, State::Kept(_)));
+        let kept = table.of(gid).filter(|entry| matches!(entry.state, AttemptState::HeldByRun(_)));
         kept.flat_map(|entry| &entry.held).map(|held| (*held.lock).into()).collect()
     }
 
     /// Whether a transaction with locks has run only at this share.
     pub(super) fn were_taken_here(&self, gid: &str) -> bool {
-        self.lock().of(gid).any(|entry| entry.is_taken_here && entry.state != State::Taking)
+        self.lock().of(gid).any(|entry| entry.is_taken_here && entry.state != AttemptState::Taking)
     }
 
-    /// Whether a request of this share needs the locks of a try, or a run for which `is_open`
-    /// holds.
+    /// Whether the locks of an attempt are needed: by a request of this share, or by a run for
+    /// which `is_open` returns true.
     pub(super) fn needs(&self, gid: &str, asker: Asker, is_open: impl Fn(RunId) -> bool) -> bool {
         let state = self.lock().find(gid, asker).map(|entry| entry.state);
         state.is_some_and(|state| match state {
-            State::Taking => true,
-            State::Kept(run) => is_open(run),
-            State::Releasing => false,
+            AttemptState::Taking => true,
+            AttemptState::HeldByRun(run) => is_open(run),
+            AttemptState::Releasing => false,
         })
     }
 
     /// Notes locks that a run has from before it came to this share.
     pub(super) fn adopt(&self, gid: &str, run: RunId, held: Vec<Held>) {
-        let (mut table, state) = (self.lock(), State::Kept(run));
+        let mut table = self.lock();
+        let state = AttemptState::HeldByRun(run);
         for held in held {
             match table.find(gid, held.asker) {
                 Some(entry) => {
@@ -139,11 +147,11 @@ impl Table {
         self.unswept.shrink_to_fit();
     }
 
-    fn of(&self, gid: &str) -> impl Iterator<Item = &Entry> {
+    fn of(&self, gid: &str) -> impl Iterator<Item = &LockAttempt> {
         self.by_gid.get(gid).into_iter().flatten()
     }
 
-    fn find(&mut self, gid: &str, asker: Asker) -> Option<&mut Entry> {
+    fn find(&mut self, gid: &str, asker: Asker) -> Option<&mut LockAttempt> {
         self.by_gid.get_mut(gid)?.iter_mut().find(|entry| entry.asker == asker)
     }
 
@@ -151,11 +159,17 @@ impl Table {
         &mut self,
         gid: Arc<str>,
         asker: Asker,
-        state: State,
+        state: AttemptState,
         held: Vec<Held>,
     ) -> watch::Receiver<()> {
-        let (life, gone) = watch::channel(());
-        let entry = Entry { asker, state, is_taken_here: state == State::Taking, held, life };
+        let (removal, gone) = watch::channel(());
+        let entry = LockAttempt {
+            asker,
+            state,
+            is_taken_here: state == AttemptState::Taking,
+            held,
+            removal,
+        };
         self.by_gid.entry(gid).or_default().push(entry);
         gone
     }
@@ -179,13 +193,14 @@ impl PendingLocks {
         // Locked throughout: the block must not leave, nor the run end, before this is noted.
         let mut table = self.locks.table.lock();
         let entry = table.find(&self.gid, self.asker).ok_or(Rejected::Stopping)?;
-        submit().map(|()| entry.state = State::Kept(run))
+        submit().map(|()| entry.state = AttemptState::HeldByRun(run))
     }
 }
 
 impl Drop for PendingLocks {
     fn drop(&mut self) {
-        let is_this = |entry: &Entry| entry.asker == self.asker && entry.state == State::Taking;
+        let is_this =
+            |entry: &LockAttempt| entry.asker == self.asker && entry.state == AttemptState::Taking;
         self.locks.release_where(&self.gid, is_this);
     }
 }
@@ -200,14 +215,15 @@ impl LocksAtOwner {
         let until = Instant::now() + *wait;
         let busy = || Refused::Busy(names.iter().min().cloned().unwrap_or_default());
         let own_block = Blocks::from_iter([block(gid)]);
-        for _ in 0..TRIES {
-            let (taking, mut life) = self.begin_try(gid)?;
-            let (asker, wait) = (taking.asker, until.saturating_duration_since(Instant::now()));
+        for _ in 0..ATTEMPTS_MAX {
+            let (taking, mut removal) = self.begin_attempt(gid)?;
+            let asker = taking.asker;
+            let wait = until.saturating_duration_since(Instant::now());
             let take = TakeLocks { gid: gid.into(), asker, names: names.clone(), wait };
             let asked = self.members.call(To::Owner, take);
             let took = tokio::select! {
                 took = self.role.ownership().unless_stopping(asked) => took,
-                _ = life.changed() => None,
+                _ = removal.changed() => None,
             };
             let refused = match took.ok_or(Rejected::Stopping)? {
                 Ok(Took::All(held)) => {
@@ -231,7 +247,7 @@ impl LocksAtOwner {
                     busy()
                 }
                 Ok(Took::Interrupted) | Err(_) => {
-                    // The next try would wait for what this one was granted.
+                    // The next attempt would wait for the locks that this one was granted.
                     drop(taking);
                     self.sweep(own_block).await;
                     continue;
@@ -242,32 +258,33 @@ impl LocksAtOwner {
         Err(busy().into())
     }
 
-    /// Notes a try before the owner hears of it, so that no sweep releases its locks.
-    fn begin_try(
+    /// Notes an attempt before the owner hears of it, so that no sweep releases its locks.
+    fn begin_attempt(
         self: &Arc<Self>,
         gid: &str,
     ) -> Result<(PendingLocks, watch::Receiver<()>), Rejected> {
-        let number = self.table.last_try.fetch_add(1, Ordering::Relaxed) + 1;
-        let (asker, gid) =
-            (Asker { epoch: self.runs.table().epoch, number }, Arc::<str>::from(gid));
+        let number = self.table.last_attempt.fetch_add(1, Ordering::Relaxed) + 1;
+        let asker = Asker { epoch: self.runs.table().epoch, number };
+        let gid = Arc::<str>::from(gid);
         let mut table = self.table.lock();
         if !self.role.takes_new(&gid) {
             return Err(Rejected::Stopping);
         }
-        let life = table.add(Arc::clone(&gid), asker, State::Taking, Vec::new());
-        Ok((PendingLocks { locks: Arc::clone(self), gid, asker }, life))
+        let removal = table.add(Arc::clone(&gid), asker, AttemptState::Taking, Vec::new());
+        Ok((PendingLocks { locks: Arc::clone(self), gid, asker }, removal))
     }
 
     /// Releases the locks of a transaction whose end is durable.
     pub(super) fn release(self: &Arc<Self>, gid: &str) {
-        self.release_where(gid, |entry| matches!(entry.state, State::Kept(_)));
+        self.release_where(gid, |entry| matches!(entry.state, AttemptState::HeldByRun(_)));
     }
 
-    fn release_where(self: &Arc<Self>, gid: &str, is_meant: impl Fn(&Entry) -> bool) {
+    fn release_where(self: &Arc<Self>, gid: &str, is_meant: impl Fn(&LockAttempt) -> bool) {
         let mut table = self.table.lock();
-        let (mut askers, mut held) = (Vec::new(), Vec::new());
+        let mut askers = Vec::new();
+        let mut held = Vec::new();
         for entry in table.by_gid.get_mut(gid).into_iter().flatten().filter(|it| is_meant(it)) {
-            entry.state = State::Releasing;
+            entry.state = AttemptState::Releasing;
             askers.push(entry.asker);
             held.append(&mut entry.held);
         }
@@ -275,11 +292,12 @@ impl LocksAtOwner {
             return askers.into_iter().for_each(|asker| table.remove(gid, asker));
         }
         drop(table);
-        let (locks, gid) = (Arc::clone(self), Box::<str>::from(gid));
+        let locks = Arc::clone(self);
+        let gid = Box::<str>::from(gid);
         self.role.tasks().spawn_unboxed(async move {
             let release = ReleaseLocks { held: vec![(gid.clone(), held)] };
             // If this fails, the next sweep finds them.
-            let _ = timeout(BRIEFLY, locks.members.call(To::Owner, release)).await;
+            let _ = timeout(OPTIONAL_CALL_TIMEOUT, locks.members.call(To::Owner, release)).await;
             let mut table = locks.table.lock();
             askers.into_iter().for_each(|asker| table.remove(&gid, asker));
         });
@@ -287,13 +305,13 @@ impl LocksAtOwner {
 
     /// Waits a moment until the owner has released the locks of a transaction that has ended.
     pub(super) async fn until_released(&self, gid: &str) {
-        let lives: Vec<_> = {
+        let removals: Vec<_> = {
             let table = self.table.lock();
-            let ended = table.of(gid).filter(|entry| entry.state != State::Taking);
-            ended.map(|entry| entry.life.subscribe()).collect()
+            let ended = table.of(gid).filter(|entry| entry.state != AttemptState::Taking);
+            ended.map(|entry| entry.removal.subscribe()).collect()
         };
-        for mut life in lives {
-            let _ = timeout(BRIEFLY, life.changed()).await;
+        for mut removal in removals {
+            let _ = timeout(OPTIONAL_CALL_TIMEOUT, removal.changed()).await;
         }
     }
 
@@ -319,13 +337,13 @@ mod tests {
     #[test]
     fn a_request_needs_only_the_locks_of_its_own_try() {
         let locks = OwnersLocks::default();
-        let life = locks.lock().add("g".into(), asker(2), State::Taking, Vec::new());
+        let removal = locks.lock().add("g".into(), asker(2), AttemptState::Taking, Vec::new());
         assert!(locks.needs("g", asker(2), |_| false));
         assert!(!locks.needs("g", asker(1), |_| true), "a dead share took these");
         locks.dropped(Blocks::ALL.without(Blocks::from_iter([block("g")])));
-        assert!(life.has_changed().is_ok());
+        assert!(removal.has_changed().is_ok());
         locks.dropped(Blocks::ALL);
-        assert!(life.has_changed().is_err() && !locks.needs("g", asker(2), |_| true));
+        assert!(removal.has_changed().is_err() && !locks.needs("g", asker(2), |_| true));
     }
 
     #[test]

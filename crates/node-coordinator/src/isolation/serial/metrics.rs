@@ -1,4 +1,6 @@
-//! The metrics of the locks of databases.
+//! The Prometheus metrics of the locks that serializable transactions take, one for each database:
+//! holders, waiters, waiting times and refusals. They show an operator how much time
+//! serializability costs, and at which database. The lock table in `table.rs` updates them.
 
 use std::time::Duration;
 
@@ -37,7 +39,7 @@ impl LockMetrics {
         self.refused.get_or_create(&[("code", code.into())]).inc();
     }
 
-    /// Adds them, with the numbers of holders and waiters at each resource.
+    /// Adds the metrics to a registry, with the numbers of holders and waiters at each resource.
     pub(super) fn register<'a>(
         &self,
         counts: impl Iterator<Item = (&'a String, (usize, usize))>,

@@ -1,4 +1,6 @@
-//! Who holds the locks of databases, and who waits for them.
+//! The table of the locks that serializable transactions take, one for each database: which
+//! transactions hold them, and which wait. `serial.rs` asks for locks here, and the table follows
+//! the state machines to release them.
 //!
 //! A transaction keeps its locks until its decision is durable. From then on it keeps only those of
 //! databases whose data do not show the decision yet, because the next holder would read them
@@ -39,7 +41,7 @@ use crate::{
     resources::Resource,
 };
 
-/// The name of a lock: that of the first resource that leads to its database.
+/// The name of a lock, which is the name of the first resource that leads to its database.
 pub(super) type LockName = Arc<str>;
 type Gid = Arc<str>;
 
@@ -59,7 +61,7 @@ pub(crate) struct DatabaseLocks {
 struct Table {
     locks: ResourceLocks<Gid, LockName>,
     members: HashMap<Gid, Member>,
-    /// How many members there were.
+    /// A rising count, from which each new member gets its `number`.
     joined: u64,
     /// At a share, `locks` only notes what the owner has granted.
     at_share: Option<LockChangesToReport>,
@@ -69,7 +71,8 @@ struct Table {
 struct Member {
     /// Its first run. Repeated requests have runs too, and these are closed at once.
     run: RunId,
-    /// Wakes those who wait for it. It counts how often it had to give way in a cycle.
+    /// Wakes the transaction's waiting requests. The value counts how often it was a deadlock's
+    /// victim.
     woken: watch::Sender<u32>,
     asking: Option<Arc<LockRequest>>,
     /// Once it is decided: the branches for which it keeps locks.
@@ -80,20 +83,20 @@ struct Member {
 }
 
 /// Why a wait has ended without the locks.
-pub(super) enum NotHeld {
+pub(super) enum LockWaitError {
     Decided,
     Refused(Refusal),
 }
 
 /// Withdraws a request whose caller does not wait any more.
-struct Waiter<'a> {
+struct WaitGuard<'a> {
     serial: &'a DatabaseLocks,
     gid: &'a Gid,
-    /// Since when it waits; `None` if it does not.
+    /// Since when the request waits; `None` if it does not.
     since: Option<Instant>,
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let Some(since) = self.since else { return };
         self.serial.metrics.waited(since.elapsed());
@@ -138,9 +141,15 @@ impl Table {
         self.members.get(gid).filter(|member| member.unapplied.is_none())
     }
 
-    /// Notes that a member is decided, and releases its locks unless a branch for which `stays`
-    /// holds needs them. `all` are its branches, if it was not decided before.
-    fn keep(&mut self, gid: &Gid, all: &[(Index, LockName)], stays: impl Fn(Index) -> bool) {
+    /// Notes that a member is decided, and releases each lock that no remaining branch needs. A
+    /// branch remains if `stays` returns true for it. `all` lists the member's branches, and is
+    /// used only if it was not decided before.
+    fn release_unneeded(
+        &mut self,
+        gid: &Gid,
+        all: &[(Index, LockName)],
+        stays: impl Fn(Index) -> bool,
+    ) {
         let Some(member) = self.members.get_mut(gid) else { return };
         let was_undecided = member.unapplied.is_none();
         let unapplied = member.unapplied.get_or_insert_with(|| all.to_vec());
@@ -160,7 +169,7 @@ impl Table {
         }
     }
 
-    /// The first lock for which a transaction waits, and who is in its way.
+    /// Describes the first lock for which a transaction waits, and the transaction that blocks it.
     fn waits_for(&self, gid: &Gid, at: Option<&LockName>) -> Option<String> {
         if self.at_share.is_some() {
             let is_asking = self.undecided(gid).is_some_and(|member| member.asking.is_some());
@@ -236,11 +245,12 @@ impl DatabaseLocks {
         table.restore(gid, held.into_iter().map(|(_, name)| name));
     }
 
-    /// Gives a committed branch that is prepared again the lock of its database. The branch is the
-    /// holder, because its transaction may have ended.
+    /// Gives the lock of its database to a committed branch that the database lists as prepared
+    /// again. The branch itself is the holder, because its transaction may have ended.
     pub(crate) fn lock_for(&self, branch: &BranchId, resource: &str) {
         let Some(name) = self.name(resource) else { return };
-        let (mut table, holder) = (self.lock(), holder(branch));
+        let mut table = self.lock();
+        let holder = holder(branch);
         self.member(&mut table, &holder, NO_RUN).unapplied = Some(Vec::new());
         table.restore(&holder, [Arc::clone(name)]);
     }
@@ -271,7 +281,7 @@ impl DatabaseLocks {
                 && let Some(known) = saved.known.as_ref().filter(|known| !known.is_undecided())
             {
                 let all = self.branches(known, |_| true);
-                table.keep(gid, &all, |at| is_unapplied(known, live, at));
+                table.release_unneeded(gid, &all, |at| is_unapplied(known, live, at));
             }
         }
         self.is_used.store(!table.members.is_empty(), Ordering::Release);
@@ -286,11 +296,11 @@ impl DatabaseLocks {
         let mut table = self.lock();
         let member = table.members.get(gid).filter(|member| member.run == first_run_id(run));
         if member.is_some_and(|member| member.unapplied.is_some()) {
-            table.keep(gid, &[], |at| at != branch);
+            table.release_unneeded(gid, &[], |at| at != branch);
         }
     }
 
-    /// Enters a transaction that is not decided. Only for the partition's thread.
+    /// Adds an undecided transaction to the table. Only the partition's thread may call this.
     pub(super) fn join(&self, gid: &Gid, run: RunId) {
         self.member(&mut self.lock(), gid, run);
     }
@@ -310,7 +320,8 @@ impl DatabaseLocks {
         })
     }
 
-    /// Runs `job` if a member is not decided. Its decision does not leave meanwhile.
+    /// Runs `job` if a member is not decided. The table stays locked, so the decision's effects
+    /// cannot be released meanwhile.
     pub(super) fn unless_decided<T>(&self, gid: &str, job: impl FnOnce() -> T) -> Option<T> {
         self.lock().undecided(gid).map(|_| job())
     }
@@ -321,18 +332,19 @@ impl DatabaseLocks {
         gid: &Gid,
         wanted: &[(LockName, Mode)],
         deadline: Instant,
-    ) -> Result<(), NotHeld> {
-        let mut woken = self.lock().undecided(gid).ok_or(NotHeld::Decided)?.woken.subscribe();
-        let (gave_way, mut is_late) = (*woken.borrow(), false);
-        let mut waiter = Waiter { serial: self, gid, since: None };
+    ) -> Result<(), LockWaitError> {
+        let mut woken = self.lock().undecided(gid).ok_or(LockWaitError::Decided)?.woken.subscribe();
+        let gave_way = *woken.borrow();
+        let mut is_late = false;
+        let mut waiter = WaitGuard { serial: self, gid, since: None };
         loop {
             if let Some(ended) = self.ask(gid, wanted, (&mut woken, gave_way), is_late) {
                 match &ended {
                     Ok(()) => waiter.since.take().into_iter().for_each(|since| {
                         self.metrics.waited(since.elapsed());
                     }),
-                    Err(NotHeld::Refused(why)) => self.metrics.refused(&why.code),
-                    Err(NotHeld::Decided) => {}
+                    Err(LockWaitError::Refused(why)) => self.metrics.refused(&why.code),
+                    Err(LockWaitError::Decided) => {}
                 }
                 return ended;
             }
@@ -341,17 +353,18 @@ impl DatabaseLocks {
         }
     }
 
-    /// Asks for the locks, unless the member has them. Returns how its wait ends, if it does.
+    /// Asks for the locks, unless the member has them. Returns the result of its wait, or `None` if
+    /// it must go on waiting.
     fn ask(
         &self,
         gid: &Gid,
         wanted: &[(LockName, Mode)],
         (woken, gave_way): (&mut watch::Receiver<u32>, u32),
         is_late: bool,
-    ) -> Option<Result<(), NotHeld>> {
+    ) -> Option<Result<(), LockWaitError>> {
         let mut table = self.lock();
         if table.undecided(gid).is_none() {
-            return Some(Err(NotHeld::Decided));
+            return Some(Err(LockWaitError::Decided));
         }
         let has = |table: &Table| {
             wanted.iter().all(|(name, mode)| table.locks.holds(gid, name) >= Some(*mode))
@@ -373,7 +386,7 @@ impl DatabaseLocks {
         } else {
             return None;
         };
-        Some(Err(NotHeld::Refused(why)))
+        Some(Err(LockWaitError::Refused(why)))
     }
 
     /// What a transaction waits for at a resource, for its view.

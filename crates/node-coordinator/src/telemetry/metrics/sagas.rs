@@ -1,4 +1,8 @@
-//! Metrics by the name of a saga.
+//! Counts and times the ended runs of each saga, for Prometheus, so that a dashboard can show which
+//! saga aborts or is slow.
+//!
+//! Users choose the names of sagas, and each name adds series. So only the first 100 names get
+//! their own label, and all further sagas are summed under `(others)`.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,13 +23,13 @@ const OUTCOMES: [&str; 3] = ["committed", "aborted", "mixed"];
 type Labels<const N: usize> = [(&'static str, String); N];
 
 /// The runs that have ended since the start of the node.
-pub(crate) struct Sagas {
+pub(crate) struct SagaMetrics {
     names: Mutex<BTreeSet<String>>,
     runs: Family<Labels<2>, Counter>,
     took: Family<Labels<1>, Histogram, fn() -> Histogram>,
 }
 
-impl Sagas {
+impl SagaMetrics {
     pub(super) fn new() -> Self {
         let took = Family::new_with_constructor(seconds as fn() -> Histogram);
         Self { names: Mutex::default(), runs: Family::default(), took }
@@ -78,7 +82,9 @@ mod tests {
 
     #[test]
     fn sagas_beyond_the_limit_are_summed() {
-        let (sagas, mut registry, mut text) = (Sagas::new(), Registry::default(), String::new());
+        let sagas = SagaMetrics::new();
+        let mut registry = Registry::default();
+        let mut text = String::new();
         sagas.register(&mut registry);
         sagas.count("a\"b", "aborted", None);
         for number in (0..NAMES_MAX + 5).chain([0]) {

@@ -1,4 +1,6 @@
-//! The protobuf of `opentelemetry.proto.collector.trace.v1`. The numbers are those of its fields.
+//! Encodes spans as the protobuf messages of `opentelemetry.proto.collector.trace.v1`, which a
+//! collector expects. Only one kind of request is needed, so it is written by hand, without a
+//! protobuf library. The literal numbers in this file are the field numbers of that schema.
 
 /// Longer names and values are cut, so that a batch has a known largest size.
 const TEXT_BYTES_MAX: usize = 256;
@@ -11,7 +13,7 @@ pub(crate) struct Ids {
     pub(crate) parent: Option<u64>,
 }
 
-/// The part that a span has in a call.
+/// OpenTelemetry's `SpanKind`: the role of a span in a call.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Internal = 1,
@@ -20,7 +22,7 @@ pub(crate) enum Kind {
     Producer = 4,
 }
 
-/// A span, as far as it is encoded.
+/// A span in encoded form. Each method appends fields to its bytes.
 pub(crate) struct Span(Vec<u8>);
 
 impl Span {
@@ -35,7 +37,7 @@ impl Span {
         if let Some(parent) = ids.parent {
             bytes(&mut out, 4, &parent.to_be_bytes());
         }
-        bytes(&mut out, 5, cut(name));
+        bytes(&mut out, 5, truncated(name));
         number(&mut out, 6, kind as u64);
         Self(out)
     }
@@ -54,7 +56,7 @@ impl Span {
 
     pub(crate) fn number(&mut self, key: &str, value: u32) {
         nested(&mut self.0, 9, |out| {
-            bytes(out, 1, cut(key));
+            bytes(out, 1, truncated(key));
             nested(out, 2, |out| number(out, 3, value.into()));
         });
     }
@@ -95,13 +97,13 @@ pub(super) fn rejected(answer: &[u8]) -> Option<u64> {
     Some(read_varint(rest.strip_prefix(&[1 << 3])?)?.0)
 }
 
-fn cut(text: &str) -> &[u8] {
+fn truncated(text: &str) -> &[u8] {
     &text.as_bytes()[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
 fn attribute(out: &mut Vec<u8>, key: &str, value: &str) {
-    bytes(out, 1, cut(key));
-    nested(out, 2, |out| bytes(out, 1, cut(value)));
+    bytes(out, 1, truncated(key));
+    nested(out, 2, |out| bytes(out, 1, truncated(value)));
 }
 
 fn number(out: &mut Vec<u8>, field: u8, value: u64) {
@@ -148,8 +150,8 @@ mod tests {
         let mut seed = 1_u64;
         for shift in (0..64).cycle().take(512) {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let (count, message) =
-                (seed >> shift, vec![b'x'; (seed >> 49 >> (shift % 16)) as usize]);
+            let count = seed >> shift;
+            let message = vec![b'x'; (seed >> 49 >> (shift % 16)) as usize];
             let mut answer = Vec::new();
             nested(&mut answer, 1, |out| {
                 number(out, 1, count);
@@ -164,6 +166,6 @@ mod tests {
 
     #[test]
     fn a_text_is_cut_between_characters() {
-        assert_eq!(cut(&"€".repeat(100)), "€".repeat(85).as_bytes());
+        assert_eq!(truncated(&"€".repeat(100)), "€".repeat(85).as_bytes());
     }
 }

@@ -1,8 +1,9 @@
-//! The span of one call to a participant.
+//! Makes the span of one call to a participant. The code that makes the call creates an
+//! [`AttemptSpan`], reports the result to it, and ends the span by dropping it.
 //!
-//! It follows OpenTelemetry's semantic conventions for HTTP, databases and messaging. So its status
-//! says whether the call has failed, and only `handfast.result` says whether it has taken effect.
-//! It never has the answer's text, which may quote a row or a body.
+//! The span follows OpenTelemetry's semantic conventions for HTTP, databases and messaging. So its
+//! status says whether the call has failed, and only `handfast.result` says whether it has taken
+//! effect. It never has the response's text, which may quote a row or a body.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ use crate::{
     telemetry::otlp::{Kind, Span},
 };
 
-/// With more attempts, a transaction is in trouble, and should be seen before its end.
+/// The most spans that one run holds back. With more attempts, a transaction is in trouble, and
+/// should be visible before its end.
 const HELD_MAX: usize = 256;
 
 /// The resource of an attempt.
@@ -42,12 +44,12 @@ pub(crate) struct CalledResource<'a> {
 }
 
 /// A call that runs. If it is dropped without a result, that is `unknown`.
-pub(crate) struct AttemptSpan(Option<Box<Running>>);
+pub(crate) struct AttemptSpan(Option<Box<RunningAttempt>>);
 
-struct Running {
+struct RunningAttempt {
     traced: Arc<RunTrace>,
     queue: Arc<Queue>,
-    /// `None` if the caller's service is asked back.
+    /// `None` if the call asks the caller's service whether its local transaction has committed.
     branch: Option<Index>,
     id: u64,
     /// `None` if the trace is not sampled.
@@ -73,9 +75,11 @@ impl Spans {
             let id = uuid::Uuid::now_v7().as_u64_pair().1;
             let is_broker = resource.broker_kind.is_some();
             let span = traced.is_sampled().then(|| describe(&traced, id, branch, call, resource));
-            let (queue, began_ns) = (Arc::clone(&tracer.queue), now_ns());
-            let (result, status) = ("unknown", None);
-            Some(Box::new(Running {
+            let queue = Arc::clone(&tracer.queue);
+            let began_ns = now_ns();
+            let result = "unknown";
+            let status = None;
+            Some(Box::new(RunningAttempt {
                 traced,
                 queue,
                 branch,
@@ -134,7 +138,7 @@ impl AttemptSpan {
     /// Makes this span the parent of what the receiver of the call does. `planned` is the call
     /// before its templates were filled in.
     pub(crate) fn pass_on(&mut self, call: &mut ServiceCall, planned: Option<&plan::Call>) {
-        let Some(Running { traced, id, span, is_broker, .. }) = self.0.as_deref_mut() else {
+        let Some(RunningAttempt { traced, id, span, is_broker, .. }) = self.0.as_deref_mut() else {
             return;
         };
         let ids = traced.ids;
@@ -250,10 +254,11 @@ enum ErrorType<'a> {
     Status(&'a str),
 }
 
-impl Drop for Running {
+impl Drop for RunningAttempt {
     fn drop(&mut self) {
         let Some(mut span) = self.span.take() else { return };
-        let (began, ended) = (self.began_ns, now_ns());
+        let began = self.began_ns;
+        let ended = now_ns();
         span.times(began, ended);
         span.text("handfast.result", self.result);
         let mut seen = self.traced.seen.lock();

@@ -1,7 +1,10 @@
-//! The spans of a transaction that has ended, and of its branches.
+//! Builds the span of an ended transaction, and the spans of its branches. `spans.rs` captures the
+//! transaction when it ends, and the export task builds the spans later, so that no transaction
+//! waits for that.
 //!
-//! Their times are those of the attempts. Where this process has not seen all, because the run has
-//! waited or is older, they come from its records.
+//! The times come from the attempts that this process has seen. It may not have seen all, because
+//! the run has left memory while it waited, or began at an earlier node. Then the times come from
+//! the transaction's records in the log.
 
 use std::sync::Arc;
 
@@ -16,8 +19,8 @@ use serde::Serialize;
 use super::{RunTrace, TracedBranch, now_ns};
 use crate::telemetry::otlp::{Kind, Span};
 
-/// What the spans of a transaction say.
-pub(super) struct Ended {
+/// The facts about an ended transaction from which its spans are built.
+pub(super) struct EndedTransaction {
     traced: Arc<RunTrace>,
     ended_ns: u64,
     outcome: Outcome,
@@ -39,11 +42,12 @@ struct EndedBranch {
 
 /// The times of a transaction's records, in ns since 1970.
 #[derive(Default)]
-struct Recorded {
+struct RecordedTimes {
     first: Option<u64>,
     decided: Option<u64>,
     branches: Vec<RecordedBranch>,
-    /// It had ended before. With a plan it has the same trace, whose spans are sent already.
+    /// Whether the transaction had ended once before. With a plan it has the same trace, whose
+    /// spans are sent already.
     is_reopened: bool,
 }
 
@@ -55,7 +59,7 @@ struct RecordedBranch {
     last: Option<u64>,
 }
 
-impl Ended {
+impl EndedTransaction {
     pub(super) fn new(traced: Arc<RunTrace>, known: &Known, view: wire::Transaction) -> Self {
         let planned = |at: usize| known.plan.as_deref()?.branches.get(at);
         let branch = |(at, view): (usize, &wire::BranchView)| EndedBranch {
@@ -87,14 +91,14 @@ impl Ended {
         1 + self.traced.seen.lock().branches.len()
     }
 
-    /// Its gid, if [`Ended::spans`] needs its records.
+    /// Its gid, if [`EndedTransaction::spans`] needs its records.
     pub(super) fn stream(&self) -> Option<&str> {
         (self.has_rules || self.traced.began_ns.is_none()).then_some(&self.traced.gid)
     }
 
     pub(super) fn spans(&self, entries: &[Entry]) -> Vec<Span> {
         let seen = self.traced.seen.lock().branches.clone();
-        let recorded = Recorded::read(entries, seen.len(), self.ended_ns);
+        let recorded = RecordedTimes::read(entries, seen.len(), self.ended_ns);
         if recorded.is_reopened && self.has_plan {
             return Vec::new();
         }
@@ -117,7 +121,7 @@ impl Ended {
         let name = saga.map_or("transaction".into(), |(name, _)| format!("saga {name}"));
         let ids = self.traced.ids;
         let mut span = self.traced.span((ids.span, ids.parent), &name, Kind::Server);
-        span.text("handfast.outcome", &word(self.outcome));
+        span.text("handfast.outcome", &api_name(self.outcome));
         if let Some((name, version)) = saga {
             span.text("handfast.saga", name);
             version.parse().into_iter().for_each(|it| span.number("handfast.saga.version", it));
@@ -138,8 +142,8 @@ impl Ended {
             span.text("handfast.resource", &seen.resource);
         }
         let Some(ended) = ended else { return span };
-        span.text("handfast.branch.kind", &word(ended.kind));
-        span.text("handfast.branch.state", &word(ended.state));
+        span.text("handfast.branch.kind", &api_name(ended.kind));
+        span.text("handfast.branch.state", &api_name(ended.state));
         if let (Outcome::Aborted, Some((code, Some(cause)))) = (self.outcome, &self.reason)
             && *cause == seen.name
         {
@@ -148,8 +152,9 @@ impl Ended {
         span
     }
 
-    /// From its turn to the last that happened to it. One that never began is a point at the end.
-    fn times(&self, at: usize, seen: &TracedBranch, recorded: &Recorded) -> (u64, u64) {
+    /// A branch's begin and end: from when it could begin to its last event. A branch that never
+    /// began is a point at the end.
+    fn times(&self, at: usize, seen: &TracedBranch, recorded: &RecordedTimes) -> (u64, u64) {
         let (Some(first), Some(ended)) = (recorded.first, self.branches.get(at)) else {
             return seen.times_ns.unwrap_or((self.ended_ns, self.ended_ns));
         };
@@ -169,10 +174,11 @@ impl Ended {
     }
 }
 
-impl Recorded {
+impl RecordedTimes {
     fn read(entries: &[Entry], branches: usize, ended_ns: u64) -> Self {
         let mut all = Self { branches: vec![Default::default(); branches], ..Self::default() };
-        let (mut count, mut is_finished) = (0, false);
+        let mut count = 0;
+        let mut is_finished = false;
         for entry in entries {
             let Ok(record) = serde_json::from_str::<Record>(&entry.body) else { continue };
             let time = entry.at_ms.saturating_mul(1_000_000).min(ended_ns);
@@ -214,7 +220,7 @@ impl Recorded {
 }
 
 /// The API's name for a value.
-fn word(value: impl Serialize) -> String {
+fn api_name(value: impl Serialize) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => word,
         _ => String::new(),

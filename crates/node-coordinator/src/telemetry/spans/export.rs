@@ -1,4 +1,8 @@
-//! The queue of spans, and the task that sends them. No transaction ever waits for either.
+//! Queues finished spans, and sends them to the collector in batches from a background task.
+//!
+//! Tracing must never slow down a transaction. So the queue has a limit, and spans are dropped and
+//! counted if it is full, or if the collector still fails after a few retries. At a stop, the task
+//! gets a short time to send what is left.
 
 use std::{
     collections::VecDeque,
@@ -16,7 +20,7 @@ use tokio::{
 };
 use tokio_util::{future::FutureExt as _, sync::CancellationToken};
 
-use super::ended::Ended;
+use super::ended::EndedTransaction;
 use crate::telemetry::otlp::{Collector, Span};
 
 /// Most spans that wait. More are dropped.
@@ -32,12 +36,12 @@ const WARN_EVERY: Duration = Duration::from_secs(600);
 
 pub(super) enum Item {
     Span(Span),
-    Ended(Box<Ended>),
+    EndedTransaction(Box<EndedTransaction>),
 }
 
 #[derive(Default)]
 pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueuedSpans>,
     has_batch: Notify,
     closed: CancellationToken,
     flushed: CancellationToken,
@@ -46,13 +50,13 @@ pub(super) struct Queue {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueuedSpans {
     /// Each with its number of spans.
     items: VecDeque<(usize, Item)>,
     spans: usize,
 }
 
-struct Sender {
+struct BatchSender {
     queue: Arc<Queue>,
     collector: Collector,
     reader: Arc<dyn LogReader>,
@@ -61,7 +65,7 @@ struct Sender {
 }
 
 impl Queue {
-    /// `delay` is the longest wait for a batch to fill.
+    /// Starts the task that sends spans. `delay` is the longest wait for a batch to fill.
     pub(super) fn start(
         collector: Collector,
         delay: Duration,
@@ -70,7 +74,7 @@ impl Queue {
     ) -> Arc<Self> {
         let queue = Arc::<Self>::default();
         let sender =
-            Sender { queue: Arc::clone(&queue), collector, reader, tasks, warned_at: None };
+            BatchSender { queue: Arc::clone(&queue), collector, reader, tasks, warned_at: None };
         let flushed = queue.flushed.clone().drop_guard();
         // Not one of the node's tasks: the next node must not wait for a collector to take over.
         tokio::spawn(async move {
@@ -83,7 +87,7 @@ impl Queue {
     pub(super) fn push(&self, item: Item) {
         let count = match &item {
             Item::Span(_) => 1,
-            Item::Ended(ended) => ended.count(),
+            Item::EndedTransaction(ended) => ended.count(),
         };
         let mut waiting = self.waiting.lock();
         if waiting.spans + count > QUEUED_MAX {
@@ -98,7 +102,9 @@ impl Queue {
     }
 
     fn batch(&self) -> Vec<Item> {
-        let (mut waiting, mut batch, mut spans) = (self.waiting.lock(), Vec::new(), 0);
+        let mut waiting = self.waiting.lock();
+        let mut batch = Vec::new();
+        let mut spans = 0;
         while spans < BATCH
             && let Some((count, item)) = waiting.items.pop_front()
         {
@@ -130,7 +136,7 @@ impl Queue {
     }
 }
 
-impl Sender {
+impl BatchSender {
     async fn run(mut self, delay: Duration) {
         let closed = self.queue.closed.clone();
         let is_late = async {
@@ -164,7 +170,8 @@ impl Sender {
     /// Returns whether the collector took the request.
     async fn send(&mut self, batch: Vec<Item>) -> bool {
         let spans = self.spans(batch).await;
-        let (count, mut pauses) = (spans.len() as u64, PAUSES_MS.into_iter());
+        let count = spans.len() as u64;
+        let mut pauses = PAUSES_MS.into_iter();
         loop {
             let failure = match self.collector.send(&spans).await {
                 Ok(rejected) => {
@@ -187,7 +194,8 @@ impl Sender {
         }
     }
 
-    /// Records that cannot be read only make times less exact.
+    /// Builds the spans of a batch, for which it may read records. Records that cannot be read only
+    /// make the times less exact.
     async fn spans(&self, batch: Vec<Item>) -> Vec<Span> {
         let mut spans = Vec::with_capacity(BATCH);
         for item in batch {
@@ -196,7 +204,7 @@ impl Sender {
                     spans.push(span);
                     continue;
                 }
-                Item::Ended(ended) => ended,
+                Item::EndedTransaction(ended) => ended,
             };
             let mut entries = None;
             if let Some(gid) = ended.stream().map(str::to_owned) {
@@ -223,7 +231,8 @@ mod tests {
 
     #[test]
     fn a_full_queue_drops_spans_until_a_batch_has_left() {
-        let (queue, ids) = (Queue::default(), Ids { trace: 1, span: 1, parent: None });
+        let queue = Queue::default();
+        let ids = Ids { trace: 1, span: 1, parent: None };
         let push = |count| {
             (0..count).for_each(|_| queue.push(Item::Span(Span::new(ids, "", "", Kind::Client))));
             queue.dropped.get()

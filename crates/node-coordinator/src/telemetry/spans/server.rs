@@ -1,5 +1,6 @@
-//! The parts of a resource's address that a span may show: never a user, a password, a parameter
-//! or the path of a service.
+//! Extracts from a resource's URL the parts that the span of a call may show: scheme, host, port
+//! and database. Spans go to other systems and many people read them, so they never get a user, a
+//! password, a parameter or the path of a service. If a URL is ambiguous, nothing of it is shown.
 
 use percent_encoding::percent_decode_str;
 

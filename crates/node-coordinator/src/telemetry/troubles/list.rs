@@ -1,5 +1,9 @@
-//! Lists of the transactions that have an error, or are retrying. The last begun is at the top, so
-//! that a command which changes them does not disturb its own pages.
+//! Selects a page of the transactions that are retrying or have a given error, for
+//! `api/troubles.rs`. The log does not know the latest errors, so these filters are answered from
+//! the table of troubles in memory.
+//!
+//! The transaction that began last is at the top. That order does not change when a transaction
+//! does, so a bulk command does not disturb its own pages.
 
 use std::cmp::Reverse;
 
@@ -10,7 +14,7 @@ use handfast_core::{
 use handfast_node_base::platform::scope::Scope;
 use handfast_wire::{self as wire, ConcernKind};
 
-use super::{FailureSignature, Trouble, Troubles, of_branch, pattern};
+use super::{FailureSignature, Trouble, Troubles, failing_call_of_branch, pattern};
 use crate::model::{Rejected, parse_run};
 
 /// Most lines on a page, and the default.
@@ -26,7 +30,7 @@ pub(crate) fn is_selected_here(filter: &wire::ListFilter) -> bool {
 pub(crate) type SelectedRuns = Vec<(RunId, String)>;
 
 pub(crate) struct TroubleFilter {
-    /// Its error is a pattern.
+    /// The caller's filter, with its `error` reduced to a pattern.
     filter: wire::ListFilter,
     after: Option<RunId>,
     pub(crate) limit: usize,
@@ -47,24 +51,26 @@ impl TroubleFilter {
         Ok(Self { after: after.transpose()?, limit, filter })
     }
 
-    fn fits(&self, shape: &FailureSignature) -> bool {
+    fn fits(&self, signature: &FailureSignature) -> bool {
         let wire::ListFilter { state, resource, saga, error, .. } = &self.filter;
         let fits = |trouble: &Trouble| {
             let state_fits = match state.as_deref() {
                 None | Some("open") => true,
-                Some("in-doubt") => matches!(shape.state, "deciding" | "committing" | "aborting"),
+                Some("in-doubt") => {
+                    matches!(signature.state, "deciding" | "committing" | "aborting")
+                }
                 Some("mixed") => trouble.kind == ConcernKind::Mixed,
                 Some("stuck") => trouble.kind != ConcernKind::Retrying,
                 Some("retrying") => trouble.kind == ConcernKind::Retrying,
-                Some(state) => shape.state == state,
+                Some(state) => signature.state == state,
             };
             state_fits
                 && resource.as_ref().is_none_or(|resource| *resource == trouble.resource)
                 && error.as_ref().is_none_or(|error| *error == trouble.error)
         };
         self.filter.waiting != Some(true)
-            && (saga.is_none() || *saga == shape.saga)
-            && shape.troubles.iter().any(fits)
+            && (saga.is_none() || *saga == signature.saga)
+            && signature.troubles.iter().any(fits)
     }
 }
 
@@ -74,7 +80,7 @@ impl Troubles {
         let prefix = wanted.filter.prefix.as_deref().unwrap_or_default();
         let found = self.entries().into_iter().filter(|(gid, entry)| {
             wanted.after.is_none_or(|after| entry.run < after)
-                && wanted.fits(&entry.shape)
+                && wanted.fits(&entry.signature)
                 && (prefix.is_empty() || gid.starts_with(prefix))
                 && scope.has_name(gid)
         });
@@ -90,5 +96,6 @@ impl Troubles {
 
 /// Whether a branch has this error now.
 pub(crate) fn has_error(known: &Known, live: &Live, at: Index, error: &str) -> bool {
-    of_branch(known, live, at).is_some_and(|(_, _, answer)| pattern(answer) == pattern(error))
+    failing_call_of_branch(known, live, at)
+        .is_some_and(|(_, _, answer)| pattern(answer) == pattern(error))
 }

@@ -1,4 +1,8 @@
-//! What errors have in common that differ only in ids and numbers.
+//! Reduces an error message to a *pattern*, by replacing its ids and numbers with `#`.
+//!
+//! The table of troubles groups transactions by this pattern, so that a thousand failures with one
+//! cause appear as one concern and can be selected with one filter. Patterns also keep ids and
+//! numbers out of log lines, and away from tokens of other scopes.
 
 use handfast_node_base::platform::stored_texts::{GidPhrase, precedes_status};
 
@@ -16,7 +20,8 @@ pub(in crate::telemetry) fn pattern(error: &str) -> String {
     for phrase in GidPhrase::ALL {
         phrase.find(&error).into_iter().for_each(|gid| error.replace_range(gid, "#"));
     }
-    let (mut pattern, mut rest) = (String::new(), error.trim());
+    let mut pattern = String::new();
+    let mut rest = error.trim();
     while let Some(first) = rest.chars().next() {
         let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len()).max(first.len_utf8());
         let part = match &rest[..end] {

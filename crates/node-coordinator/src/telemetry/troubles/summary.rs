@@ -1,4 +1,10 @@
-//! How many transactions are in each state, and which of them have the same trouble.
+//! Summarizes the table of troubles: it counts the open transactions by state, and groups those
+//! with the same kind of trouble, resource and error into one *concern* (alert). An operator then
+//! sees one line for an outage, with a count and a few examples, instead of a line for each
+//! transaction.
+//!
+//! `api/troubles.rs` and the metrics call it. In a spread cluster, [`sum`] adds up the summaries of
+//! all nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -23,9 +29,9 @@ pub(crate) type Census = (wire::StateCounts, Vec<wire::Concern>);
 
 /// The oldest transactions, each with its time, the oldest first.
 #[derive(Default)]
-struct Oldest<'a>(Vec<(u64, &'a Arc<str>)>);
+struct OldestTransactions<'a>(Vec<(u64, &'a Arc<str>)>);
 
-impl<'a> Oldest<'a> {
+impl<'a> OldestTransactions<'a> {
     fn add(&mut self, one: (u64, &'a Arc<str>)) {
         if self.0.get(EXAMPLES - 1).is_none_or(|last| one < *last) {
             self.0.insert(self.0.partition_point(|other| *other < one), one);
@@ -34,12 +40,12 @@ impl<'a> Oldest<'a> {
     }
 }
 
-/// Counts shapes, each with the number of its transactions.
-fn counts<'a>(shapes: impl Iterator<Item = (&'a FailureSignature, u64)>) -> wire::StateCounts {
+/// Counts transactions by state, from their signatures and the number of transactions with each.
+fn counts<'a>(signatures: impl Iterator<Item = (&'a FailureSignature, u64)>) -> wire::StateCounts {
     let mut counts = wire::StateCounts::default();
-    for (shape, count) in shapes {
-        count_state(&mut counts, shape.state, count);
-        let retries = || shape.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
+    for (signature, count) in signatures {
+        count_state(&mut counts, signature.state, count);
+        let retries = || signature.troubles.iter().map(|one| one.kind == ConcernKind::Retrying);
         counts.stuck += count * u64::from(retries().any(|retries| !retries));
         counts.retrying += count * u64::from(retries().any(|retries| retries));
     }
@@ -47,66 +53,76 @@ fn counts<'a>(shapes: impl Iterator<Item = (&'a FailureSignature, u64)>) -> wire
 }
 
 /// The transactions with one trouble.
-struct Group<'a> {
+struct TroubleGroup<'a> {
     count: u64,
-    oldest: Oldest<'a>,
-    /// A shape that has the trouble, and where.
+    oldest: OldestTransactions<'a>,
+    /// A signature that has the trouble, and the trouble's index in it.
     source: (&'a FailureSignature, usize),
 }
 
 impl Troubles {
     fn concerns(&self, entries: &[(Arc<str>, TroubledRun)]) -> Vec<wire::Concern> {
-        let mut groups = BTreeMap::<&Trouble, Group>::new();
+        let mut groups = BTreeMap::<&Trouble, TroubleGroup>::new();
         for (gid, entry) in entries {
-            for (at, trouble) in entry.shape.troubles.iter().enumerate() {
-                let source = (&*entry.shape, at);
-                let new = || Group { count: 0, oldest: Oldest::default(), source };
+            for (at, trouble) in entry.signature.troubles.iter().enumerate() {
+                let source = (&*entry.signature, at);
+                let new =
+                    || TroubleGroup { count: 0, oldest: OldestTransactions::default(), source };
                 let group = groups.entry(trouble).or_insert_with(new);
                 group.count += 1;
                 group.oldest.add((entry.since_ms, gid));
             }
         }
         let concern =
-            |(trouble, Group { count, oldest, source }): (&Trouble, Group)| wire::Concern {
-                kind: trouble.kind,
-                resource: trouble.resource(),
-                group: None,
-                flow: None,
-                saga: None,
-                projection: None,
-                error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
-                count,
-                action_fails: false,
-                at_least: false,
-                oldest_at_ms: oldest.0.first().map(|(since_ms, _)| *since_ms),
-                examples: oldest.0.iter().map(|(_, gid)| gid.to_string()).collect(),
-                filter: Some(trouble.filter()),
+            |(trouble, TroubleGroup { count, oldest, source }): (&Trouble, TroubleGroup)| {
+                wire::Concern {
+                    kind: trouble.kind,
+                    resource: trouble.resource(),
+                    group: None,
+                    flow: None,
+                    saga: None,
+                    projection: None,
+                    error: self.answer(source).unwrap_or_else(|| trouble.error.clone()),
+                    count,
+                    action_fails: false,
+                    at_least: false,
+                    oldest_at_ms: oldest.0.first().map(|(since_ms, _)| *since_ms),
+                    examples: oldest.0.iter().map(|(_, gid)| gid.to_string()).collect(),
+                    filter: Some(trouble.filter()),
+                }
             };
         groups.into_iter().map(concern).collect()
     }
 
     /// How many transactions have a branch against the decision that nobody has resolved.
     pub(crate) fn mixed(&self) -> u64 {
-        let is_mixed = |shape: &FailureSignature| {
-            shape.troubles.iter().any(|it| it.kind == ConcernKind::Mixed)
+        let is_mixed = |signature: &FailureSignature| {
+            signature.troubles.iter().any(|it| it.kind == ConcernKind::Mixed)
         };
         let table = self.table.lock();
-        table.shapes.iter().filter(|(shape, _)| is_mixed(shape)).map(|(_, them)| them.count).sum()
+        table
+            .signatures
+            .iter()
+            .filter(|(signature, _)| is_mixed(signature))
+            .map(|(_, transactions)| transactions.count)
+            .sum()
     }
 
-    /// A recent answer for a trouble of a shape, if a transaction still has that shape.
-    fn answer(&self, (shape, at): (&FailureSignature, usize)) -> Option<String> {
-        self.table.lock().shapes.get(shape)?.answers.get(at).cloned()
+    /// A recent answer for one trouble of a signature, if a transaction still has that signature.
+    fn answer(&self, (signature, at): (&FailureSignature, usize)) -> Option<String> {
+        self.table.lock().signatures.get(signature)?.answers.get(at).cloned()
     }
 
-    /// Counts some of the machines that have no entry. Returns the first of the rest.
+    /// Counts one slice of the machines that have no entry, from the gid `first` on. Returns the
+    /// gid at which the next slice begins.
     pub(crate) fn count_others(
         &self,
         partition: &Partition<Transaction>,
         first: &str,
         counts: &mut wire::StateCounts,
     ) -> Option<Arc<str>> {
-        let (table, mut machines) = (self.table.lock(), partition.machines_from(first));
+        let table = self.table.lock();
+        let mut machines = partition.machines_from(first);
         for (gid, saved, live) in machines.by_ref().take(AT_ONCE) {
             let known = saved.known.as_ref();
             let is_open = known.map_or(live.voting.is_some(), |known| !known.finished);
@@ -123,7 +139,13 @@ impl Troubles {
     }
 
     fn state_counts(&self) -> wire::StateCounts {
-        counts(self.table.lock().shapes.iter().map(|(shape, them)| (&**shape, them.count)))
+        counts(
+            self.table
+                .lock()
+                .signatures
+                .iter()
+                .map(|(signature, transactions)| (&**signature, transactions.count)),
+        )
     }
 
     /// The troubles in a scope. If the scope has resources, `gids` are its open transactions.
@@ -134,7 +156,7 @@ impl Troubles {
             Some(_) => gids.contains(&**gid),
             None => scope.has_name(gid),
         });
-        let all = counts(entries.iter().map(|(_, entry)| (&*entry.shape, 1)));
+        let all = counts(entries.iter().map(|(_, entry)| (&*entry.signature, 1)));
         let wire::StateCounts { stuck, retrying, .. } = all;
         let mut concerns = self.concerns(&entries);
         for concern in &mut concerns {
@@ -150,23 +172,24 @@ impl Troubles {
         self.state_counts().stuck
     }
 
-    /// The same for each resource.
+    /// How many transactions wait for an operator at each resource.
     pub(crate) fn stuck_by_resource(&self) -> BTreeMap<String, u64> {
         let mut stuck = BTreeMap::<String, u64>::new();
-        for (shape, sharers) in &self.table.lock().shapes {
-            let waiting = shape.troubles.iter().filter(|one| one.kind != ConcernKind::Retrying);
+        for (signature, transactions) in &self.table.lock().signatures {
+            let waiting = signature.troubles.iter().filter(|one| one.kind != ConcernKind::Retrying);
             for resource in BTreeSet::from_iter(waiting.map(|one| &one.resource)) {
-                *stuck.entry(resource.clone()).or_default() += sharers.count;
+                *stuck.entry(resource.clone()).or_default() += transactions.count;
             }
         }
         stuck
     }
 }
 
-/// Adds up what the shares have counted. Also returns what is missing.
+/// Adds up the counts and concerns of all nodes. Also returns what could not be counted.
 pub(crate) fn sum(all: Gathered<Census>) -> (Census, Vec<String>) {
     let unchecked = Vec::from_iter(all.unchecked("open transactions"));
-    let (mut counts, mut found) = (wire::StateCounts::default(), Vec::new());
+    let mut counts = wire::StateCounts::default();
+    let mut found = Vec::new();
     for (more, concerns) in all.found() {
         counts.preparing += more.preparing;
         counts.running += more.running;

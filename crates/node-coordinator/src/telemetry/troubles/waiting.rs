@@ -1,7 +1,9 @@
-//! The runs that only wait for signals, times or replies.
+//! Counts the runs that only wait for a signal, a time or a reply, grouped by their saga and
+//! waiting branches. Such runs leave memory, so metrics and the operators' views could not count
+//! them otherwise. `troubles.rs` reports each change.
 //!
-//! There may be millions for a year. So each costs 16 bytes in a hash table, and all counts are
-//! kept as runs come and go: no question walks over the runs.
+//! Millions of runs may wait for a year. So each costs 16 bytes in a hash table, and all counts are
+//! updated as runs come and go: no query walks over the runs.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -34,7 +36,7 @@ struct Table {
 /// A run's id without padding.
 type Key = [u32; 3];
 
-/// Where runs wait.
+/// The place at which runs wait: a saga, and its waiting branches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(hidden)]
 pub struct WaitingSagaBranches {
@@ -57,7 +59,8 @@ pub struct WaitingRuns {
 
 impl WaitingSagaBranches {
     fn of(known: &Known) -> Self {
-        let (mut branches, mut kinds) = (0, [false; 3]);
+        let mut branches = 0;
+        let mut kinds = [false; 3];
         for (at, wait) in known.waiting() {
             branches |= 1 << at;
             kinds = std::array::from_fn(|kind| kinds[kind] || KINDS[kind] == wait.what);

@@ -1,3 +1,6 @@
+//! Tests which rows are predicted for statements. A wrongly predicted row makes transactions wait
+//! for each other without need, and a missed row makes them wait in the database.
+
 use handfast_core::work::Sql;
 
 use super::*;

@@ -1,9 +1,12 @@
+//! Tests the order in which the scheduler gives out rows and connections. The tests move the clock
+//! themselves, so no result depends on real time.
+
 use std::hash::BuildHasher as _;
 
 use super::*;
 
 const MS: Duration = Duration::from_millis(1);
-const NONE: [Number; 0] = [];
+const NONE: [TicketNumber; 0] = [];
 
 /// A scheduler with two resources, and a clock that the test moves.
 struct Bed {
@@ -19,19 +22,24 @@ impl Bed {
     }
 
     /// Negative rows are shared.
-    fn add(&mut self, number: Number, rows: &[i64], connections: &[ResourceIndex]) -> Vec<Number> {
+    fn add(
+        &mut self,
+        number: TicketNumber,
+        rows: &[i64],
+        connections: &[ResourceIndex],
+    ) -> Vec<TicketNumber> {
         let row = |id: &i64| Row { id: id.unsigned_abs(), is_shared: *id < 0 };
         let needs = (rows.iter().map(row).collect(), connections.to_vec());
         self.scheduler.add(number, needs, Some(self.now + 5_000 * MS), self.now);
         self.admitted()
     }
 
-    fn end(&mut self, number: Number) -> Vec<Number> {
+    fn end(&mut self, number: TicketNumber) -> Vec<TicketNumber> {
         self.scheduler.remove(number);
         self.admitted()
     }
 
-    fn admitted(&mut self) -> Vec<Number> {
+    fn admitted(&mut self) -> Vec<TicketNumber> {
         self.scheduler.settle(self.now);
         let admitted = self.scheduler.events.extract_if(.., |e| matches!(e, Event::Admitted(_)));
         admitted.map(|(Event::Admitted(number) | Event::TooLate(number, ..))| number).collect()
@@ -108,7 +116,7 @@ fn no_row_has_two_writers_and_every_transaction_gets_its_turn() {
             seed % bound
         };
         let mut bed = Bed::new(3);
-        let mut all: BTreeMap<Number, (Vec<i64>, Connections, bool)> = BTreeMap::new();
+        let mut all: BTreeMap<TicketNumber, (Vec<i64>, Connections, bool)> = BTreeMap::new();
         for step in 1.. {
             let running: Vec<_> = all.iter().filter(|(_, one)| one.2).map(|(n, _)| *n).collect();
             assert!(all.is_empty() || !running.is_empty(), "all wait");

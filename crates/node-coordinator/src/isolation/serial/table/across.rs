@@ -1,9 +1,11 @@
-//! The locks of databases in a spread cluster: one table, at the owner.
+//! Makes the per-database locks of serializable transactions work in a spread cluster. Transactions
+//! on different nodes use the same databases, so there is one lock table, at the owner (leader).
 //!
-//! A share asks the owner, notes what it was granted, and reports what it no longer needs. The
-//! owner also polls the shares while locks are in use. That fills the table of a new owner, repairs
-//! lost reports, and frees the locks of a share that has ended, but only when the next holder of a
-//! transaction's block has read its records.
+//! Each node's *share* of the transactions asks the owner for locks, notes what it was granted, and
+//! reports what it no longer needs. The owner also polls the shares while locks are in use. That
+//! fills the table of a new owner, and repairs lost reports. It also frees the locks of a share
+//! that has ended, but only when the share that takes over a transaction's block (hash slot) has
+//! read its records.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -23,7 +25,7 @@ use tokio::{
     time::{sleep, timeout, timeout_at},
 };
 
-use super::{BRANCH, DatabaseLocks, Gid, LockName, NotHeld, Table};
+use super::{BRANCH, DatabaseLocks, Gid, LockName, LockWaitError, Table};
 use crate::{isolation::Isolation, model::refusal};
 
 /// The time between two polls.
@@ -31,34 +33,35 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long a share or the owner may take for an answer that waits for no lock.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// The time before a request is sent again.
-const AGAIN: Duration = Duration::from_millis(20);
-/// Most requests of one share that wait at the owner. Those of holders do not count.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The most requests of one share that wait at the owner. Requests of transactions that hold a lock
+/// already do not count.
 const ASKING_MAX: usize = 64;
-/// The run of a member that is none of this coordinator's.
+/// The placeholder for the run of a member that this coordinator does not run.
 pub(super) const NO_RUN: RunId = RunId { epoch: 0, number: 0 };
 
-/// What a share knows of one holder.
+/// A share's report about one transaction that holds or wants locks.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Holder {
-    /// Its name at the owner: see [`key`].
+    /// The transaction's name in the owner's table: see [`key`].
     key: Gid,
     locks: Vec<LockName>,
-    /// It asks for no more, and needs only these.
+    /// Whether it is decided. It then asks for no more locks, and needs only those in `locks`.
     is_decided: bool,
     /// The epoch of the owner that has granted all of them; 0 if they follow from records.
     granted_by: u32,
 }
 
-/// Waits for locks. A share sends it again after any failure.
+/// Asks the owner for locks, and waits for them. A share sends it again after any failure.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct AskLocks {
     key: Gid,
-    /// Each with whether it is wanted exclusively.
+    /// Each lock, with whether it is wanted exclusively.
     wanted: Vec<(LockName, bool)>,
     wait_ms: u64,
 }
 
-/// Tells the owner what has changed.
+/// Tells the owner which locks these transactions still need.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct KeepLocks(Vec<Holder>);
 
@@ -85,24 +88,24 @@ impl Call for KeepLocks {
 impl Call for PollLocks {
     const NAME: &'static str = "poll-resource-locks";
     const MAY_REPEAT: bool = true;
-    /// The blocks whose holders are all among these.
+    /// The share's blocks, and all holders of locks in these blocks.
     type Response = (Blocks, Vec<Holder>);
 }
 
-/// What wakes the task of a share, or that of the owner.
+/// The state of a share's task that reports, or of the owner's task that polls.
 pub(super) struct CrossNodeLockState {
     has_work: Notify,
-    /// Set at a share.
+    /// The connection to the owner. It is set only at a share.
     owner: OnceLock<Members>,
     asking: Semaphore,
     /// At the owner: whether it has heard of every block, and is still polling.
     may_grant: watch::Sender<bool>,
     /// At a share: its last poll of all shares. Locked during a poll, so that callers share one.
-    last_poll: tokio::sync::Mutex<Option<Poll>>,
+    last_poll: tokio::sync::Mutex<Option<PollOfShares>>,
 }
 
 /// The decided holders of all shares.
-struct Poll {
+struct PollOfShares {
     began: Instant,
     /// `None` if some blocks were not heard of.
     decided: Option<Vec<Holder>>,
@@ -110,7 +113,8 @@ struct Poll {
 
 impl Default for CrossNodeLockState {
     fn default() -> Self {
-        let (asking, may_grant) = (Semaphore::new(ASKING_MAX), watch::Sender::new(false));
+        let asking = Semaphore::new(ASKING_MAX);
+        let may_grant = watch::Sender::new(false);
         let (has_work, owner, last_poll) = Default::default();
         Self { has_work, owner, asking, may_grant, last_poll }
     }
@@ -125,7 +129,8 @@ pub(super) struct LockChangesToReport {
     across: Arc<CrossNodeLockState>,
 }
 
-/// A gid may have holders at several shares, and one after the other at one. No gid has a NUL.
+/// The name of a holder at the owner. The gid alone is not enough: it may have holders at several
+/// shares, and one after the other at one share. No gid has a NUL.
 fn key(gid: &str, epoch: u32, number: u64) -> Gid {
     format!("{gid}\0{epoch}.{number}").into()
 }
@@ -142,7 +147,8 @@ fn epoch_in(key: &str) -> Option<u32> {
 
 impl Table {
     fn holder(&self, gid: &Gid) -> Option<Holder> {
-        let (member, share) = (self.members.get(gid)?, self.at_share.as_ref()?);
+        let member = self.members.get(gid)?;
+        let share = self.at_share.as_ref()?;
         Some(Holder {
             key: key(gid, share.epoch, member.number),
             locks: self.locks.held_by(gid).cloned().collect(),
@@ -151,7 +157,7 @@ impl Table {
         })
     }
 
-    /// Has the owner told what a member holds now, or that it `has_left`.
+    /// Queues a report to the owner of the locks that a member holds now, or that it `has_left`.
     pub(super) fn report(&mut self, gid: &Gid, has_left: bool) {
         let Some((mut holder, share)) = self.holder(gid).zip(self.at_share.as_mut()) else {
             return;
@@ -165,12 +171,12 @@ impl Table {
 }
 
 impl DatabaseLocks {
-    /// The way to the table, if another node has it.
+    /// The connection to the owner, if the lock table is at another node.
     pub(crate) fn owner(&self) -> Option<&Members> {
         self.across.owner.get()
     }
 
-    /// Makes the owner's table agree with what a share has said.
+    /// Makes the owner's table agree with a share's report about one holder.
     fn apply(&self, table: &mut Table, holder: &Holder, epoch: u32) {
         let Holder { key, .. } = holder;
         let locks: Vec<_> = holder.locks.iter().map(|name| self.own_name(name)).collect();
@@ -188,7 +194,7 @@ impl DatabaseLocks {
             && let Some(member) = table.members.get_mut(key)
         {
             member.unapplied = Some(locks.into_iter().map(|name| (0, name)).collect());
-            table.keep(key, &[], |_| true);
+            table.release_unneeded(key, &[], |_| true);
         }
     }
 
@@ -203,19 +209,19 @@ impl DatabaseLocks {
         members: &Members,
         (gid, wanted): (&Gid, &[(LockName, Mode)]),
         deadline: Instant,
-    ) -> Result<(), NotHeld> {
-        let mut woken = self.lock().undecided(gid).ok_or(NotHeld::Decided)?.woken.subscribe();
+    ) -> Result<(), LockWaitError> {
+        let mut woken = self.lock().undecided(gid).ok_or(LockWaitError::Decided)?.woken.subscribe();
         let decided = async {
             while self.lock().undecided(gid).is_some() && woken.changed().await.is_ok() {}
         };
         let asked = self.ask_owner(members, (gid, wanted), deadline);
         let late = |_| {
             let why = "it has waited for most of its `timeout_ms` for the lock of a database";
-            Err(NotHeld::Refused(refusal(codes::RESOURCE_LOCKED.name, why)))
+            Err(LockWaitError::Refused(refusal(codes::RESOURCE_LOCKED.name, why)))
         };
-        // A little longer than the owner, which can say who is in the way.
+        // Wait a little longer than the owner, whose refusal can name the blocking transaction.
         tokio::select! {
-            () = decided => Err(NotHeld::Decided),
+            () = decided => Err(LockWaitError::Decided),
             held = timeout_at((deadline + POLL_EVERY).into(), asked) => held.unwrap_or_else(late),
         }
     }
@@ -225,8 +231,8 @@ impl DatabaseLocks {
         members: &Members,
         (gid, wanted): (&Gid, &[(LockName, Mode)]),
         deadline: Instant,
-    ) -> Result<(), NotHeld> {
-        let holder = self.lock().holder(gid).ok_or(NotHeld::Decided)?;
+    ) -> Result<(), LockWaitError> {
+        let holder = self.lock().holder(gid).ok_or(LockWaitError::Decided)?;
         let _turn = match holder.locks.is_empty() {
             true => self.across.asking.acquire().await.ok(),
             false => None,
@@ -240,26 +246,27 @@ impl DatabaseLocks {
                 wait_ms: u64::try_from(wait_ms).unwrap_or(u64::MAX),
             };
             match members.call(To::Owner, ask).await {
-                Ok(Err(why)) => return Err(NotHeld::Refused(why)),
+                Ok(Err(why)) => return Err(LockWaitError::Refused(why)),
                 Ok(Ok(owner)) if self.note_granted(gid, &holder.key, wanted, owner)? => {
                     return Ok(());
                 }
-                Ok(Ok(_)) | Err(_) => sleep(AGAIN).await,
+                Ok(Ok(_)) | Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
     }
 
-    /// Returns whether the grant counts.
+    /// Notes the locks that the owner has granted. Returns false if a newer owner has polled since,
+    /// which makes the grant void.
     fn note_granted(
         &self,
         gid: &Gid,
         key: &Gid,
         wanted: &[(LockName, Mode)],
         owner: u32,
-    ) -> Result<bool, NotHeld> {
+    ) -> Result<bool, LockWaitError> {
         let mut table = self.lock();
         let holder = table.holder(gid).filter(|holder| holder.key == *key && !holder.is_decided);
-        let holder = holder.ok_or(NotHeld::Decided)?;
+        let holder = holder.ok_or(LockWaitError::Decided)?;
         if table.at_share.as_ref().is_some_and(|share| share.owner > owner) {
             return Ok(false);
         }
@@ -282,14 +289,17 @@ impl DatabaseLocks {
         let called = Instant::now();
         let mut last = self.across.last_poll.lock().await;
         if last.as_ref().is_none_or(|poll| poll.began <= called) {
-            let (began, map) = (Instant::now(), members.spread.map());
+            let began = Instant::now();
+            let map = members.spread.map();
             let answers = timeout(ANSWER_WITHIN, members.call_all(&map, PollLocks { owner: 0 }));
-            let (mut heard_of, mut decided) = (Blocks::NONE, Vec::new());
+            let mut heard_of = Blocks::NONE;
+            let mut decided = Vec::new();
             for (blocks, holders) in answers.await.into_iter().flatten().flatten() {
                 heard_of = heard_of.with(blocks);
                 decided.extend(holders.into_iter().filter(|holder| holder.is_decided));
             }
-            *last = Some(Poll { began, decided: (heard_of == Blocks::ALL).then_some(decided) });
+            *last =
+                Some(PollOfShares { began, decided: (heard_of == Blocks::ALL).then_some(decided) });
         }
         let keeps = |holder: &&Holder| holder.locks.iter().any(|it| self.own_name(it) == *name);
         let decided = last.as_ref()?.decided.as_ref()?;
@@ -309,9 +319,10 @@ impl DatabaseLocks {
 }
 
 impl Isolation {
-    /// At the owner.
+    /// Runs at the owner: waits for the locks that a share asks for, and grants or refuses them.
     pub(crate) async fn grant_locks(&self, ask: AskLocks) -> Result<Result<u32, Refusal>, Problem> {
-        let (serial, ownership) = (&self.serial, self.role.ownership());
+        let serial = &self.serial;
+        let ownership = self.role.ownership();
         let deadline = Instant::now() + Duration::from_millis(ask.wait_ms);
         serial.join(&ask.key, NO_RUN);
         serial.across.has_work.notify_one();
@@ -319,20 +330,23 @@ impl Isolation {
         let wanted = ask.wanted.iter().map(|(name, is)| (serial.own_name(name), mode(*is)));
         let wanted: Vec<_> = wanted.collect();
         let held = async {
-            // So a later owner polls the share after it has asked, and sees or voids this grant.
+            // Confirm after the request has arrived that this node is still the owner. A later
+            // owner then polls the share after it has asked, and sees or voids this grant.
             ownership.confirm().await?;
             drop(serial.across.may_grant.subscribe().wait_for(|may| *may).await);
             Ok::<_, Problem>(serial.hold(&ask.key, &wanted, deadline).await)
         };
         match ownership.unless_stopping(held).await.transpose()? {
             Some(Ok(())) => Ok(Ok(self.runs.table().epoch)),
-            Some(Err(NotHeld::Refused(why))) => Ok(Err(why)),
-            Some(Err(NotHeld::Decided)) => Err(Problem::new(&codes::BUSY, "its holder has left")),
+            Some(Err(LockWaitError::Refused(why))) => Ok(Err(why)),
+            Some(Err(LockWaitError::Decided)) => {
+                Err(Problem::new(&codes::BUSY, "its holder has left"))
+            }
             None => Err(Problem::new(&codes::STOPPING, "the owner is stopping")),
         }
     }
 
-    /// At the owner.
+    /// Runs at the owner: applies a share's report of the locks that it still needs.
     pub(crate) fn keep_locks(&self, KeepLocks(holders): KeepLocks) -> Ready<Result<(), Problem>> {
         let serial = &self.serial;
         let mut table = serial.lock();
@@ -343,7 +357,7 @@ impl Isolation {
         ready(Ok(()))
     }
 
-    /// At a share.
+    /// Runs at a share: answers a poll with its blocks and all its holders.
     pub(crate) async fn list_locks(
         &self,
         poll: PollLocks,
@@ -354,7 +368,7 @@ impl Isolation {
             let holders = table.members.keys().filter_map(|gid| table.holder(gid));
             (self.role.held_blocks(), holders.collect())
         };
-        // Another share may have its blocks.
+        // Another share may have taken over these blocks, so confirm that this share still counts.
         self.role.ownership().confirm().await?;
         Ok(listed)
     }
@@ -362,14 +376,16 @@ impl Isolation {
 
 /// Makes a share ask the owner for its locks.
 pub(crate) fn use_owners_table(isolation: &Arc<Isolation>, members: &Members) {
-    let (epoch, across) = (isolation.runs.table().epoch, Arc::clone(&isolation.serial.across));
+    let epoch = isolation.runs.table().epoch;
+    let across = Arc::clone(&isolation.serial.across);
     across.owner.get_or_init(|| members.clone());
     let share = LockChangesToReport { epoch, owner: 0, unsent: HashMap::new(), across };
     isolation.serial.lock().at_share = Some(share);
     isolation.role.tasks().spawn(keep_reporting(Arc::clone(isolation), members.clone()));
 }
 
-/// A report that fails is not repeated: the next poll shows the same.
+/// Sends a share's changes to the owner. A report that fails is not repeated, because the next poll
+/// shows the same.
 async fn keep_reporting(isolation: Arc<Isolation>, members: Members) {
     loop {
         isolation.serial.across.has_work.notified().await;
@@ -384,7 +400,8 @@ async fn keep_reporting(isolation: Arc<Isolation>, members: Members) {
 
 /// Polls from the first request on, until the table is empty and nothing has happened for a while.
 pub(crate) async fn keep_polling(isolation: Arc<Isolation>, members: Members) {
-    let (serial, mut heard_of) = (&isolation.serial, Blocks::NONE);
+    let serial = &isolation.serial;
+    let mut heard_of = Blocks::NONE;
     loop {
         serial.across.has_work.notified().await;
         loop {
@@ -400,10 +417,14 @@ pub(crate) async fn keep_polling(isolation: Arc<Isolation>, members: Members) {
     }
 }
 
-/// Returns the blocks that it has heard of.
+/// Asks all shares for their holders, and updates the owner's table. Returns the blocks of the
+/// shares that have answered.
 async fn poll(isolation: &Isolation, members: &Members) -> Blocks {
-    let (serial, owner, mut calls) = (&isolation.serial, isolation.runs.table().epoch, Vec::new());
-    // A share has its member before it asks. So one of these that it does not list has ended.
+    let serial = &isolation.serial;
+    let owner = isolation.runs.table().epoch;
+    let mut calls = Vec::new();
+    // A share notes a member before it asks for locks. So if a share does not list one of these
+    // members, that member has ended.
     let before: Vec<_> =
         serial.lock().members.keys().filter(|it| it.contains('\0')).cloned().collect();
     let map = members.spread.map();
@@ -417,7 +438,9 @@ async fn poll(isolation: &Isolation, members: &Members) -> Blocks {
     let shares = map.shares.iter().zip(&answers);
     let answered: BTreeSet<_> =
         shares.filter(|(_, it)| matches!(it, Ok(Ok(_)))).map(|(share, _)| share.epoch).collect();
-    let (mut table, mut heard_of, mut listed) = (serial.lock(), Blocks::NONE, BTreeSet::new());
+    let mut table = serial.lock();
+    let mut heard_of = Blocks::NONE;
+    let mut listed = BTreeSet::new();
     for (blocks, holders) in answers.into_iter().flatten().flatten() {
         heard_of = heard_of.with(blocks);
         for holder in holders {
@@ -425,7 +448,8 @@ async fn poll(isolation: &Isolation, members: &Members) -> Blocks {
             listed.insert(holder.key);
         }
     }
-    // A branch that was brought back is in no block: only the share that commits it knows of it.
+    // A committed branch that its database lists as prepared again is in no block: only the share
+    // that commits it knows of it.
     let is_heard_of = |key: &str| match epoch_in(key).filter(|_| key.starts_with(BRANCH)) {
         Some(epoch) => answered.contains(&epoch) || map.has_ended(RunId { epoch, number: 0 }),
         None => heard_of.holds(gid_in(key)),

@@ -1,4 +1,9 @@
-//! The wait of a shared holder for the commits of the other holders.
+//! Lets a serializable transaction that holds a database's lock in shared mode wait until the other
+//! holders' decided commits are applied there.
+//!
+//! A statement may have been refused only because such a commit was not visible yet. To abort for
+//! that would not be serializable, so the branch waits here, and is then tried again. In a spread
+//! cluster, the commits of all nodes are awaited.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +14,8 @@ use tokio::time::{sleep_until, timeout_at};
 use super::{DatabaseLocks, Gid, LockName};
 use crate::model::refusal;
 
-/// The pause between two looks doubles from the first to the second. Most commits take about 1 ms.
+/// The pause between two checks doubles from `PAUSE_MIN` to `PAUSE_MAX`. Most commits take about 1
+/// ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -22,7 +28,8 @@ impl DatabaseLocks {
         deadline: Instant,
     ) -> Result<(), Refusal> {
         // `None` until all holders were seen once. Those that are decided later do not count.
-        let (mut awaited, mut pause) = (None::<Vec<Gid>>, PAUSE_MIN);
+        let mut awaited = None::<Vec<Gid>>;
+        let mut pause = PAUSE_MIN;
         loop {
             let committing = match self.owner() {
                 None => Some(self.committing(name)),
