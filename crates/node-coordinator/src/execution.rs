@@ -1,4 +1,7 @@
-//! Carries out the effects of the machines: calls, timers and responses.
+//! Carries out the effects of the transaction machines: calls to participants, timers, and
+//! responses to callers. The machines are pure and do no I/O, so this part does it for them, and
+//! sends each result back as an input. It also has the queues that limit and order the calls at
+//! each resource. The partition's thread enters it through `dispatch` after each turn.
 
 pub(super) mod backlog;
 mod branches;
@@ -107,7 +110,7 @@ impl Execution {
         }
     }
 
-    /// Gives the new ones among these resources their queues.
+    /// Creates the queues of the resources that have none yet.
     pub(crate) fn add_resources(&self, all: &ResourceTable) {
         self.by_resource.grow(|by_resource| {
             for resource in all.values() {
@@ -131,7 +134,8 @@ impl Execution {
         &self.by_resource[&resource.name]
     }
 
-    /// Limits this node to its part of a resource.
+    /// Limits this node to its part of the connections and calls that a resource allows the whole
+    /// cluster.
     pub(crate) fn apply_node_quota(self: &Arc<Self>, resource: &Arc<Resource>) {
         resource
             .apply_node_quota()
@@ -144,7 +148,7 @@ impl Execution {
         self.resources.values().any(|it| it.is_working(self.queues(it).calls.running()))
     }
 
-    /// Lets effects leave.
+    /// Unblocks the partition's thread, which carries out no effect before this call.
     pub(crate) fn allow_effects(&self) {
         self.effects_allowed.get_or_init(|| ());
     }
@@ -179,7 +183,8 @@ impl Execution {
 /// Answers requests about transactions with damaged records, or in blocks that are not here.
 pub(crate) fn refuse(execution: &Execution, refused: Vec<Refused<Transaction>>) {
     for refused in refused {
-        let (is_elsewhere, Refused { input, why }) = (refused.is_elsewhere(), refused);
+        let is_elsewhere = refused.is_elsewhere();
+        let Refused { input, why } = refused;
         if !is_elsewhere {
             tracing::error!(gid = &*input.stream, why, "a transaction's records are damaged");
             // A run that slept is first read when a timer wakes it.

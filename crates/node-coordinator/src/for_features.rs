@@ -1,4 +1,6 @@
-//! What the node's other features may use of the coordinator.
+//! The methods through which the node's other features, such as sagas, flows and the operators'
+//! overview, use the coordinator. They are public only because those features are in another crate,
+//! and are hidden from the documentation.
 //!
 //! They get the parts that take requests or report. The parts that change runs (`runs`,
 //! `isolation`, `execution`, `recovery`, `lifecycle`) are reached only by the methods here.

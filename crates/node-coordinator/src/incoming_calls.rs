@@ -1,4 +1,7 @@
-//! Dispatches each call from another node about transactions to the part that responds to it.
+//! Routes each call about transactions from another node of a spread cluster to the part that
+//! handles it. A call arrives as a name and an encoded body. The owner (leader) serves the state
+//! that exists once in the cluster, such as locks, leases and events, and each share serves the
+//! transactions that it holds. The handlers are in many parts, so this table is above all of them.
 
 use std::future::ready;
 
@@ -24,8 +27,9 @@ impl Transactions {
     #[doc(hidden)]
     pub async fn answer_at_owner(&self, name: &str, body: &[u8]) -> Result<Vec<u8>, Problem> {
         let parts = &self.coordinator().0;
-        let (isolation, resources, recovery) =
-            (parts.isolation(), parts.resources(), parts.recovery());
+        let isolation = parts.isolation();
+        let resources = parts.resources();
+        let recovery = parts.recovery();
         match name {
             ReadSnapshot::NAME => serve(body, |it| self.unscoped().read_for_share(it)).await,
             AskLocks::NAME => serve(body, |it| isolation.grant_locks(it)).await,
@@ -48,8 +52,9 @@ impl Transactions {
         body: &[u8],
     ) -> Result<Vec<u8>, Problem> {
         let parts = &self.coordinator().0;
-        let (isolation, execution, recovery) =
-            (parts.isolation(), parts.execution(), parts.recovery());
+        let isolation = parts.isolation();
+        let execution = parts.execution();
+        let recovery = parts.recovery();
         match name {
             CutStep::NAME => serve(body, |it| isolation.take_cut_step(it)).await,
             PollLocks::NAME => serve(body, |it| isolation.list_locks(it)).await,

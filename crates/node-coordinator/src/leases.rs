@@ -1,8 +1,15 @@
-//! Leases of names, under which applications begin sessions without a request.
+//! Session leases: ranges of preallocated transaction ids ("names"), with which applications begin
+//! transactions in their own database connections (sessions) without a request to the node.
 //!
-//! A lease is stored before it is given out, and until all of its transactions are recorded or can
-//! no longer commit. Meanwhile no search takes their branches for orphans. Only the owner of a
-//! spread cluster has leases; it brings what it finds to the holder of each gid.
+//! The node hears of such a transaction only at its end: from a request, or from the mark (commit
+//! record) that it leaves in a database which may decide by itself. So a lease is stored before it
+//! is given out, and stays stored until all of its transactions are recorded or can no longer
+//! commit. Meanwhile, recovery does not take their prepared branches for orphans. `api` gives out
+//! leases and commits under them, and two background tasks find the transactions that no request
+//! reports.
+//!
+//! In a spread cluster only the owner (leader) has leases, and it sends each decision to the node
+//! that holds the gid.
 
 mod calls;
 mod cuts;
@@ -70,7 +77,8 @@ pub(crate) struct Leases {
     in_use: watch::Sender<BTreeSet<String>>,
     /// The victims of deadlocks that are being aborted.
     giving_way: Mutex<BTreeSet<RunId>>,
-    /// Each cut shares it, so that no database begins to decide that the cut does not hold.
+    /// Each cut (consistent snapshot) holds this for reading, and a new lease with a deciding
+    /// database takes it for writing. So no database begins to decide that the cut has not blocked.
     adding: Arc<tokio::sync::RwLock<()>>,
 }
 
@@ -81,14 +89,15 @@ struct Table {
 }
 
 impl Leases {
-    /// Loads the stored leases. Those from before a loss are left to the operator, with their
-    /// branches: the log may lack decisions about them.
+    /// Loads the stored leases. Leases from before a loss of the log's end are left to the
+    /// operator, with their branches: the log may lack decisions about them.
     pub(crate) fn open(
         resources: &Arc<Resources>,
         documents: Option<Arc<dyn Documents>>,
         retention: Duration,
     ) -> Result<Self, LogError> {
-        let (runs, stored) = (resources.runs(), documents.map(StoredLeases::new));
+        let runs = resources.runs();
+        let stored = documents.map(StoredLeases::new);
         let found = stored.as_ref().map(StoredLeases::read).transpose()?.unwrap_or_default();
         let (last_count, table, in_use, giving_way, adding) = Default::default();
         let leases = Self {
@@ -203,7 +212,8 @@ impl Leases {
         Err(format!("resource `{resource}`: {why}"))
     }
 
-    /// The lock that the decisions of a resource share, and that a cut takes.
+    /// The key of the database lock that a resource's decisions share, and that a cut takes to
+    /// block them.
     fn lock_of(&self, resource: &str) -> i64 {
         let hash = lease::digest(&format!("{}/{resource}", self.runs.cluster()));
         i64::from_be_bytes(std::array::from_fn(|at| hash[at])) & i64::MAX

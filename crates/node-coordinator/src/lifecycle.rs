@@ -1,4 +1,7 @@
-//! Builds the parts, starts their tasks, adds resources, moves blocks, and stops.
+//! Owns all parts of a running coordinator, and starts and stops them in a safe order. It also adds
+//! resources while the node runs, and moves blocks (hash slots) between the nodes of a spread
+//! cluster. These jobs touch every part, so they are above all of them, and the parts need not know
+//! each other's order. The public `Coordinator` is a handle to [`Lifecycle`].
 
 pub(super) mod adding;
 mod claims;
@@ -107,6 +110,7 @@ impl Lifecycle {
         }
     }
 
+    /// Refuses new transactions, waits up to `grace` for running work, and closes the log.
     pub(crate) async fn stop(&self, grace: Duration) {
         self.role.begin_stop();
         // The partition's thread may be blocked until effects may leave; this ends that wait. If

@@ -1,4 +1,8 @@
-//! Compares the resources with the log, and finishes what a crash has left there.
+//! Compares the resources with the log, and finishes the branches that a crash has left there. The
+//! machines resume their recorded transactions by themselves, but they cannot know of a prepared
+//! branch without a record, or of a commit that a database has lost. `lifecycle` starts a regular
+//! search of each resource for such branches. The same part checks the health of resources, answers
+//! participants that ask for a decision, and helps operators after a loss of the log's end.
 
 pub(super) mod ended;
 mod health;
@@ -25,7 +29,8 @@ use super::{
     telemetry::Telemetry,
 };
 
-/// What the searches have found at the resources.
+/// The state of recovery: the results of the searches at the resources, and the parts that it acts
+/// on.
 pub(crate) struct Recovery {
     role: Arc<Role>,
     telemetry: Arc<Telemetry>,
@@ -38,7 +43,7 @@ pub(crate) struct Recovery {
     health: Health,
     other_clusters: ForeignClusterBranches,
     strays: Strays,
-    /// The epochs that were last seen to leave the polled map.
+    /// The epochs of the shares that have most recently left the polled map of the cluster.
     ended_epochs: Mutex<VecDeque<u32>>,
 }
 

@@ -1,5 +1,10 @@
-//! Whether this node runs alone, as the owner of a spread cluster or as a share, and how a
-//! request reaches the node that answers it.
+//! The node's role in its cluster, and the routing of requests that follows from it.
+//!
+//! A node runs alone, as the owner (leader) of a spread cluster, or as a share, which runs the
+//! transactions of some of the 256 blocks (hash slots) of gids. Only the share that has a gid's
+//! block, its holder, may answer for that transaction. The other parts of the coordinator pass
+//! their requests through [`Role`], which runs them here or sends them to the right node, so that
+//! the same code serves all three roles.
 
 pub(super) mod holder_response;
 mod holders;
@@ -42,7 +47,8 @@ pub struct Role {
     ownership: Ownership,
     tasks: Tasks,
     is_stopping: AtomicBool,
-    /// The newest confirmed map. An epoch never begins again, so what has ended there stays so.
+    /// The newest map of the shares that the store has confirmed. An epoch never begins again, so
+    /// an epoch that has ended in this map has ended for good.
     confirmed_map: Mutex<Arc<Map>>,
 }
 
@@ -111,7 +117,7 @@ impl Role {
         if self.ownership.is_handing_over() { Err(Rejected::Stopping) } else { waited }
     }
 
-    /// Refuses a call about gids of which another share holds one.
+    /// Refuses a call if another share holds any of its gids.
     #[doc(hidden)]
     pub fn check_holds<'a>(&self, gids: impl IntoIterator<Item = &'a str>) -> Result<(), Rejected> {
         gids.into_iter().all(|gid| self.holds(gid)).then_some(()).ok_or(Rejected::Stopping)
@@ -129,8 +135,8 @@ impl Role {
         self.ownership.members().map(|members| members.spread.map().last_epoch)
     }
 
-    /// A confirmed map. It is at least as new as this call, unless all these epochs have ended in
-    /// an older one.
+    /// A map of the shares that the store has confirmed. It is at least as new as this call, unless
+    /// all these epochs have ended in an older map.
     pub(crate) async fn map_after(&self, epochs: &BTreeSet<u32>) -> Result<Arc<Map>, Problem> {
         let known = Arc::clone(&self.confirmed_map.lock());
         if epochs.iter().all(|&epoch| known.has_ended(RunId { epoch, number: 0 })) {
@@ -191,7 +197,7 @@ impl Role {
         }
     }
 
-    /// Asks all holders of transactions for what only their memory knows.
+    /// Asks all holders of transactions for state that is only in their memory, and not in the log.
     #[doc(hidden)]
     pub async fn gather<C: Call<Response = Part> + Clone, T: DeserializeOwned, E>(
         &self,
@@ -248,7 +254,8 @@ impl Role {
         within: Duration,
     ) -> (Vec<(u8, C::Response)>, bool) {
         let ClusterRole::Owner(shares) = self.ownership.role() else { return (Vec::new(), true) };
-        let (map, mut calls) = (shares.spread.map(), Vec::new());
+        let map = shares.spread.map();
+        let mut calls = Vec::new();
         for share in &map.shares {
             calls.push(timeout(within, shares.call(To::Share(share.epoch), call.clone())));
         }

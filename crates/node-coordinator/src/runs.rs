@@ -1,4 +1,8 @@
-//! The open transactions: the partition of their machines, their log, and their callers.
+//! Owns the state of the open transactions: the partition that runs their machines, their log, and
+//! the callers that wait for responses. A run is one execution of a transaction, and has an id that
+//! is never reused. The machines live on the partition's thread, so the other parts of the
+//! coordinator send inputs and read state through [`Runs`]. At a start, this module loads the
+//! unfinished transactions from the log.
 
 mod backlog;
 mod callers;
@@ -61,7 +65,8 @@ pub(crate) struct Runs {
     damaged_gids: Mutex<BTreeSet<Arc<str>>>,
 }
 
-/// The start and the end of a plain two-phase commit, of which only the decision is forced.
+/// Whether an input starts or ends a plain two-phase commit. Only the decision of such a
+/// transaction must be synced.
 pub(crate) fn needs_no_sync(input: &Input, saved: Option<&Saved>) -> bool {
     match input {
         Input::Begin(begin) => begin.terms.is_none() && begin.protocol.is_none(),
@@ -99,14 +104,15 @@ const READS_MAX: usize = 16;
 const SAVED_RUNS_MAX: usize = 4_096;
 
 impl Runs {
-    /// Loads the open transactions that do not sleep, and adds the runs of all. One with damaged
-    /// records is reported and does not continue.
+    /// Loads the open transactions that do not sleep, and adds the runs of all open transactions to
+    /// the table. A transaction with damaged records is reported and does not continue.
     pub(crate) fn open(
         (role, telemetry): (&Arc<Role>, &Arc<Telemetry>),
         mut log: Box<dyn NodeLog>,
         settings: RunsSettings,
     ) -> Result<(Arc<Self>, LoadedTransactionLog), LogError> {
-        let (cluster, reader) = (log.cluster().clone(), log.reader());
+        let cluster = log.cluster().clone();
+        let reader = log.reader();
         let table = RunTable::new(log.epoch(), &settings, role.ownership());
         let scans = Scans::new(settings.has_many_writers);
         let loss = Loss::new(&*log, settings)?;
@@ -251,7 +257,8 @@ impl Runs {
         &self,
         question: impl FnOnce(&dyn LogReader) -> Result<T, LogError> + Send + 'static,
     ) -> Result<T, Rejected> {
-        let (reader, turn) = (Arc::clone(&self.reader), Arc::clone(&self.reads).acquire_owned());
+        let reader = Arc::clone(&self.reader);
+        let turn = Arc::clone(&self.reads).acquire_owned();
         let turn = turn.await.map_err(|_| Rejected::Stopping)?;
         let read = self.role.tasks().blocking(move || {
             let _turn = turn;
@@ -280,7 +287,8 @@ impl Runs {
 
     /// A copy of the state of a transaction, from memory or from the log.
     pub(crate) async fn look(&self, gid: &str) -> Result<Option<(Saved, Live)>, Rejected> {
-        let (role, gid) = (Arc::clone(&self.role), Arc::<str>::from(gid));
+        let role = Arc::clone(&self.role);
+        let gid = Arc::<str>::from(gid);
         let looked = self.driver.ask_about(Arc::clone(&gid), move |partition| {
             role.holds(&gid).then(|| partition.look(&gid))
         });
@@ -288,7 +296,7 @@ impl Runs {
         looked.await?.ok_or(Rejected::Stopping)?.map_err(Rejected::from)
     }
 
-    /// What the records of a transaction say.
+    /// The recorded state of a transaction; `None` if it has no records.
     pub(crate) async fn known(&self, gid: &str) -> Result<Option<Known>, Rejected> {
         Ok(self.look(gid).await?.and_then(|(saved, _)| saved.known))
     }
@@ -332,8 +340,8 @@ impl Runs {
         Ok(found.map(Into::into))
     }
 
-    /// The machine's answer. `None` if the wait ended first, or the partition did: it is then not
-    /// known whether the machine took the input.
+    /// Sends an input, and waits for the machine's answer. `None` if the wait ended first, or the
+    /// partition did: it is then not known whether the machine took the input.
     pub(crate) async fn ask_machine(
         &self,
         gid: &str,

@@ -1,4 +1,7 @@
-//! The handle for requests about transactions and resources, in the types of the API.
+//! [`Transactions`], the public handle through which the server and embedding programs run, inspect
+//! and command transactions. It takes and returns the types of the HTTP API, whereas
+//! [`Coordinator`] takes requests that are already checked. Most methods only forward to
+//! [`Scoped`], with a scope that allows everything.
 
 use std::sync::Arc;
 

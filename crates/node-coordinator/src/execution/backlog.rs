@@ -1,7 +1,8 @@
-//! Backlogs: a call that cannot be made now is dropped, and its queue keeps only its id.
-//!
-//! Its machine waits without a timer, so it can be evicted, and keeps its attempts. The queue wakes
-//! it with a retry. Nothing is recorded: after a restart every run asks for its call again.
+//! Keeps the backlog of a slow or failing service out of memory. A call that cannot be made now
+//! "sleeps": its request is dropped, and the queue of its target keeps only its id. Its machine
+//! waits without a timer, so it can be evicted and keeps its attempts, until the queue wakes it
+//! with a retry. Nothing is recorded, because after a restart every run asks for its call again.
+//! `calls` asks here before a call leaves.
 
 mod queue;
 mod refusal;
@@ -102,7 +103,8 @@ impl TargetQueues {
     }
 }
 
-/// Lets the queues follow the machines, whatever has changed them: a call, an abort, an operator.
+/// Updates the queues after each change of a machine, whether a call, an abort or an operator has
+/// caused it.
 pub(crate) fn watch(execution: &Arc<Execution>, partition: &mut Partition<Transaction>) {
     let execution = Arc::clone(execution);
     partition.on_change(Arc::new(move |gid, saved, live, _| {

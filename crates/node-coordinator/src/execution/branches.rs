@@ -1,7 +1,7 @@
-//! Calls to databases, shards and the event store about branches that prepare: prepare, commit,
-//! abort.
-//!
-//! The machine gets exactly one answer for each call, even if its task panics or is stopped.
+//! Makes the calls of two-phase commit to databases, shards and the event store: prepare, commit
+//! and abort. `dispatch` starts a task with one [`BranchCall`] for each such effect, and the vote
+//! or acknowledgement returns to the machine as an input. The machine waits for that input, so it
+//! gets exactly one for each call, even if the task panics or is stopped.
 
 use std::{
     sync::Arc,
@@ -40,7 +40,7 @@ pub(crate) struct BranchCall {
     pub(crate) resource: String,
     /// The values that its work may use, if there is a plan.
     pub(crate) filling: Option<Filling>,
-    /// Whether it is a session that its application keeps, to commit it.
+    /// Whether the branch is a session that its application commits in its own connection.
     pub(super) is_own_commit: bool,
     pub(super) _under_way: Option<BlockPin>,
 }
@@ -53,6 +53,7 @@ pub(crate) struct PrepareTask {
 }
 
 impl BranchCall {
+    /// Runs and prepares the branch's work once isolation allows it, and sends the vote.
     pub(crate) async fn prepare(
         self,
         start: Option<PrepareWait>,
@@ -313,6 +314,7 @@ impl BranchCall {
     }
 }
 
+/// Limits a commit or an abort to `TELL_WITHIN`. After that time its result is unknown.
 pub(crate) async fn within(call: impl Future<Output = Ack>) -> Ack {
     match tokio::time::timeout(TELL_WITHIN, call).await {
         Ok(ack) => ack,
@@ -362,7 +364,7 @@ impl<'a> VoteOnce<'a> {
     fn send(&mut self, vote: Vote) {
         self.sent = true;
         let BranchCall { execution, gid, run, branch, filling, .. } = self.call;
-        // Only records of a plan contain this.
+        // Only the records of a transaction with a plan contain the attempts.
         let tried = filling.as_ref().map(|_| Tried {
             times: 1,
             last_ms: u32::try_from(self.since.elapsed().as_millis()).unwrap_or(u32::MAX),
@@ -398,7 +400,8 @@ impl<'a> AckOnce<'a> {
 
     fn send(&mut self, ack: Ack, resource: &Arc<Resource>) {
         if let Ack::Unknown(answer) | Ack::Unsent(answer) | Ack::Broken(answer) = &ack {
-            let (gid, resource) = (&*self.call.gid, &self.call.resource);
+            let gid = &*self.call.gid;
+            let resource = &self.call.resource;
             tracing::warn!(gid, resource, answer, "a branch is not finished; it is tried again");
         }
         if matches!(ack, Ack::Unknown(_) | Ack::Unsent(_)) {

@@ -1,4 +1,6 @@
-//! Limits how many calls run at a resource at once; the others wait in a queue.
+//! Limits how many calls run at a resource at once, so that the node does not overload it. `calls`
+//! passes each call of a step, undo or delivery through here, and those over the limit wait in a
+//! queue.
 //!
 //! The queue holds requests, not tasks, because a hundred thousand may wait for a slow service.
 //!
@@ -21,7 +23,7 @@ use crate::resources::Resource;
 
 /// The queue of one resource. Bounded by the number of transactions that may be open.
 pub(crate) struct CallQueue {
-    line: Mutex<State>,
+    state: Mutex<State>,
     undo_queued: Notify,
     run_aborted: Notify,
 }
@@ -30,7 +32,7 @@ pub(crate) struct CallQueue {
 struct State {
     running: usize,
     running_max: usize,
-    /// With rising numbers. A call that was put back has 0.
+    /// The waiting calls, with rising numbers. A call that was put back has 0.
     waiting: VecDeque<(u64, QueuedCall)>,
     last_number: u64,
     /// The numbers of the steps and tries in `waiting`, if the resource's pace can limit calls.
@@ -62,8 +64,8 @@ impl State {
 
 impl CallQueue {
     pub(crate) fn new(running_max: usize) -> Self {
-        let line = Mutex::new(State { running_max, ..State::default() });
-        Self { line, undo_queued: Notify::new(), run_aborted: Notify::new() }
+        let state = Mutex::new(State { running_max, ..State::default() });
+        Self { state, undo_queued: Notify::new(), run_aborted: Notify::new() }
     }
 
     /// Makes a call now, or as soon as another one has ended.
@@ -77,19 +79,20 @@ impl CallQueue {
 
     /// Changes how many calls may run. Those that run go on.
     pub(crate) fn limit(execution: &Arc<Execution>, resource: &Arc<Resource>, running_max: usize) {
-        let mut line = execution.queues(resource).calls.lock();
-        let room = running_max.saturating_sub(line.running);
-        let starting = Vec::from_iter((0..room).map_while(|_| line.next_call()));
-        (line.running, line.running_max) = (line.running + starting.len(), running_max);
-        drop(line);
+        let mut state = execution.queues(resource).calls.lock();
+        let room = running_max.saturating_sub(state.running);
+        let starting = Vec::from_iter((0..room).map_while(|_| state.next_call()));
+        (state.running, state.running_max) = (state.running + starting.len(), running_max);
+        drop(state);
         for request in starting {
             Self::run(execution, resource, request);
         }
     }
 
     fn run(execution: &Arc<Execution>, resource: &Arc<Resource>, request: QueuedCall) {
-        let (tasks, execution, resource) =
-            (execution.role.tasks(), Arc::clone(execution), Arc::clone(resource));
+        let tasks = execution.role.tasks();
+        let execution = Arc::clone(execution);
+        let resource = Arc::clone(resource);
         tasks.spawn(async move {
             let mut next = Some(request);
             while let Some(request) = next {
@@ -109,8 +112,8 @@ impl CallQueue {
 
     /// Whether a new call would have to wait.
     pub(crate) fn is_full(&self) -> bool {
-        let line = self.lock();
-        line.running >= line.running_max
+        let state = self.lock();
+        state.running >= state.running_max
     }
 
     /// Waits until an undo is in the queue.
@@ -124,12 +127,12 @@ impl CallQueue {
     pub(super) fn recall(execution: &Execution, run: RunId) {
         for resource in execution.resources.values().filter(|it| it.pace.can_limit()) {
             let queue = &execution.queues(resource).calls;
-            let mut line = queue.lock();
-            while let Some(step) = line.take_step_of(run) {
-                line.undos.push_front(step);
+            let mut state = queue.lock();
+            while let Some(step) = state.take_step_of(run) {
+                state.undos.push_front(step);
                 queue.undo_queued.notify_one();
             }
-            drop(line);
+            drop(state);
             queue.run_aborted.notify_waiters();
         }
     }
@@ -151,42 +154,42 @@ impl CallQueue {
     }
 
     fn enter(&self, request: QueuedCall, is_paced: bool) -> Option<QueuedCall> {
-        let mut line = self.lock();
-        if line.running >= line.running_max {
+        let mut state = self.lock();
+        if state.running >= state.running_max {
             if is_paced && request.is_undo() {
-                line.undos.push_back(request);
+                state.undos.push_back(request);
                 self.undo_queued.notify_one();
             } else {
-                line.last_number += 1;
-                let number = line.last_number;
+                state.last_number += 1;
+                let number = state.last_number;
                 if is_paced && request.is_step() {
-                    line.steps.insert((request.run_id(), number));
+                    state.steps.insert((request.run_id(), number));
                 }
-                line.waiting.push_back((number, request));
+                state.waiting.push_back((number, request));
             }
             return None;
         }
-        line.running += 1;
+        state.running += 1;
         Some(request)
     }
 
     /// Ends a call. Returns the next one, if one waits.
     fn leave(&self) -> Option<QueuedCall> {
-        let mut line = self.lock();
-        let next = if line.running > line.running_max { None } else { line.next_call() };
-        if !line.undos.is_empty() {
+        let mut state = self.lock();
+        let next = if state.running > state.running_max { None } else { state.next_call() };
+        if !state.undos.is_empty() {
             self.undo_queued.notify_one();
         }
         if next.is_none() {
-            line.running -= 1;
+            state.running -= 1;
             // Frees the memory that a burst needed.
-            line.waiting.shrink_to(64);
-            line.undos.shrink_to(64);
+            state.waiting.shrink_to(64);
+            state.undos.shrink_to(64);
         }
         next
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.line.lock()
+        self.state.lock()
     }
 }

@@ -1,9 +1,11 @@
-//! Calls to services, and local transactions at databases: steps, undos, reservations, deliveries,
-//! and asking back.
-//!
-//! The machine gets exactly one answer for each call, even if its task panics or is stopped.
+//! Makes the calls that take effect at once: the steps, undos, reservations and deliveries at
+//! services, workers and databases, and the question to a caller's service whether it has
+//! committed. `dispatch` hands each call over, and the call passes its ordered queue, its backlog
+//! and the resource's limits before it is sent. The machine waits for the result, so it gets
+//! exactly one answer for each call, even if the call's task panics or is stopped.
 
 mod failures;
+mod queued;
 mod workers;
 
 use std::{
@@ -26,6 +28,7 @@ use handfast_runtime::stop_point;
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::failures::is_failure;
+pub(crate) use self::queued::QueuedCall;
 use super::{Execution, backlog::TargetQueue, call_queue::CallQueue, ordered};
 use crate::resources::brokers::ORDER_KEY;
 use crate::{
@@ -45,7 +48,7 @@ const MARKS_NOT_REQUIRED: &str = "this version of the saga was stored without to
 /// The most redirections that one poll follows.
 const REDIRECTS_MAX: usize = 5;
 
-/// A call to make.
+/// A call that a machine has asked for, with the values that fill its template.
 pub(crate) struct CallRequest {
     pub(crate) gid: Arc<str>,
     pub(crate) run: RunId,
@@ -56,7 +59,8 @@ pub(crate) struct CallRequest {
     pub(crate) filling: Filling,
     /// `None` if the call cannot sleep.
     pub(crate) queue: Option<Arc<TargetQueue>>,
-    /// Its right to wait in memory: first for its turn, then for its target.
+    /// The call's right to wait in memory: first for its turn in an ordered queue, then for its
+    /// target.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -127,88 +131,6 @@ impl CallRequest {
     }
 }
 
-/// A request that waits until it may run.
-pub(crate) struct QueuedCall {
-    request: CallRequest,
-    pub(crate) since: Instant,
-}
-
-/// What ends the wait of a call for the resource's pace.
-enum WaitEnd {
-    Turn,
-    Timeout,
-    /// Its run has aborted.
-    Recalled,
-    /// The call gives its place among the running calls to an undo.
-    UndoWaits,
-}
-
-impl QueuedCall {
-    pub(crate) fn gid(&self) -> &str {
-        &self.request.gid
-    }
-
-    pub(super) fn run_id(&self) -> RunId {
-        self.request.run
-    }
-
-    /// Whether it is a step's action or a try.
-    pub(super) fn is_step(&self) -> bool {
-        matches!(self.request.verb, Verb::Do | Verb::Try)
-    }
-
-    /// Whether it is an undo or a cancel.
-    pub(super) fn is_undo(&self) -> bool {
-        matches!(self.request.verb, Verb::Undo | Verb::Cancel)
-    }
-
-    /// Waits until the resource's pace lets the call leave. A step must not wait behind a backlog
-    /// for longer than its caller allows.
-    async fn wait_for_turn(&self, execution: &Execution, resource: &Resource) -> WaitEnd {
-        let CallRequest { run, within, .. } = self.request;
-        let (queue, is_step) = (&execution.queues(resource).calls, self.is_step());
-        let left = within.saturating_sub(self.since.elapsed());
-        if is_step && left.is_zero() {
-            return WaitEnd::Timeout;
-        }
-        tokio::select! {
-            biased;
-            () = queue.until_recalled(execution, run), if is_step => WaitEnd::Recalled,
-            () = resource.pace.turn(self.is_undo()) => WaitEnd::Turn,
-            () = tokio::time::sleep(left), if is_step => WaitEnd::Timeout,
-            () = queue.until_undo_waits(), if !self.is_undo() => WaitEnd::UndoWaits,
-        }
-    }
-
-    pub(crate) async fn run(self, execution: &Arc<Execution>, resource: &Arc<Resource>) {
-        let mut has_waited = false;
-        if resource.pace.is_limited() {
-            let queue = &execution.queues(resource).calls;
-            match Box::pin(self.wait_for_turn(execution, resource)).await {
-                WaitEnd::Turn => has_waited = true,
-                WaitEnd::Timeout | WaitEnd::Recalled => {}
-                WaitEnd::UndoWaits => return queue.put_back(self),
-            }
-        }
-        let Some((Self { request, since }, under_way)) = execution.unless_moving(resource, self)
-        else {
-            return;
-        };
-        let mut asked =
-            ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
-        if let Some(workers) = &resource.workers {
-            return Box::pin(asked.run_function((resource, workers), under_way)).await;
-        }
-        asked.request.permit = None;
-        // A call that began with its last milliseconds would have an unknown result.
-        let waited = if has_waited { Duration::ZERO } else { since.elapsed() };
-        match asked.call(resource, waited).await {
-            Some(reply) => asked.answer(reply),
-            None => asked.accepted(),
-        }
-    }
-}
-
 /// The result of sending a call.
 struct SentCall {
     /// `None` if the service has accepted the call, and replies later.
@@ -235,8 +157,8 @@ struct ReplyOnce<'a> {
 }
 
 impl ReplyOnce<'_> {
-    /// `None` if the service has accepted the call, and replies later. It has `waited` so much of
-    /// its time.
+    /// Makes the call, which has already `waited` for a part of its time limit. Returns `None` if
+    /// the service has accepted the call, and replies later.
     async fn call(&self, resource: &Arc<Resource>, mut waited: Duration) -> Option<Reply> {
         let CallRequest { gid, run, branch, verb, within, filling, .. } = &self.request;
         if resource.can.takes_snapshots
@@ -249,7 +171,8 @@ impl ReplyOnce<'_> {
             return Some(self.reported(Reply::Unsent(fault), None));
         }
         let is_act = matches!(verb, Verb::Do | Verb::Try);
-        // Before the look at the decision, so that an abort either stops the call or sees it.
+        // This comes before the check of the decision, so that an abort either stops the call or
+        // sees it.
         let _running = is_act.then(|| self.execution.isolation.begin_step_call(gid));
         if is_act && self.execution.runs.table().is_decided(*run) {
             return Some(Reply::Unsent("it was decided while the call waited".into()));
@@ -261,7 +184,8 @@ impl ReplyOnce<'_> {
                 false => "all calls that may run there at once were busy".into(),
             }));
         };
-        let (as_texts, content_type) = (resource.reads_texts(), resource.content_type());
+        let as_texts = resource.reads_texts();
+        let content_type = resource.content_type();
         let call = match filling.call_with_type(*verb, *branch, as_texts, content_type.as_deref()) {
             Ok(call) => call,
             Err(missing) => return Some(unfilled(*verb, filling.is_polled(*branch), missing)),
@@ -281,7 +205,8 @@ impl ReplyOnce<'_> {
             stop_point::reach(format_args!("after_{}.{branch}.{item}", kind.name()));
         }
         let fault = reply.as_ref().and_then(fault);
-        let (runs, took) = (&self.execution.runs, calling.took());
+        let runs = &self.execution.runs;
+        let took = calling.took();
         runs.table().answered(*run, *branch, shown, took, fault.as_deref());
         if let Some(status) = status.filter(|_| fault.is_some()) {
             runs.table().note_status(*run, *branch, status);
@@ -291,12 +216,15 @@ impl ReplyOnce<'_> {
             && is_act
             && filling.is_output_checked(*branch)
         {
-            let (of, output) = ((gid, *run, *branch), filling.output(*branch, answer.clone()));
+            let of = (gid, *run, *branch);
+            let output = filling.output(*branch, answer.clone());
             Box::pin(self.execution.check_output(of, &output)).await;
         }
         reply.map(|reply| self.reported(reply, function.as_deref()))
     }
 
+    /// Sends a call in the way that its resource needs: as an SQL step, as an HTTP request, or
+    /// through the participant.
     async fn send(
         &self,
         resource: &Resource,
@@ -305,10 +233,8 @@ impl ReplyOnce<'_> {
         span: &mut AttemptSpan,
     ) -> SentCall {
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
-        let (id, terms) = (
-            self.execution.runs.branch_id(*run, *branch),
-            (within, self.execution.runs.table().epoch),
-        );
+        let id = self.execution.runs.branch_id(*run, *branch);
+        let terms = (within, self.execution.runs.table().epoch);
         if let Some(sql) = call.sql {
             let step = filling.sql_step(Branch { id, gid: Arc::clone(gid) }, *verb, *sql, terms);
             return span.observe(resource.participant.run_step(step)).await.into();
@@ -338,6 +264,7 @@ impl ReplyOnce<'_> {
         }
     }
 
+    /// Sends a call to an HTTP service, and interprets the response by the call's rules.
     async fn request_to(
         &self,
         service: &Service,
@@ -358,7 +285,8 @@ impl ReplyOnce<'_> {
             }
             Err(reply) => return reply.into(),
         };
-        let (status, now) = (response.status(), tokio::time::Instant::now());
+        let status = response.status();
+        let now = tokio::time::Instant::now();
         match status {
             429 => {
                 let retry_after = response.retry_after_ms().map(Duration::from_millis);
@@ -401,7 +329,8 @@ impl ReplyOnce<'_> {
         options: &CallOptions,
     ) -> Result<ServiceResponse<'s>, Reply> {
         let CallRequest { branch, ref filling, .. } = self.request;
-        let (began, within) = (Instant::now(), call.within);
+        let began = Instant::now();
+        let within = call.within;
         let left = || within.saturating_sub(began.elapsed());
         let mut response = service.send(call.clone(), options).await?;
         for _ in 0..REDIRECTS_MAX {
@@ -423,16 +352,19 @@ impl ReplyOnce<'_> {
         self.request.queue.as_deref().filter(|_| is_probed)
     }
 
+    /// Tells the machine that the service has accepted the call, and replies later.
     fn accepted(&mut self) {
         self.answered = true;
         if let Some(queue) = self.probed_queue() {
             queue.note_success();
         }
         let CallRequest { ref gid, run, branch, verb, .. } = self.request;
-        let (undo, now_ms) = (verb == Verb::Undo, self.execution.runs.now_ms());
+        let undo = verb == Verb::Undo;
+        let now_ms = self.execution.runs.now_ms();
         self.execution.runs.send(gid, Input::Accepted { run, branch, undo, now_ms });
     }
 
+    /// Sends the reply to the machine. A finished ordered delivery then lets the next one leave.
     fn answer(&mut self, reply: Reply) {
         self.answered = true;
         let CallRequest { gid, run, branch, verb, filling, .. } = &self.request;
@@ -440,7 +372,8 @@ impl ReplyOnce<'_> {
             queue.note_reply(*run, &reply);
         }
         if let Some(fault) = fault(&reply) {
-            let (gid, name) = (&**gid, verb.name());
+            let gid = &**gid;
+            let name = verb.name();
             let has_workers = self.resource.is_some_and(|it| it.workers.is_some());
             let said = if has_workers { first_line(&fault) } else { &fault };
             tracing::debug!(gid, branch, verb = name, fault = said, "a call was not done");
@@ -453,7 +386,9 @@ impl ReplyOnce<'_> {
                 );
             }
         }
-        let (run, branch, took) = (*run, *branch, self.since.elapsed());
+        let run = *run;
+        let branch = *branch;
+        let took = self.since.elapsed();
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let reply = match (verb, reply) {
             (Verb::Ask, Reply::Refused(refusal)) => Reply::Refused(filling.asked_back(refusal)),

@@ -1,7 +1,9 @@
-//! Takes the credentials of services out of views.
+//! Removes the credentials of services from the views of transactions, because a service may echo a
+//! secret in its response, and users who read a transaction must not see it. `execution` and `api`
+//! call this before a view leaves the node.
 //!
-//! A response loses them when it arrives, unless a later call computes with them. So only such
-//! outputs, and the calls that are made from them, still have any.
+//! Most responses lose their credentials when they arrive. Only the outputs that a later call
+//! computes with, and the calls that are made from them, still have any.
 
 use handfast_log::Entry;
 use handfast_participants::service::Service;
@@ -25,7 +27,8 @@ impl Execution {
         }
     }
 
-    /// For a view with the values of its calls, which may come from the output of any branch.
+    /// Hides credentials in the values of a view's calls, which may come from the output of any
+    /// branch.
     pub(crate) fn hide_credentials_in_calls(&self, view: &mut wire::Transaction) {
         for service in self.services_with_credentials(view) {
             for branch in &mut view.branches {
@@ -41,14 +44,15 @@ impl Execution {
         }
     }
 
-    /// For the records of a timeline, before it cuts their outputs off.
+    /// Hides credentials in the records of a timeline, before it shortens their outputs.
     pub(crate) fn hide_credentials_in_records(&self, view: &wire::Transaction, all: &mut [Entry]) {
         for service in self.services_with_credentials(view) {
             all.iter_mut().for_each(|entry| hide_in_text(service, &mut entry.body));
         }
     }
 
-    /// For a text that is about to be recorded, and that nothing computes with.
+    /// Hides the credentials of all services in a text that is about to be recorded, and that no
+    /// call computes with.
     pub(super) fn hide_all_credentials(&self, text: &mut String) {
         for service in self.resources.keys().filter_map(|it| self.service_with_credentials(it)) {
             hide_in_text(service, text);

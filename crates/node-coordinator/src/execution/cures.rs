@@ -1,4 +1,7 @@
-//! What an operator can do about the responses of a service, and limits that surprise.
+//! Adds cures (hints for operators) and warnings to the view of a transaction whose calls of
+//! services fail. An HTTP status alone does not tell an operator what to do, so the cure names the
+//! response rule or the command that would let the branch continue. A warning shows when a
+//! resource's timeout cuts a step's own timeout short. `Execution::view` calls this.
 
 use handfast_core::{
     plan::Patience,
@@ -20,7 +23,7 @@ impl Execution {
         for ((at, branch), planned) in (0..).zip(&mut view.branches).zip(planned) {
             let call_ms = planned.patience.call_ms.max(planned.persistence.call_ms);
             if call_ms > Patience::STEP.call_ms || planned.patience.call_ms != call_ms {
-                branch.warning = self.cut_short(&branch.resource, call_ms);
+                branch.warning = self.timeout_warning(&branch.resource, call_ms);
             }
             if branch.last_answer.is_none() {
                 continue;
@@ -38,7 +41,7 @@ impl Execution {
                 _ if is_stuck && lacks_location(known, at) => Some(NO_LOCATION.into()),
                 Some(Cure::Text(text)) => Some(text.into()),
                 Some(Cure::Condition { field }) => {
-                    let (within, flag) = place(field);
+                    let (within, flag) = rule_location_and_flag(field);
                     Some(format!(
                         "No `done` rule matches the response, so the call may not have worked. \
                          Look at the service. If this response means success, add a `done` rule \
@@ -47,7 +50,7 @@ impl Execution {
                     ))
                 }
                 Some(Cure::Rule { means, field, list, status }) => {
-                    let (within, flag) = place(field);
+                    let (within, flag) = rule_location_and_flag(field);
                     Some(format!(
                         "If {status} means {means}, add \
                          `responses: {{{list}: [{status}]}}`{within} in the definition, and here: \
@@ -89,7 +92,8 @@ impl Execution {
                 .any(|rule| rule.defines_success())
     }
 
-    fn cut_short(&self, resource: &str, call_ms: u64) -> Option<String> {
+    /// The warning that the resource's `call_timeout_ms` is shorter than the branch's `call_ms`.
+    fn timeout_warning(&self, resource: &str, call_ms: u64) -> Option<String> {
         let limit_ms =
             self.resources.get(resource)?.call_timeout_ms().filter(|it| *it < call_ms)?;
         Some(format!(
@@ -136,7 +140,7 @@ enum Cure {
 }
 
 /// Where the rules of the call in this field are written, and the flag that adds one.
-fn place(field: &str) -> (String, String) {
+fn rule_location_and_flag(field: &str) -> (String, String) {
     match field {
         "" => (String::new(), "--response".into()),
         field => (format!(" to `{field}`"), format!("--{field}-response")),

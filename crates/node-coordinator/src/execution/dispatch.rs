@@ -1,6 +1,8 @@
-//! Carries out effects: calls participants, answers callers, and arms timers.
-//!
-//! This happens on the partition's thread, but every call to a participant is a task of its own.
+//! Hands each effect of the transaction machines to the code that carries it out: it calls
+//! participants, answers callers, and arms timers. The partition calls this on its own thread with
+//! the effects of each turn (a batch of inputs), when their records allow them to leave. That
+//! thread serves all transactions and must not wait, so every call to a participant is a task of
+//! its own.
 
 mod timers;
 
@@ -50,13 +52,16 @@ pub(crate) fn dispatcher(
     execution: Arc<Execution>,
     decided_at: HashMap<(Arc<str>, Index), Position>,
 ) -> impl FnMut(&mut Partition<Transaction>, Effects<Transaction>) + Send + 'static {
-    let (runtime, prepares, mut stuck_log) =
-        (Handle::current(), Prepares::default(), StuckLog::default());
-    let (mut recovered, checks) = (Some(decided_at), Checks::new());
+    let runtime = Handle::current();
+    let prepares = Prepares::default();
+    let mut stuck_log = StuckLog::default();
+    let mut recovered = Some(decided_at);
+    let checks = Checks::new();
     let mut gathered = GatheredCommits::default();
     move |partition, mut effects| {
         execution.effects_allowed.wait();
-        let (execution, _entered) = (&execution, runtime.enter());
+        let execution = &execution;
+        let _entered = runtime.enter();
         if let Some(decided_at) = recovered.take() {
             effects.sort_by_key(|(gid, effect)| match effect {
                 Effect::Call { verb: Verb::Deliver, branch, .. }
@@ -77,9 +82,12 @@ pub(crate) fn dispatcher(
             .telemetry
             .spans()
             .follow(partition, &effects, |gid, saved, live| execution.view(gid, saved, live));
-        let (prepares, checks, stuck_log) = (&prepares, &checks, &mut stuck_log);
-        let (told, commands, held) =
-            (None, Vec::new(), execution.isolation.enter_gates(partition, &effects));
+        let prepares = &prepares;
+        let checks = &checks;
+        let stuck_log = &mut stuck_log;
+        let told = None;
+        let commands = Vec::new();
+        let held = execution.isolation.enter_gates(partition, &effects);
         let mut turn = Turn {
             execution,
             prepares,
@@ -111,7 +119,7 @@ struct Turn<'a> {
     /// Answers that contain the full state of a transaction. They wait until the turn's other
     /// effects have left, so that they show the calls that run now.
     commands: Vec<(Arc<str>, RequestId, Answer)>,
-    /// The branches whose calls wait for a cut.
+    /// The branches whose calls wait until a cut (consistent snapshot) has opened.
     held: BTreeMap<(RunId, Index), WriteWaitingForCut>,
 }
 
@@ -194,7 +202,7 @@ impl Turn<'_> {
             Some(ResponseDetail::WithTimeline) => {
                 return self.commands.push((gid, request, answer));
             }
-            Some(ResponseDetail::WithBranches) => self.with_plan(&gid),
+            Some(ResponseDetail::WithBranches) => self.view_with_branches(&gid),
             Some(ResponseDetail::AnswerOnly) | None => None,
         };
         self.execution.reply(request, answer, known);
@@ -216,7 +224,7 @@ impl Turn<'_> {
 
     /// The current state of a transaction with a plan or with sessions: its caller gets the
     /// branches, too.
-    fn with_plan(&self, gid: &str) -> Option<ViewWithAttempts> {
+    fn view_with_branches(&self, gid: &str) -> Option<ViewWithAttempts> {
         let (saved, live) = self.partition.machine(gid)?;
         saved.known.as_ref().filter(|known| known.plan.is_some() || known.run.is_leased())?;
         let view = self.execution.view(gid, saved, live)?;
@@ -341,7 +349,8 @@ impl Turn<'_> {
         context: Option<CallContext>,
     ) -> BranchCall {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
-        let (execution, _under_way) = (Arc::clone(self.execution), self.execution.under_way(&gid));
+        let execution = Arc::clone(self.execution);
+        let _under_way = self.execution.under_way(&gid);
         let session = self.known(&gid).filter(|known| known.is_session(branch));
         let name = session.and_then(|known| known.branches.get(usize::from(branch)));
         let own_commits = execution.resources.own_commits();
@@ -416,8 +425,8 @@ impl Turn<'_> {
         for armed in open.timers() {
             self.execution.runs.driver().disarm(armed);
         }
-        let (metrics, took) =
-            (self.execution.telemetry.metrics(), open.is_measured().then(|| open.took()));
+        let metrics = self.execution.telemetry.metrics();
+        let took = open.is_measured().then(|| open.took());
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
         // A repeated request has a run of its own.
         if let Some(known) = known.filter(|known| known.run == run) {
@@ -460,8 +469,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Runs after an operator command on this transaction: a delivery that is dealt with must not
-    /// block those behind it.
+    /// Runs after an operator command on this transaction: a delivery that the operator has
+    /// resolved must not block the deliveries behind it.
     fn settle_queues(&self, gid: &Arc<str>) {
         let known = self.partition.machine(gid).and_then(|(saved, _)| saved.known.as_ref());
         for resource in self.execution.resources.values() {

@@ -1,10 +1,11 @@
-//! Ordered deliveries of a share: their queues are in the store, and span all shares.
+//! Orders the deliveries of a spread cluster, so that messages with the same order key are sent one
+//! after the other. Their transactions can run at different shares (nodes), so each queue, or
+//! "lane", is in the common store. The partition writes a delivery's place with the record that
+//! queues or ends it, and this file holds the share's own calls back until the store shows them
+//! first in their lane. The share that ends a delivery wakes the holder of the next one; in case
+//! that message is lost, all lanes are polled. `order` uses this file in place of `ordered`.
 //!
-//! The partition writes a delivery's place with the record that queues or ends it. This file keeps
-//! the share's own calls back until the store has given them their turn. Whoever ends a delivery
-//! wakes the holder of the next one; in case that is lost, all queues are polled.
-//!
-//! A million deliveries may sleep here, so a place is small.
+//! A million deliveries may wait here, so each entry is small.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -43,7 +44,7 @@ use super::{
 };
 use crate::resources::Resource;
 
-/// How often queues are read without a reason. It is also the longest wait for a call that wakes.
+/// How often the queues are polled. It is also the time limit of a call that wakes another share.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Most queues that are read between two turns, and in one poll.
 const READ_AT_ONCE: usize = 1_024;
@@ -71,7 +72,7 @@ struct State {
 struct Lane {
     /// How many places this share has in it.
     own: usize,
-    /// As it was last read.
+    /// The first deliveries of the queue, as they were last read from the store.
     front: Front,
 }
 
@@ -87,7 +88,7 @@ enum WaitingDelivery {
     Asleep(RunId),
 }
 
-/// Tells a share that it has the first of these queues.
+/// Tells a share that it holds the first delivery of each of these queues.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WakeLanes {
     keys: Vec<String>,
@@ -100,7 +101,8 @@ impl Call for WakeLanes {
 }
 
 impl WakeLanes {
-    /// A queue in which the share has nothing yet is read when it gets something.
+    /// Marks the queues to be read. A queue in which the share has no delivery yet is read when it
+    /// gets one.
     pub(crate) async fn at(self, execution: &Execution) -> Result<(), Problem> {
         let Some(lanes) = &execution.lanes else { return Ok(()) };
         let mut state = lanes.state.lock();
@@ -124,7 +126,8 @@ impl Lanes {
         request: CallRequest,
         hold: impl FnOnce(CallRequest) -> Option<CallRequest>,
     ) -> Option<CallRequest> {
-        let (key, mut state) = (Known::lane(&resource.name, key), self.state.lock());
+        let key = Known::lane(&resource.name, key);
+        let mut state = self.state.lock();
         let front = state.lanes.get(&*key).map(|lane| &lane.front);
         if front
             .is_some_and(|front| front.has_turn && is_first(front, &request.gid, request.branch))
@@ -180,7 +183,8 @@ impl Lanes {
         }
     }
 
-    /// Follows a machine's records, whatever has caused them: an answer, a condition, an operator.
+    /// Updates the places of a transaction from its saved state, after any change: an answer, a
+    /// condition, or an operator command.
     fn follow(&self, gid: &Arc<str>, saved: &Saved) {
         let queued = saved.known.as_ref().and_then(Known::queued).unwrap_or_default();
         let mut state = self.state.lock();
@@ -210,7 +214,7 @@ fn is_first(front: &Front, gid: &str, branch: Index) -> bool {
     front.first.as_ref().is_some_and(|(whose, at)| (&**whose, *at) == (gid, branch))
 }
 
-/// The next queues of a map after `cursor`, which moves on. So every queue gets its look.
+/// The next keys of a map after `cursor`, which moves on, so that every queue is read in turn.
 fn next_keys<T>(all: &BTreeMap<Arc<str>, T>, cursor: &mut Option<Arc<str>>) -> Vec<Arc<str>> {
     let from = cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
     let keys = all.range((from, Bound::Unbounded)).take(READ_AT_ONCE);
@@ -290,7 +294,8 @@ pub(crate) fn adopted(
     if unfilled.is_empty() {
         return Ok(());
     }
-    let (entered, mut places) = (ordered::entered_in(partition, unfilled)?, Vec::new());
+    let entered = ordered::entered_in(partition, unfilled)?;
+    let mut places = Vec::new();
     for (gid, saved, _) in partition.machines().filter(|(gid, ..)| unfilled.holds(gid)) {
         for place in saved.known.as_ref().and_then(Known::queued).unwrap_or_default() {
             let at = entered.get(&(Arc::clone(gid), place.branch));
@@ -316,8 +321,9 @@ async fn keep_reading(execution: Arc<Execution>, lanes: Arc<Lanes>, members: Mem
         if lanes.state.lock().changed.is_empty() {
             continue;
         }
-        let (for_job, own, runtime) =
-            (Arc::clone(&execution), Arc::clone(&lanes), Handle::current());
+        let for_job = Arc::clone(&execution);
+        let own = Arc::clone(&lanes);
+        let runtime = Handle::current();
         let job = move |partition: &mut _| {
             let _entered = runtime.enter();
             Ok((read(&for_job, &own, partition)?, Staged::default()))
@@ -326,7 +332,7 @@ async fn keep_reading(execution: Arc<Execution>, lanes: Arc<Lanes>, members: Mem
         if !others.is_empty() {
             execution.role.tasks().spawn(wake(members.clone(), others));
         }
-        // More may be left than one look takes.
+        // More queues may have changed than one read takes.
         lanes.has_work.notify_one();
     }
 }
@@ -344,7 +350,7 @@ fn read(
         let State { changed, read_to, .. } = &mut *own.state.lock();
         next_keys(changed, read_to).iter().filter_map(|key| changed.remove_entry(key)).unzip()
     };
-    // The end of a delivery is a lazy record.
+    // The record that ends a delivery is written lazily, so the store may not have it yet.
     partition.flush(execution.runs.now_ms())?;
     let Some(lanes) = partition.log().lanes() else { return Ok(Vec::new()) };
     let mut others = Vec::new();
@@ -369,7 +375,8 @@ fn read(
 
 /// A share that is not reached finds its turn by its poll, and a new holder when it has loaded.
 async fn wake(members: Members, lanes: Vec<(u8, Arc<str>)>) {
-    let (map, mut by_share) = (members.spread.map(), BTreeMap::<_, Vec<_>>::new());
+    let map = members.spread.map();
+    let mut by_share = BTreeMap::<_, Vec<_>>::new();
     for (block, key) in lanes {
         if let Some(share) = map.holder(block) {
             by_share.entry(share.epoch).or_default().push(key.to_string());

@@ -1,5 +1,7 @@
-//! Knows which calls are under way in each block of a share, and holds new ones back while a block
-//! is about to leave.
+//! Lets a block (hash slot) of a spread cluster move to another node without interrupting a call.
+//! It counts the calls that are under way in each block, and holds new calls back while a block is
+//! about to leave. Otherwise the old and the new holder could call for the same transaction at
+//! once. Calls pin their block here, and `lifecycle::moves` asks which blocks are idle.
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
@@ -25,7 +27,8 @@ struct BlockCalls {
     quiet_since: BTreeMap<u8, Instant>,
     /// The calls of quiet blocks. They are made after all if their block is needed again.
     parked: Vec<(Arc<Resource>, QueuedCall)>,
-    /// When each block left last. A call that was queued before then is its next holder's to make.
+    /// When each block last left this node. A call that was queued before then is dropped, because
+    /// the next holder makes it.
     left_at: BTreeMap<u8, Instant>,
 }
 
@@ -60,7 +63,8 @@ impl Execution {
         Some(moving.enter(&mut moving.state.lock(), block(gid)))
     }
 
-    /// Keeps the block of a new transaction here. It may have begun to leave while that waited.
+    /// Keeps the block of a new transaction here. Fails if the block began to leave while the
+    /// request waited.
     pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockPin>, Rejected> {
         let under_way = self.under_way(gid);
         if self.role.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
@@ -74,7 +78,8 @@ impl Execution {
         call: QueuedCall,
     ) -> Option<(QueuedCall, Option<BlockPin>)> {
         let Some(moving) = &self.moving else { return Some((call, None)) };
-        let (block, mut state) = (block(call.gid()), moving.state.lock());
+        let block = block(call.gid());
+        let mut state = moving.state.lock();
         let has_left = state.left_at.get(&block).is_some_and(|at| call.since <= *at);
         if has_left || moving.holding.phase(block) == Phase::Away {
             return None;
@@ -124,7 +129,8 @@ impl Execution {
         self.lanes.iter().for_each(|lanes| lanes.dropped(blocks));
         self.drop_sleepers(blocks);
         let Some(moving) = &self.moving else { return };
-        let (mut state, now) = (moving.state.lock(), Instant::now());
+        let mut state = moving.state.lock();
+        let now = Instant::now();
         state.left_at.extend(blocks.iter().map(|block| (block, now)));
         state.parked.retain(|(_, call)| !blocks.holds(call.gid()));
         state.parked.shrink_to_fit();

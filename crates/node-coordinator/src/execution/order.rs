@@ -1,4 +1,8 @@
-//! The order of deliveries with one key. Its queues are in memory, or at a share in the store.
+//! The common entry to the queues of ordered deliveries, in which messages with the same order key
+//! are sent one after the other. A single node keeps these queues in memory (`ordered`), and a
+//! spread cluster keeps them in its store (`lanes`), because the deliveries of one key can be at
+//! several nodes. This file chooses between the two, so that `calls` and `dispatch` need not know
+//! the node's role. It also limits how many deliveries wait in memory for their turn.
 
 use std::sync::Arc;
 
@@ -12,7 +16,7 @@ use handfast_log::Position;
 use super::{
     Execution,
     calls::{self, CallRequest},
-    ordered::Released,
+    ordered::DueDelivery,
 };
 use crate::resources::Resource;
 
@@ -69,15 +73,15 @@ impl Execution {
         }
     }
 
-    fn release(self: &Arc<Self>, resource: &Arc<Resource>, delivery: Released) {
+    fn release(self: &Arc<Self>, resource: &Arc<Resource>, delivery: DueDelivery) {
         match delivery {
-            Released::Held(request) => calls::leave(self, resource, *request),
-            Released::Asleep(gid, run, branch) => self.wake_call(&gid, run, branch),
+            DueDelivery::Held(request) => calls::leave(self, resource, *request),
+            DueDelivery::Asleep(gid, run, branch) => self.wake_call(&gid, run, branch),
         }
     }
 
-    /// Keeps a position for a delivery, and returns whether it did. The store has got that with
-    /// the record.
+    /// Reserves a position in memory for a delivery, and returns whether it did. A share needs
+    /// none, because its store has got the position with the record.
     pub(super) fn reserve_in_order(
         &self,
         resource: &Resource,
@@ -134,7 +138,7 @@ impl Execution {
         }
     }
 
-    /// The gid of the first in a delivery's queue, if that is another one.
+    /// The gid of the first delivery in this delivery's queue, unless this delivery is the first.
     pub(super) fn delivered_before(
         &self,
         resource: &Resource,
@@ -148,7 +152,7 @@ impl Execution {
         }
     }
 
-    /// The gid of the second in a delivery's queue, if this one is the first.
+    /// The gid of the second delivery in the queue, if this delivery is the first.
     pub(crate) fn delivered_after(
         &self,
         resource: &Resource,

@@ -1,4 +1,6 @@
-//! Ordered deliveries: at one resource, those with the same key are called one after the other.
+//! The in-memory queues of ordered deliveries: at one resource, deliveries with the same key are
+//! called one after the other. Without them, concurrent calls and retries would let a later message
+//! overtake an earlier one. `order` uses these queues at a node that runs alone.
 //!
 //! Each key has a queue, which exists from its first delivery until its last. Deliveries enter a
 //! queue in the order in which they leave the partition, which is the order of their decisions. A
@@ -49,13 +51,13 @@ struct State {
 type Lane = VecDeque<(u64, Arc<str>)>;
 
 /// A delivery whose wait for its turn ends.
-pub(crate) enum Released {
+pub(crate) enum DueDelivery {
     Held(Box<CallRequest>),
     Asleep(Arc<str>, RunId, Index),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sleep {
+enum SleepState {
     /// Its request is held or under way, or its machine will ask for the call by itself.
     Awake,
     Asleep,
@@ -68,7 +70,7 @@ struct QueuePosition {
     branch: Index,
     key: Arc<str>,
     number: u64,
-    sleep: Sleep,
+    sleep: SleepState,
 }
 
 impl OrderedQueues {
@@ -86,13 +88,13 @@ impl OrderedQueues {
         let is_first = state.is_first(key, number);
         let place =
             state.places.get_mut(&request.gid)?.iter_mut().find(|it| it.number == number)?;
-        let was_woken = std::mem::replace(&mut place.sleep, Sleep::Awake) == Sleep::Woken;
+        let was_woken = std::mem::replace(&mut place.sleep, SleepState::Awake) == SleepState::Woken;
         if is_first {
             return Some(request);
         }
         match hold(request, was_woken) {
             Some(request) => drop(state.held.insert(number, Box::new(request))),
-            None => place.sleep = Sleep::Asleep,
+            None => place.sleep = SleepState::Asleep,
         }
         None
     }
@@ -102,7 +104,7 @@ impl OrderedQueues {
     }
 
     /// The second of a queue, if it sleeps. The caller must wake it.
-    pub(super) fn wake_second(&self, key: &str) -> Option<Released> {
+    pub(super) fn wake_second(&self, key: &str) -> Option<DueDelivery> {
         self.lock().wake(key, 1)
     }
 
@@ -149,7 +151,7 @@ impl OrderedQueues {
     }
 
     /// Removes a finished delivery that was the first. Returns the next, which may be called now.
-    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<Released> {
+    pub(crate) fn finished(&self, key: &str, done: &CallRequest) -> Option<DueDelivery> {
         let mut state = self.lock();
         let number = state.number(key, done)?;
         if !state.is_first(key, number) {
@@ -165,7 +167,7 @@ impl OrderedQueues {
         &self,
         gid: &str,
         still_waits: impl Fn(RunId, Index, &str) -> bool,
-    ) -> Vec<Released> {
+    ) -> Vec<DueDelivery> {
         let mut state = self.lock();
         let goes = |place: &QueuePosition| !still_waits(place.run, place.branch, &place.key);
         let touched = state.take_out(gid, goes);
@@ -188,7 +190,7 @@ impl State {
         let key =
             self.ordered.get_key_value(key).map_or_else(|| key.into(), |(key, _)| key.clone());
         let place =
-            QueuePosition { run, branch, key: Arc::clone(&key), number, sleep: Sleep::Awake };
+            QueuePosition { run, branch, key: Arc::clone(&key), number, sleep: SleepState::Awake };
         let places = self.places.entry(Arc::clone(gid)).or_default();
         *places = std::mem::take(places).into_iter().chain([place]).collect();
         let lane = self.ordered.entry(key).or_insert_with(|| Lane::with_capacity(1));
@@ -232,7 +234,7 @@ impl State {
     }
 
     /// Releases the first of a queue, if it waits for its turn. Removes an empty queue.
-    fn next(&mut self, key: &str) -> Option<Released> {
+    fn next(&mut self, key: &str) -> Option<DueDelivery> {
         let Some(&(first, _)) = self.ordered.get(key)?.front() else {
             self.ordered.remove(key);
             if self.ordered.is_empty() {
@@ -242,15 +244,15 @@ impl State {
             }
             return None;
         };
-        self.held.remove(&first).map(Released::Held).or_else(|| self.wake(key, 0))
+        self.held.remove(&first).map(DueDelivery::Held).or_else(|| self.wake(key, 0))
     }
 
-    fn wake(&mut self, key: &str, at: usize) -> Option<Released> {
+    fn wake(&mut self, key: &str, at: usize) -> Option<DueDelivery> {
         let (number, gid) = self.ordered.get(key)?.get(at)?;
         let mut places = self.places.get_mut(gid)?.iter_mut();
-        let place = places.find(|it| it.number == *number && it.sleep == Sleep::Asleep)?;
-        place.sleep = Sleep::Woken;
-        Some(Released::Asleep(Arc::clone(gid), place.run, place.branch))
+        let place = places.find(|it| it.number == *number && it.sleep == SleepState::Asleep)?;
+        place.sleep = SleepState::Woken;
+        Some(DueDelivery::Asleep(Arc::clone(gid), place.run, place.branch))
     }
 }
 
@@ -339,15 +341,15 @@ mod tests {
         }
     }
 
-    fn gid(released: Option<Released>) -> Option<String> {
+    fn gid(released: Option<DueDelivery>) -> Option<String> {
         released.map(|released| match released {
-            Released::Held(request) => request.gid.to_string(),
-            Released::Asleep(gid, ..) => format!("wake {gid}"),
+            DueDelivery::Held(request) => request.gid.to_string(),
+            DueDelivery::Asleep(gid, ..) => format!("wake {gid}"),
         })
     }
 
-    fn enter(ordered: &OrderedQueues, key: &str, request: CallRequest) -> Option<Released> {
-        ordered.enter(key, request, |request, _| Some(request)).map(Box::new).map(Released::Held)
+    fn enter(ordered: &OrderedQueues, key: &str, request: CallRequest) -> Option<DueDelivery> {
+        ordered.enter(key, request, |request, _| Some(request)).map(Box::new).map(DueDelivery::Held)
     }
 
     fn is_empty(ordered: &OrderedQueues) -> bool {

@@ -1,5 +1,8 @@
-//! Commit protocols, with which shards can finish transactions without this node: their acceptors,
-//! and the messages to and from shards.
+//! The node's side of Paxos commit and three-phase commit, with which shards (Handfast's key-value
+//! stores) can finish a transaction while this node is down. The protocols themselves are in the
+//! machines of `core`. This file chooses the acceptors when `api` begins a transaction, and carries
+//! the messages between the machines and the shards. It also checks that each shard knows its
+//! peers, without which it refuses to prepare.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,10 +74,10 @@ pub(crate) struct Protocols {
     strangers: Strangers,
 }
 
-/// The ways to one shard.
+/// The connections to one shard.
 pub(crate) struct Shard {
     outbox: Outbox,
-    /// To ask it which peers it knows.
+    /// Asks the shard which peers it knows.
     caller: Caller,
 }
 
@@ -235,7 +238,9 @@ impl ProtocolChoice {
         branches: &[Branch],
     ) -> Protocol {
         let members = branches.iter().map(|branch| branch.resource.clone()).collect();
-        let (cluster, gid, Self { algorithm, acceptors }) = (cluster.clone(), gid.into(), self);
+        let cluster = cluster.clone();
+        let gid = gid.into();
+        let Self { algorithm, acceptors } = self;
         Protocol { cluster, run, gid, algorithm, members, acceptors: acceptors.into() }
     }
 }

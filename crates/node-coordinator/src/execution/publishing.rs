@@ -1,8 +1,10 @@
-//! Checks messages before the decision. One that its destination cannot take would be stuck after
-//! the commit, when nothing can be undone.
+//! Checks a transaction's messages to brokers and to the event store before the decision. A message
+//! that its destination cannot take would be stuck after the commit, when nothing can be undone.
+//! `api` calls this for a new transaction or branch, and the calls do so when they get an output
+//! that a message uses.
 //!
-//! Only what is known counts. An output that has not come yet is taken to be as short as can be,
-//! and a broker that does not answer refuses nothing.
+//! Only known facts can refuse a message. An output that has not come yet is taken to be as short
+//! as possible, and a broker that does not answer refuses nothing.
 
 use std::sync::Arc;
 
@@ -104,7 +106,8 @@ impl Execution {
         let Some(new) = NewOutput::of(known, branch, output) else { return Ok(()) };
         let messages = new.check_users(|name| self.resources.get(name)?.content_type())?;
         for (at, planned) in messages {
-            let (user, is_keyless) = (&known.branches[usize::from(at)], is_keyless(planned));
+            let user = &known.branches[usize::from(at)];
+            let is_keyless = is_keyless(planned);
             let checked = self.check_work(&user.resource, &planned.work, is_keyless, new.values());
             checked.await.map_err(|problem| problem.branch(&user.name))?;
         }
@@ -154,7 +157,8 @@ fn check_fits(
     is_keyless: bool,
     destination: Destination,
 ) -> Result<(), Problem> {
-    let (to, size) = (&message.path, brokers::size(message));
+    let to = &message.path;
+    let size = brokers::size(message);
     match destination {
         Destination::Takes { bytes_max: max, .. } if size > max => {
             let detail = format!(

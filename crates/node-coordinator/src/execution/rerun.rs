@@ -1,4 +1,7 @@
-//! Runs a committed branch again that its database has lost.
+//! Runs the statements of a committed branch again, after its database has lost them in a failover
+//! or a restore. The other branches of the transaction have committed, so this repairs the mixed
+//! outcome. The branch's mark (its row in the marker table) keeps the work from being done twice.
+//! `BranchCall::rerun` calls this when the machine asks for it.
 
 use std::time::Duration;
 

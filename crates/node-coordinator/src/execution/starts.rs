@@ -1,4 +1,7 @@
-//! Checks the runs that a transaction will start, while it can still abort.
+//! Checks the sagas that a transaction will start after its commit, while that transaction can
+//! still abort. A start with an invalid input, or one that needs a lock of the starting
+//! transaction, would otherwise be stuck when nothing can be undone. The check runs when the
+//! request arrives, and again when an output that a start uses becomes known.
 
 use std::sync::Arc;
 
@@ -21,7 +24,7 @@ use crate::model::{
 pub(crate) struct StartingTransaction<'a> {
     pub(crate) gid: &'a str,
     pub(crate) terms: &'a Terms,
-    /// With the other values that templates can name.
+    /// The outputs of its branches, and the other values that templates can name.
     pub(crate) outputs: Vec<(String, Proof)>,
     /// The locks of its request; `None` if it has begun, and they must be looked up.
     pub(crate) locks: Option<&'a [Arc<str>]>,

@@ -1,4 +1,7 @@
-//! Gives a machine the verdict about a branch whose turn has come.
+//! Evaluates the rules of a branch whose turn has come, such as its conditions, its list of items
+//! and its time, and sends the verdict to the machine. The rules are expressions over users' data
+//! and may be slow, so they are evaluated on a limited number of other threads, and not on the
+//! partition's thread. `dispatch` calls this for each `Effect::Check`.
 
 use std::{num::NonZero, sync::Arc, time::Duration};
 
@@ -22,7 +25,7 @@ const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Limits how many checks run at once, so that they leave processors to commits.
 pub(crate) struct Checks(Arc<Semaphore>);
 
-/// A branch to check.
+/// A branch whose rules are to be evaluated, with the values that they may use.
 pub(crate) struct Check {
     pub(crate) gid: Arc<str>,
     pub(crate) run: RunId,
@@ -41,11 +44,12 @@ impl Checks {
     /// Gives the machine its verdict. Nothing is evaluated on the calling thread. If the node stops
     /// first, the next one checks again.
     pub(crate) fn start(&self, execution: &Arc<Execution>, check: Check) {
-        if !check.filling.rules(check.branch).is_some_and(has_texts) {
+        if !check.filling.rules(check.branch).is_some_and(has_expressions) {
             let verdict = verdict(&check.filling, check.branch, execution.runs.now_ms());
             return check.answer(execution, verdict);
         }
-        let (places, for_task) = (Arc::clone(&self.0), Arc::clone(execution));
+        let places = Arc::clone(&self.0);
+        let for_task = Arc::clone(execution);
         let under_way = execution.under_way(&check.gid);
         execution.role.tasks().spawn_unboxed(async move {
             let _under_way = under_way;
@@ -115,7 +119,8 @@ impl Check {
     }
 }
 
-fn has_texts(rules: &Rules) -> bool {
+/// Whether the rules have expressions or templates to evaluate.
+fn has_expressions(rules: &Rules) -> bool {
     let has_condition = rules.only_if.is_some() || rules.require.is_some();
     has_condition || rules.for_each.is_some() || matches!(rules.time, Some(Time::Until(_)))
 }

@@ -1,4 +1,7 @@
-//! The views of transactions, with all that this process knows of them.
+//! Builds the API's view of a transaction, and sends responses to waiting callers. `model` can show
+//! only the machine's state, so this file adds the facts that only the running process has: locks,
+//! waits, attempts and hints. It also hides credentials, and withholds an outcome that this node
+//! cannot be sure of. `dispatch` and `api` call it.
 
 use std::sync::Arc;
 
@@ -30,7 +33,8 @@ impl Execution {
         Some(view)
     }
 
-    /// All that this process knows of a transaction. Its timeline is in the log.
+    /// The view of a transaction with its calls and attempts, but without its timeline, which is in
+    /// the log.
     pub(crate) fn shown(&self, gid: &str, saved: &Saved, live: &Live) -> Option<ViewWithAttempts> {
         let mut view = self.view(gid, saved, live)?;
         let known = saved.known.as_ref();

@@ -1,4 +1,7 @@
-//! What a transaction waits for, as far as only this process knows: its timers, queues and locks.
+//! Adds to a transaction's view what each branch waits for, and when its next attempt or deadline
+//! is due. Timers, queues and locks are only in this process's memory, so the view that is built
+//! from the machine cannot show them. Operators need them to see why a transaction makes no
+//! progress. `Execution::view` calls this.
 
 use handfast_core::{
     id::RunId,
@@ -82,7 +85,8 @@ impl Execution {
         }
     }
 
-    /// What the call of a branch waits for, if it is for a worker and none has it.
+    /// Describes the wait of a branch's call, if the call is for a worker and no worker has taken
+    /// it.
     pub(super) fn awaited_worker(&self, gid: &str, resource: &str, at: Index) -> Option<String> {
         self.resources.get(resource)?.workers.as_ref()?.waits_for(gid, at)
     }

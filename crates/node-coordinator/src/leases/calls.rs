@@ -1,4 +1,8 @@
-//! What requests about a leased gid need from its lease. A share asks the owner.
+//! Serves the requests about a transaction whose gid comes from a session lease. The node has no
+//! record of such a transaction before its end, so the lease must supply the run id, the deadline
+//! and the check of the caller's secret, and a database may have decided already. `api` calls this
+//! for commits, aborts and look-ups. Only the owner of a spread cluster has the leases, so other
+//! nodes forward these calls to it.
 
 use futures_util::future::join_all;
 use handfast_core::{
@@ -36,7 +40,7 @@ pub(crate) enum CheckedWork {
     /// The node decides about it.
     Undecided {
         run: RunId,
-        /// Of its sessions.
+        /// The proof of each session's database.
         proofs: Vec<Proof>,
         /// The time until its deadline; 0 if that has passed.
         left_ms: u64,
@@ -49,7 +53,8 @@ pub(crate) enum CheckedWork {
     SeeRecords,
 }
 
-/// Records what a database has decided about a gid, and with `abort` aborts it otherwise.
+/// Asks the owner to record a database's decision about a gid. With `abort`, the transaction is
+/// aborted if there is no such decision.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct AskLease {
     pub(crate) gid: String,
@@ -69,8 +74,8 @@ impl Call for AskLease {
     type Response = Option<Vec<String>>;
 }
 
-/// Leaves a name to the searches if its request ends without a record. It acts on drop, because a
-/// caller may give up while the database hangs.
+/// Hands a leased name to the background search if its request ends without a record. It acts on
+/// drop, because a caller may give up while the database hangs.
 struct RetryOnDrop<'a> {
     lease: &'a Lease,
     name: LeasedName,
@@ -93,7 +98,7 @@ impl Leases {
         let CheckLeased { gid, work } = call;
         let Some((lease, number)) = self.of_gid(&gid) else { return Ok(CheckedWork::SeeRecords) };
         check_secret(&lease, &work.secret)?;
-        let places = work.sessions.iter().map(|it| place_in(&lease, &it.resource));
+        let places = work.sessions.iter().map(|it| require_resource_index(&lease, &it.resource));
         let places = places.collect::<Result<Vec<u8>, _>>()?;
         let name = lease.name(number, places.first().copied());
         let age_ms = lease.age_ms(self.role.time_of_day_ms());
@@ -178,7 +183,7 @@ impl Leases {
         check_secret(&lease, &report.secret)?;
         let mut reported = Vec::new();
         for (resource, numbers) in &report.decided {
-            let first = place_in(&lease, resource)?;
+            let first = require_resource_index(&lease, resource)?;
             let is_wrong = |it: &u16| !NUMBERS.contains(it);
             if !lease.may_decide(lease.name(0, Some(first))) || numbers.iter().any(is_wrong) {
                 let detail = format!("`decided`: `{resource}` cannot have decided these numbers");
@@ -200,9 +205,9 @@ fn check_secret(lease: &Lease, secret: &str) -> Result<(), Problem> {
     Err(problem.cure("Send the `secret` that came with the lease."))
 }
 
-fn place_in(lease: &Lease, resource: &str) -> Result<u8, Problem> {
+fn require_resource_index(lease: &Lease, resource: &str) -> Result<u8, Problem> {
     let missing = || wrong_shape(format!("the lease has no statements for `{resource}`"));
-    lease.place_of(resource).ok_or_else(missing)
+    lease.resource_index(resource).ok_or_else(missing)
 }
 
 fn wrong_shape(detail: String) -> Problem {

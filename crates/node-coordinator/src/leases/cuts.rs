@@ -1,4 +1,8 @@
-//! Keeps databases from deciding while a cut opens, and names the leased branches that wait.
+//! Makes transactions under session leases visible to `isolation`, although the node has not heard
+//! of them yet. A database may commit such a transaction by itself, so its decisions are blocked
+//! while a cut (a consistent snapshot of several databases) opens, or the cut could show half of a
+//! transaction. For deadlock detection, this file also finds which leased branch runs on a waiting
+//! connection.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +22,8 @@ pub(crate) struct DecisionsHeld {
 }
 
 impl DecisionsHeld {
-    /// Returns whether all were held all the while.
+    /// Lets the databases decide again. Returns whether all of them were blocked for the whole
+    /// time.
     pub(crate) async fn release(self) -> bool {
         let released = Vec::from_iter(self.held.into_iter().map(HeldDecisions::release));
         join_all(released).await.into_iter().all(|has_held| has_held)
@@ -26,8 +31,9 @@ impl DecisionsHeld {
 }
 
 impl Leases {
-    /// Holds the databases that may decide for a resource of a cut, and records all that they have
-    /// decided. What is left of those commits is then at the gates. The error says why it failed.
+    /// Blocks the decisions of the databases that may decide for a resource of a cut, and records
+    /// the decisions that they have made. The remaining commits of those transactions then pass the
+    /// gates, where the cut can wait for them. The error says why it failed.
     pub(crate) async fn hold_decisions(
         &self,
         is_in_cut: impl Fn(&str) -> bool,
@@ -66,13 +72,14 @@ impl Leases {
         self.resources.values().any(|resource| resource.may_decide && resource.is_down())
     }
 
-    /// Puts leased branches in place of their connections, where a resource lists only those.
+    /// Replaces connections in `waits` by the leased branches that run on them, for a resource that
+    /// lists only connections.
     pub(crate) async fn name_branches(&self, resource: &str, waits: &mut Vec<Wait>) {
         let is_unnamed = |party: &Party| matches!(party, Party::Session(_));
         if !waits.iter().any(|wait| is_unnamed(&wait.waiter) || is_unnamed(&wait.holder)) {
             return;
         }
-        let here = self.all().into_iter().filter(|lease| lease.place_of(resource).is_some());
+        let here = self.all().into_iter().filter(|lease| lease.resource_index(resource).is_some());
         let names: Vec<_> = here.flat_map(|lease| lease.unheard()).collect();
         if names.is_empty() {
             return;

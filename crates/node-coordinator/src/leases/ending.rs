@@ -1,8 +1,12 @@
-//! Ends what applications have left under leased names, and then the leases.
+//! Aborts the transactions that applications have abandoned under a session lease, and then ends
+//! the lease. The node is not told when such a transaction begins, so a background task searches
+//! the databases for late branches, which would otherwise keep their locks. Aborts by request and
+//! victims of deadlocks take the same path.
 //!
-//! A run is aborted only after its first database can no longer decide, and has not. A lease ends
-//! in this order: it takes no more requests; the clocks of its databases are past all deadlines;
-//! every branch that is left has a record; its marks are read once more.
+//! A run is aborted only when its first database can no longer decide to commit, and has not done
+//! so. A lease ends in this order: it takes no more requests; the clocks of its databases are past
+//! all deadlines; every remaining branch has a record; its marks (commit records) are read once
+//! more.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,17 +34,20 @@ use super::{
 const SEARCH_EVERY: Duration = Duration::from_millis(500);
 /// Most names that are ended at once.
 const AT_ONCE: usize = 32;
-/// How often a first branch is asked whose connection was just ended. Each try waits for it.
+/// How often the node checks a first branch whose connection it has just ended. Each attempt waits
+/// for that end.
 const PREVENT_TRIES: usize = 3;
 
-/// What a resource has of leased runs that has not ended.
-struct Unfinished {
+/// The branches of leased runs that are open or prepared at one resource.
+struct UnfinishedBranches {
     open: OpenBranches,
     prepared: Vec<BranchId>,
 }
 
+/// The background task that searches for late branches while there are leases.
 pub(super) async fn keep_ending(leases: Arc<Leases>) {
-    let (mut in_use, mut prepared_before) = (leases.resources_in_use(), BTreeSet::new());
+    let mut in_use = leases.resources_in_use();
+    let mut prepared_before = BTreeSet::new();
     while in_use.wait_for(|all| !all.is_empty()).await.is_ok() && !leases.role.is_stopping() {
         leases.search(&mut prepared_before).await;
         tokio::time::sleep(SEARCH_EVERY).await;
@@ -48,13 +55,16 @@ pub(super) async fn keep_ending(leases: Arc<Leases>) {
 }
 
 impl Leases {
+    /// Aborts the late runs of the leases that are old enough to have any, and removes the leases
+    /// that are over.
     async fn search(self: &Arc<Self>, prepared_before: &mut BTreeSet<BranchId>) {
-        let (now_ms, mut due) = (self.role.time_of_day_ms(), self.all());
+        let now_ms = self.role.time_of_day_ms();
+        let mut due = self.all();
         due.retain(|lease| lease.age_ms(now_ms) >= lease.deadline_ms);
         due.iter().filter(|it| it.age_ms(now_ms) >= it.lasts_ms()).for_each(|lease| lease.close());
         let found = self.unfinished(&due, Lease::unheard).await;
         let mut late = self.late_runs(&due, &found, prepared_before);
-        // These keep the reason of their first try, which is in `aborting`.
+        // These runs keep the reason of their first abort, which is in `aborting`.
         late.extend(self.unanswered_runs(now_ms));
         let prepared = found.values().flat_map(|found| &found.prepared);
         *prepared_before = prepared.cloned().collect();
@@ -88,16 +98,16 @@ impl Leases {
     fn late_runs(
         &self,
         due: &[Arc<Lease>],
-        found: &BTreeMap<String, Unfinished>,
+        found: &BTreeMap<String, UnfinishedBranches>,
         prepared_before: &BTreeSet<BranchId>,
     ) -> BTreeSet<RunId> {
         let due: BTreeSet<_> = due.iter().map(|lease| lease.id).collect();
         let of = |id: &BranchId| self.of_run(id.run).filter(|(lease, _)| due.contains(&lease.id));
         let mut late = BTreeSet::new();
-        for (resource, Unfinished { open, prepared }) in found {
+        for (resource, UnfinishedBranches { open, prepared }) in found {
             for OpenBranch { id, deadline_ms, .. } in &open.all {
                 let Some((lease, name)) = of(id) else { continue };
-                let began_ms = lease.resource(lease.place_of(resource)).map(|it| it.clock_ms);
+                let began_ms = lease.resource(lease.resource_index(resource)).map(|it| it.clock_ms);
                 let is_late = began_ms.is_some_and(|it| it + deadline_ms <= open.clock_ms);
                 late.extend((is_late && lease.is_unheard(name.number)).then_some(id.run));
             }
@@ -130,7 +140,11 @@ impl Leases {
     }
 
     /// Whether a closed lease without late branches has nothing left to record.
-    async fn is_over(&self, lease: &Arc<Lease>, found: &BTreeMap<String, Unfinished>) -> bool {
+    async fn is_over(
+        &self,
+        lease: &Arc<Lease>,
+        found: &BTreeMap<String, UnfinishedBranches>,
+    ) -> bool {
         if !lease.unanswered.lock().is_empty() {
             return false;
         }
@@ -164,12 +178,12 @@ impl Leases {
         false
     }
 
-    /// By resource. One that does not answer is left out.
+    /// Lists the unfinished branches by resource. A resource that does not answer is left out.
     async fn unfinished(
         &self,
         leases: &[Arc<Lease>],
         names: impl Fn(&Lease) -> Vec<Names>,
-    ) -> BTreeMap<String, Unfinished> {
+    ) -> BTreeMap<String, UnfinishedBranches> {
         let mut wanted = BTreeMap::<&str, Vec<Names>>::new();
         for lease in leases {
             for resource in &lease.resources {
@@ -183,13 +197,18 @@ impl Leases {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// In this order, so that a branch that prepares meanwhile is in one of the lists.
-    async fn unfinished_at(&self, name: &str, names: Vec<Names>) -> Option<(String, Unfinished)> {
+    /// Lists the open branches before the prepared ones, so that a branch that prepares meanwhile
+    /// is in one of the lists.
+    async fn unfinished_at(
+        &self,
+        name: &str,
+        names: Vec<Names>,
+    ) -> Option<(String, UnfinishedBranches)> {
         let open = self.ask(name, |it| Some(it.participant.leasing()?.open_branches(names)));
         let open = open.await.ok()?;
         let mut prepared = self.ask(name, |it| Some(it.participant.all_prepared())).await.ok()?;
         prepared.retain(|id| id.cluster == *self.runs.cluster() && id.run.is_leased());
-        Some((name.into(), Unfinished { open, prepared }))
+        Some((name.into(), UnfinishedBranches { open, prepared }))
     }
 
     /// Aborts the victim of a deadlock, if it is leased. While that lasts, it is picked again.
@@ -210,7 +229,8 @@ impl Leases {
         self.end_name(&lease, (name.number, name.first), why).await
     }
 
-    /// The same, also if it is not known which resource has joined first.
+    /// As `end_run`, by the number of a name. It also works if it is not known which resource has
+    /// joined first.
     pub(super) async fn end_name(
         &self,
         lease: &Arc<Lease>,
@@ -220,7 +240,8 @@ impl Leases {
         let why = lease.aborting.lock().entry(number).or_insert(why).clone();
         let before = self.branches_of(lease, number).await;
         let seen = before.keys().find_map(|id| LeasedName::of(id.run)?.first);
-        let (name, leases) = (lease.name(number, first.or(seen)), std::slice::from_ref(lease));
+        let name = lease.name(number, first.or(seen));
+        let leases = std::slice::from_ref(lease);
         let firsts = (0..).take(lease.resources.len()).map(|place| lease.name(number, Some(place)));
         let firsts = firsts.filter(|one| name.first.is_none_or(|_| *one == name));
         let firsts: Vec<_> = firsts.filter(|one| lease.may_decide(*one)).collect();
@@ -246,7 +267,7 @@ impl Leases {
             0 => lease.resource(name.first),
             _ => {
                 let resource = branches.get(&self.runs.branch_id(name.run(), index))?;
-                lease.resource(lease.place_of(resource))
+                lease.resource(lease.resource_index(resource))
             }
         };
         let run = LeasedRun {
@@ -260,7 +281,7 @@ impl Leases {
         lease.heard(number);
         lease.aborting.lock().remove(&number);
         if recorded == Recorded::Aborted {
-            // Its record may lack some.
+            // The abort's record may lack some of these branches.
             branches.into_iter().for_each(|(id, resource)| self.roll_back(&resource, id));
         }
         Ok(())
@@ -302,7 +323,8 @@ impl Leases {
         }
         let mut why = "its first session has not ended".to_owned();
         for _ in 0..PREVENT_TRIES {
-            let (id, marks) = (id.clone(), first.marks_place());
+            let id = id.clone();
+            let marks = first.marks_place();
             let asked = self
                 .ask(&first.name, |it| Some(it.participant.leasing()?.prevent_decision(id, marks)));
             why = match asked.await {
@@ -338,12 +360,16 @@ impl Leases {
 }
 
 /// Whether a resource's own clock was past all deadlines when it listed its branches.
-fn is_past(lease: &Lease, resource: &LeasedResource, found: &BTreeMap<String, Unfinished>) -> bool {
+fn is_past(
+    lease: &Lease,
+    resource: &LeasedResource,
+    found: &BTreeMap<String, UnfinishedBranches>,
+) -> bool {
     let clock_ms = found.get(&resource.name).map_or(0, |found| found.open.clock_ms);
     clock_ms >= resource.clock_ms + lease.lasts_ms()
 }
 
-/// Sessions whose own names only their application knew. They get those of their resources.
+/// Names sessions after their resources, because only their application knew their own names.
 pub(super) fn unnamed_sessions<'a>(
     resources: impl Iterator<Item = &'a LeasedResource>,
 ) -> Vec<(String, String, Proof)> {

@@ -1,4 +1,7 @@
-//! What the check of a resource says about leases.
+//! The findings about session leases in the check of a resource. They tell an operator by which
+//! path transactions commit at a database, why `may_decide` has no effect, and which prepared
+//! branch keeps its locks because its decision is not known. None of this is visible to
+//! applications, except as slowness. `recovery::health` adds these findings to the others.
 
 use std::sync::Arc;
 
@@ -21,7 +24,8 @@ impl Leases {
         unknown.into_iter().chain(self.cannot_decide(resource).await).collect()
     }
 
-    /// Tells how the plain blocks commit that join this database first, and by which setting.
+    /// Tells by which path, and because of which setting, an SDK's plain transaction blocks commit
+    /// if they join this database first.
     pub(crate) async fn commit_path(&self, resource: &Resource) -> Option<Finding> {
         resource.participant.leasing()?;
         let path = self.describe_path(resource).await?;
@@ -97,7 +101,7 @@ impl Leases {
         })
     }
 
-    /// Why decisions of a lease cannot be known, and the branch if that is so for one only.
+    /// Why the decisions of a lease cannot be known, with the branch if only one is affected.
     fn doubt_about(&self, lease: &Lease) -> Option<(Option<BranchId>, String)> {
         match self.missing_decider(lease) {
             Some(name) => Some((None, format!("resource `{name}` is not configured any more"))),
@@ -105,7 +109,8 @@ impl Leases {
         }
     }
 
-    /// Without this warning, its blocks would only be slower than their user expects.
+    /// Warns that `may_decide` has no effect. Otherwise the transactions would only be slower than
+    /// their user expects.
     async fn cannot_decide(&self, resource: &Resource) -> Option<Finding> {
         (resource.may_decide && !resource.is_down()).then_some(())?;
         let why = match self.trial_templates(resource).await? {

@@ -1,4 +1,8 @@
-//! One lease: what is stored of it, its times, and the names that the node has not heard of.
+//! One session lease: its stored fields, its time limits, and the layout of its gids and secret. A
+//! lease gives an application a range of numbers, each of which names one transaction. The lease
+//! tracks the names that the node has not heard of, because only under these can a database have
+//! decided without the node's knowledge. The other files of `leases` use it to limit their
+//! searches, and to know when the lease can end.
 
 use std::{
     collections::BTreeMap,
@@ -21,12 +25,12 @@ use crate::model::checks::hex;
 
 /// For how long names may be taken. A revoked token can go on for so long.
 const USABLE_MS_MAX: u64 = 10_000;
-/// For the way of the lease to its application, and of a commit to its database.
+/// Extra time for the lease to reach its application, and for a commit to reach its database.
 const MARGIN_MS: u64 = 2_000;
 /// A leased gid ends with a UUID, as other gids of the node do. This is its third group: version 8,
 /// which is for such own layouts.
 const THIRD_GROUP: &str = "-8f45-";
-/// Of that UUID: the bytes up to its third group, and all bytes.
+/// The length in bytes of that UUID up to its third group, and its whole length.
 const UUID_PLACES: (usize, usize) = (13, 36);
 const NUMBER_BYTES: usize = 4;
 
@@ -36,11 +40,11 @@ pub(super) struct StoredLease {
     pub(super) id: LeaseId,
     pub(super) gid_prefix: String,
     pub(super) secret_hash: String,
-    /// By the node's clock, since 1970.
+    /// When the lease was given out, by the node's clock, in ms since 1970.
     pub(super) taken_at_ms: u64,
-    /// Of each transaction, from its begin.
+    /// The time limit of each transaction, from its begin.
     pub(super) deadline_ms: u64,
-    /// In the order of their letters.
+    /// In the order of the letters by which the SQL templates name them.
     pub(super) resources: Vec<LeasedResource>,
 }
 
@@ -52,6 +56,7 @@ pub(super) struct LeasedResource {
     pub(super) database: String,
     /// When the lease began, by this database's clock.
     pub(super) clock_ms: u64,
+    /// Whether this database's commit is the decision for a transaction that joins it first.
     pub(super) decides: bool,
 }
 
@@ -66,7 +71,8 @@ pub(super) struct Lease {
     /// The names of which the node has not heard, as first and last numbers. A start forgets what
     /// it has heard, and then finds the marks of those transactions again.
     unheard: Mutex<BTreeMap<u16, u16>>,
-    /// Those of them that the application has reported as committed, each with its first resource.
+    /// The unheard names that the application has reported as committed, each with its first
+    /// resource.
     pub(super) reported: Mutex<BTreeMap<u16, u8>>,
     /// Why the node is aborting names. Their applications may see the ended connection, and send an
     /// abort of their own, before that is recorded.
@@ -76,7 +82,7 @@ pub(super) struct Lease {
     pub(super) unanswered: Mutex<BTreeMap<u16, Option<u8>>>,
     /// It takes no more requests.
     is_closed: AtomicBool,
-    /// Once it is closed: the resources at which all that is left of it has a record.
+    /// Once the lease is closed: the resources at which all of its remaining branches have records.
     pub(super) cleared: Mutex<Vec<String>>,
     /// A prepared branch about which nothing can be proved, with the cause.
     pub(super) stuck: Mutex<Option<(BranchId, String)>>,
@@ -97,13 +103,13 @@ impl Lease {
         Self { stored, unheard, reported, aborting, unanswered, is_closed, cleared, stuck }
     }
 
-    /// A quarter of the deadline at most. A prepared branch does not show its own deadline, so it
-    /// gets the earliest of its lease.
+    /// For how long the application may take names: a quarter of the deadline at most. A prepared
+    /// branch does not show its own deadline, so it gets the earliest of its lease.
     pub(super) fn usable_ms(&self) -> u64 {
         (self.deadline_ms / 4).min(USABLE_MS_MAX)
     }
 
-    /// After so long, all deadlines have passed.
+    /// The age of the lease at which all deadlines of its transactions have passed.
     pub(super) fn lasts_ms(&self) -> u64 {
         self.usable_ms() + self.deadline_ms + MARGIN_MS
     }
@@ -125,11 +131,12 @@ impl Lease {
         self.is_closed.load(Ordering::SeqCst)
     }
 
+    /// Whether one of its databases may decide a transaction without the node.
     pub(super) fn has_decider(&self) -> bool {
         self.resources.iter().any(|one| one.decides)
     }
 
-    pub(super) fn place_of(&self, resource: &str) -> Option<u8> {
+    pub(super) fn resource_index(&self, resource: &str) -> Option<u8> {
         (0..).zip(&self.resources).find(|(_, one)| one.name == resource).map(|(place, _)| place)
     }
 
@@ -150,10 +157,12 @@ impl Lease {
         format!("{}{number}", self.gid_prefix)
     }
 
+    /// The range of names that has only this number.
     pub(super) fn only(&self, number: u16) -> Vec<Names> {
         vec![Names { lease: self.id, numbers: number..=number }]
     }
 
+    /// The ranges of names of which the node has not heard.
     pub(super) fn unheard(&self) -> Vec<Names> {
         let names = |(first, last): (&u16, &u16)| Names { lease: self.id, numbers: *first..=*last };
         self.unheard.lock().iter().map(names).collect()
@@ -174,8 +183,11 @@ impl Lease {
     }
 }
 
+/// Makes the random prefix of a new lease's gids, and the secret that proves ownership of the
+/// lease.
 pub(super) fn new_prefix_and_secret(scope_prefix: &str) -> (String, String) {
-    let (mut uuid, (third, all)) = (Uuid::now_v7().to_string(), UUID_PLACES);
+    let mut uuid = Uuid::now_v7().to_string();
+    let (third, all) = UUID_PLACES;
     uuid.replace_range(third..third + THIRD_GROUP.len(), THIRD_GROUP);
     let mut random = [0; 23];
     getrandom::fill(&mut random).expect("the system gives random bytes");
@@ -205,7 +217,7 @@ pub(super) fn digest(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
 }
 
-/// What is stored of a secret.
+/// The hash that is stored in place of a secret.
 pub(super) fn hash(secret: &str) -> String {
     hex(&digest(secret)[..16])
 }

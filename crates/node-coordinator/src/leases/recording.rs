@@ -1,4 +1,8 @@
-//! Brings decisions about leased runs to their machines.
+//! Gives the decision about a leased transaction to its machine, which records it in the log. A
+//! transaction under a session lease begins without the node, so this input is the first that its
+//! machine gets; the machine then finishes the branches as usual. The decisions come from `api`,
+//! from marks found in the databases, and from the search for late transactions. In a spread
+//! cluster they are sent to the node that holds each gid.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,7 +41,7 @@ pub(crate) struct LeasedRun {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RecordLeased(Vec<LeasedRun>);
 
-/// What a machine has, once it was brought a decision.
+/// The state of a transaction after its machine was given a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Recorded {
     Aborted,
@@ -67,7 +71,8 @@ impl LeasedRun {
 }
 
 impl Leases {
-    /// At the holder of the gid. `None` if it is not known whether the machine took the decision.
+    /// Gives the decision to the machine. It must run at the holder of the gid. `None` if it is not
+    /// known whether the machine took the decision.
     pub(crate) async fn bring(
         &self,
         run: LeasedRun,
@@ -75,14 +80,16 @@ impl Leases {
         detail: ResponseDetail,
         wait_ms: u64,
     ) -> Result<Option<TransactionAnswer>, Rejected> {
-        let (gid, is_applied) = (run.gid.clone(), run.is_applied);
+        let gid = run.gid.clone();
+        let is_applied = run.is_applied;
         let waiting = self.runs.callers().wait(detail);
         let (case, decision) = run.into_case(decider);
         let brought = LeasedDecision { request: waiting.request, case, decision, is_applied };
         self.runs.ask_machine(&gid, Input::Leased(brought.into()), waiting, wait_ms).await
     }
 
-    /// Returns the gids that are recorded now. The others must be brought again.
+    /// Sends the decisions to the holders of their gids, and returns the gids that are recorded
+    /// now. The other decisions must be sent again.
     pub(super) async fn record(&self, runs: Vec<LeasedRun>) -> Vec<(String, Recorded)> {
         if runs.is_empty() {
             return Vec::new();
@@ -109,7 +116,8 @@ impl Leases {
     }
 
     async fn record_one(&self, run: LeasedRun) -> Option<(String, Recorded)> {
-        let (gid, commits) = (run.gid.clone(), run.decision == Decision::Commit);
+        let gid = run.gid.clone();
+        let commits = run.decision == Decision::Commit;
         if commits && !run.is_applied {
             // Its application is most likely committing the rest now.
             let names = run.sessions.iter().map(|(name, ..)| name.clone()).collect();

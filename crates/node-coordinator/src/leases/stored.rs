@@ -1,4 +1,7 @@
-//! The document with all leases. Changes that come during a write share the next one.
+//! Stores all session leases in one document, and reads it at a start. Without its leases, a
+//! restarted node would roll back branches that a database has decided to commit. The document is
+//! rewritten when a lease is given out or ends, and the changes that come during one write share
+//! the next write.
 
 use std::sync::{
     Arc,
@@ -33,7 +36,7 @@ impl StoredLeases {
         Self { documents, changes: AtomicU64::new(0), written: tokio::sync::Mutex::new(0) }
     }
 
-    /// Without its leases, a node would roll back branches that a database has decided to commit.
+    /// Reads all leases. An unreadable document is an error that stops the start.
     pub(super) fn read(&self) -> Result<Vec<StoredLease>, LogError> {
         let Some(text) = self.documents.get(Collection::SESSION_LEASES)? else {
             return Ok(Vec::new());
@@ -59,7 +62,8 @@ impl Leases {
     /// Returns when the document has all changes up to this call.
     pub(super) async fn store(self: &Arc<Self>) -> Result<(), Problem> {
         let leases = Arc::clone(self);
-        // In a task: if a caller left during its write, that could overtake a later one.
+        // This runs in a task: if a caller left during its write, that write could overtake a later
+        // one.
         let stored = self.role.in_task(async move {
             let stored = leases.stored.as_ref()?;
             let change = stored.changes.fetch_add(1, Ordering::SeqCst) + 1;
@@ -67,7 +71,8 @@ impl Leases {
             if *written >= change {
                 return Some(Ok(()));
             }
-            let (changes, all) = (stored.changes.load(Ordering::SeqCst), leases.all());
+            let changes = stored.changes.load(Ordering::SeqCst);
+            let all = leases.all();
             let documents = Arc::clone(&stored.documents);
             let put = leases.role.tasks().blocking(move || {
                 let leases: Vec<&StoredLease> = all.iter().map(|lease| &***lease).collect();

@@ -1,4 +1,7 @@
-//! Makes new leases, with the statements of their sessions.
+//! Creates a session lease: a range of transaction ids, and for each database the SQL templates
+//! with which an application begins, prepares and commits without asking the node. The lease is
+//! stored before the response leaves, because after a crash recovery would otherwise roll back
+//! branches that a database has decided to commit. `api` calls this for each request for a lease.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -34,7 +37,7 @@ pub(crate) struct WantedLease {
     /// A client that names its resources gives up after a second, so it cannot wait.
     pub(crate) waits_for_slow_resources: bool,
     pub(crate) deadline_ms: u64,
-    /// What the gids must begin with.
+    /// The prefix that the token's scope requires of the gids.
     pub(crate) scope_prefix: String,
 }
 

@@ -1,4 +1,7 @@
-//! Opens the configured resources: at the start, and new ones while the node runs.
+//! Adds resources to a running node when its configuration is reloaded, so that a new database or
+//! service needs no restart. The change is first checked without any effect, and then applied;
+//! `Transactions::change_resources` is its entry. The start enters its own resources into the
+//! tables in the same way.
 //!
 //! A new resource first enters the coordinator's tables, where it is like one that was down at the
 //! start. Requests can name it once it was claimed and searched for orphans.
@@ -17,7 +20,7 @@ use crate::{
     resources::{NewResource, Resource, ResourceOptions},
 };
 
-/// What later resources have in common with those of the start.
+/// The state that is needed to open further resources like those of the start.
 pub(crate) struct ResourceAdditions {
     pub(crate) claimant: Claimant,
     start: Start,
@@ -69,8 +72,8 @@ impl Lifecycle {
         Ok(ResourceChange { lifecycle: Arc::clone(self), rules: Arc::clone(rules), new, headers })
     }
 
-    /// The parts above the resources come first, so that none of them meets a resource that it
-    /// lacks.
+    /// Enters new resources into the tables of all parts. The parts above `resources` come first,
+    /// so that none of them meets a resource that it lacks.
     pub(super) fn add_to_tables(&self, new: Vec<NewResource>) {
         self.resources.add(new, |all| {
             self.isolation.add_resources(all);
@@ -80,8 +83,8 @@ impl Lifecycle {
 }
 
 impl ResourceChange {
-    /// Applies it. The future returns whether requests can name the new resources, or else the node
-    /// has ended. The work goes on if it is dropped.
+    /// Applies the change. The future returns true when requests can name the new resources, and
+    /// false if the node has ended before. The work goes on if the future is dropped.
     pub fn apply(self) -> impl Future<Output = bool> + Send + use<> {
         let Self { lifecycle, rules, new, headers } = self;
         for (participant, Settings { name, service, .. }) in headers {
@@ -110,7 +113,7 @@ async fn add(
         new.into_iter().map(|(configured, one, shard)| (configured, (one, shard))).unzip();
     // The start must have claimed its own resources first.
     lifecycle.role.ownership().until_active().await;
-    let Some(resources) = list(lifecycle, unlisted).await else { return false };
+    let Some(resources) = enter_between_turns(lifecycle, unlisted).await else { return false };
     claims::settle(lifecycle, &resources).await;
     orphans::begin_searches(&lifecycle.recovery, &resources).await;
     lifecycle.consume_replies(rules, resources.iter().map(|resource| &resource.name));
@@ -120,7 +123,7 @@ async fn add(
 }
 
 /// Enters resources into the tables between two turns, so that no effect sees only a part of that.
-async fn list(
+async fn enter_between_turns(
     lifecycle: &Arc<Lifecycle>,
     unlisted: Vec<(NewResource, Option<Shard>)>,
 ) -> Option<Vec<Arc<Resource>>> {

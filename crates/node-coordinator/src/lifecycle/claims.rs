@@ -1,4 +1,7 @@
-//! Claims the resources, and renews the claims. [`crate::ownership`] says what follows from them.
+//! Claims the resources, and keeps renewing the claims. A claim is a lock at a database that keeps
+//! out a second node with the same cluster name, which could otherwise roll back this node's
+//! branches as orphans. The start and the addition of a resource wait here before they use it.
+//! `Ownership` decides from the results whether this node may act.
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,6 +1,7 @@
-//! The end of an owner that hands over: it finishes what its successor would have to abort.
-//!
-//! Sagas are not waited for. The successor continues them from their records.
+//! Lets a node finish its running transactions before it hands over to a successor. To those
+//! transactions a hand-over is a restart, which would abort the ones that are still collecting
+//! votes. `Lifecycle::stop` waits here, for at most its grace time. Sagas are not waited for,
+//! because the successor continues them from their records.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// How long the callers of sagas may still get their outcome.
 const CALLERS_WITHIN: Duration = Duration::from_millis(200);
 
-/// Returns when no transaction needs this very node any more.
+/// Returns when no transaction is left that only this node can finish, and no branch is being
+/// called.
 pub(crate) async fn drain(lifecycle: &Lifecycle) {
     let _ = timeout(CALLERS_WITHIN, lifecycle.runs.callers().emptied()).await;
     // Twice, because a request or an answer may be on its way to the partition.

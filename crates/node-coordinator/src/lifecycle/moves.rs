@@ -1,7 +1,10 @@
-//! Blocks that come to a share's coordinator, or leave it, while it runs.
+//! Moves blocks (the 256 hash slots of gids) to and from this node while it runs, so that a spread
+//! cluster can rebalance when nodes join or leave. The node's share calls `taking` and `giving`
+//! through `Coordinator::adopt` and `Coordinator::drain`.
 //!
-//! To the transactions of a block a move is a restart, at a moment at which it loses nothing: no
-//! call is under way, and no run would be aborted.
+//! To the transactions of a block, a move is a restart, so it needs no protocol of its own. It
+//! happens at a moment at which that restart loses nothing: no call is under way, and no run would
+//! be aborted.
 
 mod giving;
 mod tables;
@@ -13,7 +16,7 @@ use std::{
     time::Instant,
 };
 
-/// What keeps the blocks here that are about to leave.
+/// For how long the blocks that are about to leave, and their transactions, have been waited for.
 #[derive(Default)]
 pub(super) struct Moves {
     /// Since when each block is draining.

@@ -1,4 +1,7 @@
-//! Chooses the implementations and the background tasks of the node's role, once.
+//! Chooses the implementations and the background tasks for the node's role, once at the start. A
+//! node runs alone, as the owner (leader) of a spread cluster, or as a share, which runs some of
+//! the transactions and uses the owner's locks, events and leases. These choices are made in one
+//! place, so that the other parts rarely need to test the role. `start` calls these functions.
 
 use std::sync::Arc;
 
@@ -65,12 +68,14 @@ pub(super) fn documents_for_leases(context: &Context) -> Option<Arc<dyn Document
     (!is_share).then(|| context.storage.documents(Collection::State))
 }
 
-/// The owner reads them for its shares, and passes them on.
+/// Whether this node consumes the replies that arrive at brokers. The owner reads them for its
+/// shares, and passes them on.
 pub(super) fn reads_replies(ownership: &Ownership) -> bool {
     !matches!(ownership.role(), ClusterRole::Share(_))
 }
 
-/// `locks` are the node's own, which a share does not have.
+/// Builds the two parts that differ at a share. `locks` are the node's own, which a share does not
+/// have.
 pub(super) fn isolation_and_execution(
     (resources, leases): (&Arc<Resources>, &Arc<Leases>),
     locks: Option<Locks>,
@@ -120,7 +125,8 @@ pub(super) fn connect(parts: &Lifecycle, partition: &mut Partition<Transaction>)
 
 /// Starts the work with the other nodes that needs the claims.
 pub(super) fn follow_others(parts: &Lifecycle) {
-    let (ownership, tasks) = (parts.role.ownership(), parts.role.tasks());
+    let ownership = parts.role.ownership();
+    let tasks = parts.role.tasks();
     if let Some(members) = ownership.members() {
         tasks.spawn(ended::watch(Arc::clone(&parts.recovery), members.clone()));
     }

@@ -1,4 +1,7 @@
-//! Starts a node.
+//! Builds the parts of a coordinator from its settings, and starts them. The order matters: the log
+//! is loaded first, the resources are claimed before any effect leaves, so that two nodes never act
+//! at once, and the node is ready only after the first search for orphans. `Coordinator::open` and
+//! `Coordinator::start` call this.
 
 use std::{
     collections::BTreeMap,
@@ -93,7 +96,7 @@ struct StartSettings {
     log: Box<dyn NodeLog>,
     hold: Option<Hold>,
     documents_for_leases: Option<Arc<dyn Documents>>,
-    /// `None` at a share, which uses those of the owner.
+    /// `None` at a share, which uses the locks and the event store of the owner.
     locks_and_events: Option<(Locks, Events)>,
     configured: Vec<Settings>,
     options: OptionsByResource,
@@ -171,8 +174,8 @@ impl Lifecycle {
         let StartSettings { log, configured, tasks, ownership, .. } = settings;
         let protocols = Protocols::new(settings.paxos_acceptors, &configured, &tasks);
         let protocols = protocols.map_err(StartError::Resource)?;
-        let (adding, (locks, events)) =
-            (ResourceAdditions::new(start_of(&*log)), settings.locks_and_events.unzip());
+        let adding = ResourceAdditions::new(start_of(&*log));
+        let (locks, events) = settings.locks_and_events.unzip();
         let store = roles::event_store(&ownership, events, log.cluster());
         let new = open_resources(
             store,
@@ -222,7 +225,8 @@ impl Lifecycle {
         let LoadedTransactionLog { mut recovered, loaded_gids, sleeping_gids, ordered_deliveries } =
             loaded;
         self.execution.restore_order(ordered_deliveries);
-        let (partition, tasks) = (&mut recovered.partition, self.role.tasks());
+        let partition = &mut recovered.partition;
+        let tasks = self.role.tasks();
         let decided_at = ordered::entered_in(partition, Blocks::ALL)?;
         for (gid, ..) in partition.machines() {
             self.isolation.database_locks().restore(partition, gid, None);
@@ -236,11 +240,12 @@ impl Lifecycle {
         gates::watch(&self.isolation, partition);
         self.isolation.watch_locks(partition);
         execution::backlog::watch(&self.execution, partition);
-        let (execution, runs) = (Arc::clone(&self.execution), Arc::clone(&self.runs));
+        let execution = Arc::clone(&self.execution);
+        let runs = Arc::clone(&self.runs);
         let on_effects = dispatch::dispatcher(Arc::clone(&execution), decided_at);
         let on_refused = move |refused| execution::refuse(&execution, refused);
         recovered.start(self.runs.callers(), on_effects, on_refused);
-        let on_pruned = move |old| runs.loss().kept_after(old);
+        let on_pruned = move |old| runs.loss().note_pruned_up_to(old);
         partition_host::keep_pruned(tasks, self.runs.driver().clone(), retention, on_pruned);
         tasks.spawn(Arc::clone(self).recover());
         tasks.spawn(sleep::load(Arc::clone(&self.runs), sleeping_gids));
@@ -249,7 +254,7 @@ impl Lifecycle {
 
     /// Claims the resources and lets effects leave. Then searches all resources, now and regularly.
     async fn recover(self: Arc<Self>) {
-        // None is added before this node may act.
+        // No resource is added before this node may act, so this list is complete.
         let resources = Vec::from_iter(self.resources.values().cloned());
         claims::settle(&self, &resources).await;
         self.execution.allow_effects();

@@ -1,4 +1,6 @@
-//! Why a node did not start.
+//! The error of a node that did not start. A node has several logs and stores, and each has its own
+//! way of repair. So the error names the part that failed, and points to the matching section of
+//! the manual.
 
 use std::io;
 

@@ -1,8 +1,11 @@
-//! What follows when a share's epoch ends, and which runs a search may judge.
+//! Cleans up after a share (a node's part of a spread cluster) has ended, and decides which runs a
+//! search for orphans may judge. Each start of a share has its own epoch, and the cluster's map
+//! lists the epochs that are alive. A background task follows that map, and ends the database
+//! sessions of ended shares, which would keep their locks.
 //!
-//! A share that lives may still commit a run that has no record. So only that share judges such a
-//! run, or the owner once the share's epoch has ended. The end must be confirmed *before* the log
-//! is read: a share could otherwise record a commit between the read and its end.
+//! A living share may still commit a run that has no record. So only that share judges such a run,
+//! or the owner (leader) once the share's epoch has ended. The end must be confirmed *before* the
+//! log is read: a share could otherwise record a commit between the read and its end.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -20,7 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Recovery,
-    orphans::{SOON, search},
+    orphans::{FIRST_SEARCH_WAITS, search},
 };
 use crate::resources::Resource;
 
@@ -31,27 +34,29 @@ const RECENT: usize = 16;
 /// Most time for ending sessions. The next claim must not wait longer.
 const END_WITHIN: Duration = Duration::from_secs(3);
 
-/// The runs that one search answers for.
+/// The runs whose branches one search for orphans may judge.
 pub(crate) struct OrphanSearchRuns {
     /// The newest run of this node.
     last: RunId,
-    /// Where shares work: the newest epoch that the store has given out.
+    /// In a spread cluster: the newest epoch that the store has given out.
     last_epoch: Option<u32>,
-    /// At their owner: a confirmed map.
+    /// At the owner of a spread cluster: a confirmed map, which tells the epochs that have ended.
     ended: Option<Arc<Map>>,
 }
 
 impl OrphanSearchRuns {
-    /// For branches that were listed before this call.
+    /// Determines the runs for the branches in `found`, which must have been listed before this
+    /// call.
     pub(crate) async fn of(recovery: &Recovery, found: &InDoubt) -> Result<Self, Problem> {
         let Some(members) = recovery.role.ownership().members() else {
             return Ok(Self { last: recovery.runs.table().last(), last_epoch: None, ended: None });
         };
-        let (polled, is_owner) = (members.spread.map(), recovery.is_owner());
+        let polled = members.spread.map();
+        let is_owner = recovery.is_owner();
         let epochs = found.own.iter().map(|(branch, _)| branch.run.epoch);
         let unclear = epochs.filter(|epoch| {
             *epoch != recovery.runs.table().epoch
-                && (*epoch > polled.last_epoch || is_owner && !lives(&polled, *epoch))
+                && (*epoch > polled.last_epoch || is_owner && !is_epoch_alive(&polled, *epoch))
         });
         let confirmed = recovery.role.map_after(&unclear.collect()).await?;
         Ok(Self {
@@ -85,7 +90,7 @@ impl OrphanSearchRuns {
 }
 
 /// Whether a share of the map has this epoch.
-pub(crate) fn lives(map: &Map, epoch: u32) -> bool {
+pub(crate) fn is_epoch_alive(map: &Map, epoch: u32) -> bool {
     map.shares.iter().any(|share| share.epoch == epoch)
 }
 
@@ -123,9 +128,10 @@ pub(crate) async fn watch(recovery: Arc<Recovery>, members: Members) {
     }
 }
 
-/// It is repeated, because a prepare may still be on its way, and the blocks are not taken yet.
+/// Ends the sessions of ended shares, and searches for their orphans. This is repeated, because a
+/// prepare may still be on its way, and their blocks have no new holder yet.
 async fn clear_up(recovery: Arc<Recovery>, resource: Arc<Resource>, gone: BTreeSet<u32>) {
-    for wait in [Duration::ZERO].into_iter().chain(SOON) {
+    for wait in [Duration::ZERO].into_iter().chain(FIRST_SEARCH_WAITS) {
         sleep(wait).await;
         end_sessions(&recovery, &resource, gone.clone()).await;
         if recovery.is_owner() && !recovery.role.is_stopping() {
@@ -153,7 +159,9 @@ pub(crate) async fn end_sessions(
         if recovery.is_owner() {
             let map = members.spread.map();
             gone.extend(recovery.ended_epochs.lock().iter().copied());
-            gone.extend((1..=map.last_epoch).rev().filter(|it| !lives(&map, *it)).take(RECENT));
+            gone.extend(
+                (1..=map.last_epoch).rev().filter(|it| !is_epoch_alive(&map, *it)).take(RECENT),
+            );
             gone.remove(&recovery.runs.table().epoch);
         }
         let map = recovery.role.map_after(&gone).await.map_err(|why| why.line())?;
@@ -167,8 +175,9 @@ pub(crate) async fn end_sessions(
     }
 }
 
-/// Those of the branches on which other processes work that no living share can be working on.
-/// The epoch of a run does not tell that, because a recorded run moves. Of those, its holder knows.
+/// Of the branches on which other processes work, returns those that no living share can be working
+/// on. The epoch of a run does not tell that, because a recorded run moves between shares. So a
+/// recorded run is judged by its holder, and the others by the owner.
 async fn abandoned(
     recovery: &Recovery,
     members: &Members,

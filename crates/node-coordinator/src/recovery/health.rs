@@ -1,5 +1,8 @@
-//! The health of the resources: which branches are in doubt there and since when, and what keeps a
-//! resource from taking part.
+//! Tracks the health of each resource: which branches are in doubt there and since when, and which
+//! fault keeps it from taking part. Operators need this to notice held locks and wrong settings
+//! before transactions fail. The searches for orphans feed it, and repeat the check when the server
+//! changes. `api` reads it for the list of resources, and runs a full check with a trial branch on
+//! request.
 
 pub(super) mod shares;
 pub(super) mod steps;
@@ -40,7 +43,7 @@ struct ResourceStatus {
     checked_at_ms: u64,
     /// Whether it was read-only at the last search.
     read_only: bool,
-    /// What keeps it from taking part.
+    /// The error that keeps the resource from taking part.
     unfit: Option<String>,
     /// When the marks of SQL steps are pruned next.
     prune_at_ms: Option<u64>,
@@ -72,7 +75,8 @@ impl Health {
 
     /// True once for each time at which the marks of SQL steps are due to be pruned.
     pub(super) fn is_pruning_due(&self, resource: &str) -> bool {
-        let (now_ms, (first_ms, every_ms)) = (now_ms(), PRUNE_AFTER_MS);
+        let now_ms = now_ms();
+        let (first_ms, every_ms) = PRUNE_AFTER_MS;
         let mut all = self.lock();
         let Some(found) = all.get_mut(resource) else { return false };
         let is_due = *found.prune_at_ms.get_or_insert(now_ms + first_ms) <= now_ms;
@@ -132,7 +136,7 @@ fn migrations() -> Finding {
     }
 }
 
-/// Runs a trial branch in a database. Only a check that somebody asks for does this.
+/// Runs a trial branch in a database. Only a check on request does this, and no background check.
 async fn trial(recovery: Arc<Recovery>, resource: Arc<Resource>) -> Finding {
     recovery.role.ownership().why_inactive().await;
     if resource.down().is_some() {
@@ -158,7 +162,7 @@ impl Recovery {
         let told_ms = self
             .resources
             .index_of(resource)
-            .and_then(|place| self.runs.table().oldest_told_ms(place));
+            .and_then(|place| self.runs.table().oldest_decided_retry_ms(place));
         let all = self.health.lock();
         let found = all.get(resource);
         let listed = found.into_iter().flat_map(|found| {
@@ -184,12 +188,12 @@ impl Recovery {
         self.resources_with(stuck.as_ref())
     }
 
-    /// All resources, without a look at the log.
+    /// The views of all resources, without reading the log.
     pub(crate) fn resources_now(&self) -> Vec<wire::Resource> {
         self.resources_with(Some(&self.telemetry.troubles().stuck_by_resource()))
     }
 
-    /// All resources. `stuck` counts the stuck transactions of each.
+    /// The views of all resources. `stuck` counts the stuck transactions of each.
     pub(super) fn resources_with(
         &self,
         stuck: Option<&BTreeMap<String, u64>>,

@@ -1,4 +1,8 @@
-//! Answers participants that ask what was decided for a branch.
+//! Answers a participant that asks for the decision about one of its prepared branches, so that it
+//! can release its locks without waiting for the node's call. A run that is neither open nor
+//! recorded is presumed aborted. That answer is given only when no node can still commit the run,
+//! and the log cannot have lost its decision. In a spread cluster, the inquiry is forwarded to the
+//! node that can tell.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +18,7 @@ use handfast_runtime::Addressed;
 use handfast_wire as wire;
 use serde::{Deserialize, Serialize};
 
-use super::{Recovery, ended::lives};
+use super::{Recovery, ended::is_epoch_alive};
 use crate::{model::Rejected, runs::ResponseDetail};
 
 /// Most time to wait for another node. The participant then asks again.
@@ -71,13 +75,14 @@ impl Recovery {
         else {
             return Ok(self.inquire(branch).await?);
         };
-        // Before the log is read: until its end, a share can record a commit.
-        let map = match lives(&members.spread.map(), run.epoch) {
+        // The share's end is confirmed before the log is read, because a share can record a commit
+        // until it ends.
+        let map = match is_epoch_alive(&members.spread.map(), run.epoch) {
             true => None,
             false => Some(self.role.map_after(&[run.epoch].into()).await?),
         };
         let gid = self.runs.gid_of(run).await?.map(|gid| gid.to_string());
-        let to = match (&gid, map.filter(|map| !lives(map, run.epoch))) {
+        let to = match (&gid, map.filter(|map| !is_epoch_alive(map, run.epoch))) {
             (Some(gid), _) => To::holder_of(gid),
             (None, None) => To::Share(run.epoch),
             (None, Some(_)) if self.runs.loss().is_unclear(None, run) => {

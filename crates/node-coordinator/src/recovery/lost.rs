@@ -1,4 +1,9 @@
-//! Finds branches at the resources that are missing from the log, or belong to another cluster.
+//! Finds the branches at the resources that the node's log lacks, after the log has lost its newest
+//! records. The node cannot know the decisions about them, so it lists them for an operator in
+//! `handfast loss status`: the prepared branches, and the committed ones, which it finds by their
+//! marks (commit records). It also warns of prepared branches of another cluster, which may mean
+//! that the node was started on an empty directory. The submodules guard requests and commands
+//! after such a loss.
 
 mod ending;
 mod events;
@@ -58,8 +63,9 @@ impl Recovery {
             loss.from_ms = last.lines.first().map(|line| line.changed_at_ms);
         }
         let since_ms = loss.from_ms.unwrap_or_default().saturating_sub(EARLIER_MS);
-        let (mut prepared, mut committed) = (Vec::new(), Vec::<wire::LostBranch>::new());
-        let asked = preparing(self).map(async |resource| {
+        let mut prepared = Vec::new();
+        let mut committed = Vec::<wire::LostBranch>::new();
+        let asked = preparing_resources(self).map(async |resource| {
             let asked = async {
                 let prepared = resource.scan().await?.own;
                 let marks = resource.participant.marks_since(since_ms, MARKS_MAX).await;
@@ -68,7 +74,7 @@ impl Recovery {
             let found = timeout(WITHIN, asked).await.map_err(|_| "it is too slow".to_owned());
             (&resource.name, found.and_then(|found| found.map_err(|fault| fault.0)))
         });
-        let mut marked = Marked::new();
+        let mut marked = CommittedByRun::new();
         for (resource, found) in join_all(asked).await {
             let (own, marks) = match found {
                 Ok(found) => found,
@@ -80,14 +86,15 @@ impl Recovery {
             let is_cut = marks.last().is_some_and(|(last, _)| self.runs.loss().is_before(last.run));
             let is_cut = is_cut && marks.len() == MARKS_MAX;
             marked.extend(marks.iter().map(|(id, gid)| (id.run, (gid.clone(), at(id, resource)))));
-            let (own, marks) = (self.runs.unclear(own).await?, unknown(self, marks).await?);
+            let own = self.runs.unclear(own).await?;
+            let marks = commits_not_in_log(self, marks).await?;
             if is_cut || own.len().max(marks.len()) > LISTED_MAX {
                 loss.incomplete.push(format!("`{resource}` may have more than are listed"));
             }
             let own = own.into_iter().take(LISTED_MAX);
-            prepared.extend(own.map(|(id, gid)| (id.run, listed(resource, &id, gid))));
+            prepared.extend(own.map(|(id, gid)| (id.run, lost_branch(resource, &id, gid))));
             committed.extend(marks.into_iter().take(LISTED_MAX).map(|(id, gid)| {
-                wire::LostBranch { committed: true, ..listed(resource, &id, Some(gid)) }
+                wire::LostBranch { committed: true, ..lost_branch(resource, &id, Some(gid)) }
             }));
         }
         for (run, branch) in held::committed(self, &mut loss.incomplete).await? {
@@ -109,14 +116,14 @@ impl Recovery {
 }
 
 /// By run: its gid, and a branch whose mark is in a database.
-type Marked = BTreeMap<RunId, (String, String)>;
+type CommittedByRun = BTreeMap<RunId, (String, String)>;
 
 /// Adds prepared branches, run by run, each with the evidence that its run has committed.
 async fn add_prepared(
     recovery: &Recovery,
     loss: &mut wire::Loss,
     mut prepared: Vec<(RunId, wire::LostBranch)>,
-    marked: &Marked,
+    marked: &CommittedByRun,
 ) {
     prepared.sort_by_key(|(run, _)| *run);
     let runs = prepared.iter().map(|(run, _)| *run).filter(|run| !marked.contains_key(run));
@@ -127,7 +134,7 @@ async fn add_prepared(
     }
     // The event store tells of committed branches only if it is asked for each.
     let runs: Vec<_> = runs.into_iter().take(ASKED_MAX).collect();
-    let (siblings, silent) = committed_of(recovery, &runs).await;
+    let (siblings, silent) = committed_branches_of(recovery, &runs).await;
     loss.incomplete.extend(silent);
     for (run, mut branch) in prepared {
         let (gid, sibling) = marked.get(&run).cloned().unzip();
@@ -138,16 +145,17 @@ async fn add_prepared(
 }
 
 /// A committed branch of each of these runs that has left a mark, and why resources did not tell.
-async fn committed_of(
+async fn committed_branches_of(
     recovery: &Recovery,
     runs: &[RunId],
 ) -> (BTreeMap<RunId, String>, Vec<String>) {
-    let (found, silent) = marked_at(recovery, preparing(recovery).collect(), runs).await;
+    let (found, silent) =
+        find_marks_at(recovery, preparing_resources(recovery).collect(), runs).await;
     (found.iter().map(|(resource, id)| (id.run, at(id, &resource.name))).collect(), silent)
 }
 
 /// The branches of these runs that have left marks at these resources, and why some did not tell.
-async fn marked_at(
+async fn find_marks_at(
     recovery: &Recovery,
     resources: Vec<&Arc<Resource>>,
     runs: &[RunId],
@@ -163,7 +171,8 @@ async fn marked_at(
         let marks = marks.map_err(|_| "it is too slow".to_owned());
         (resource, marks.and_then(|marks| marks.map_err(|fault| fault.0)))
     });
-    let (mut found, mut silent) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut silent = Vec::new();
     for (resource, marks) in join_all(asked).await {
         match marks {
             Ok(marks) => {
@@ -183,7 +192,8 @@ async fn marked_at(
 pub(crate) async fn finding(recovery: &Recovery, resource: &Resource) -> Option<Finding> {
     recovery.runs.loss().position().filter(|_| !resource.can.takes_calls)?;
     let lost = recovery.runs.unclear(resource.participant.in_doubt().await.ok()?.own).await.ok()?;
-    let (count, (first, _)) = (lost.len(), lost.first()?);
+    let count = lost.len();
+    let (first, _) = lost.first()?;
     Some(Finding {
         level: Level::Warning,
         code: "lost_branches",
@@ -196,20 +206,22 @@ pub(crate) async fn finding(recovery: &Recovery, resource: &Resource) -> Option<
 }
 
 /// The resources at which branches are prepared.
-fn preparing(recovery: &Recovery) -> impl Iterator<Item = &Arc<Resource>> {
+fn preparing_resources(recovery: &Recovery) -> impl Iterator<Item = &Arc<Resource>> {
     recovery.resources.values().filter(|resource| !resource.can.takes_calls)
 }
 
+/// Names a branch and its resource, for a message.
 fn at(branch: &BranchId, resource: &str) -> String {
     format!("{branch} at `{resource}`")
 }
 
-fn listed(resource: &str, id: &BranchId, gid: Option<String>) -> wire::LostBranch {
+fn lost_branch(resource: &str, id: &BranchId, gid: Option<String>) -> wire::LostBranch {
     wire::LostBranch { resource: resource.into(), id: id.to_string(), gid, ..Default::default() }
 }
 
-/// Those branches that are from before the loss, and whose runs the log lacks or has not committed.
-async fn unknown(
+/// Keeps the branches that are from before the loss, and whose runs the log lacks or has not
+/// committed.
+async fn commits_not_in_log(
     recovery: &Recovery,
     mut before: Vec<(BranchId, String)>,
 ) -> Result<Vec<(BranchId, String)>, Rejected> {
@@ -258,7 +270,7 @@ impl PreparedAtStart {
 }
 
 impl ForeignClusterBranches {
-    /// Handles the result of a search. A branch of a living node has ended by the second one.
+    /// Handles the result of a search. A branch of a living node has ended by the second search.
     pub(crate) async fn searched(
         &self,
         recovery: &Recovery,
@@ -271,7 +283,7 @@ impl ForeignClusterBranches {
             None => {
                 let branches = match found.foreign {
                     0 => Some(BTreeSet::new()),
-                    _ => prepared(recovery, resource).await,
+                    _ => foreign_prepared(recovery, resource).await,
                 };
                 let first = branches.map(PreparedAtStart::new);
                 self.0.lock().extend(first.map(|first| (name.clone(), first)));
@@ -285,7 +297,7 @@ impl ForeignClusterBranches {
             }
             Some(false) => {
                 let has_any = self.0.lock().get(name).is_some_and(|it| !it.branches.is_empty());
-                if has_any && let Some(still) = prepared(recovery, resource).await {
+                if has_any && let Some(still) = foreign_prepared(recovery, resource).await {
                     let now = Instant::now();
                     self.0
                         .lock()
@@ -296,7 +308,7 @@ impl ForeignClusterBranches {
         }
     }
 
-    /// The warning about those that are still prepared.
+    /// The warning about the branches of other clusters that are still prepared.
     pub(crate) async fn finding(
         &self,
         recovery: &Recovery,
@@ -306,9 +318,10 @@ impl ForeignClusterBranches {
         if at_start.is_empty() {
             return None;
         }
-        let now = prepared(recovery, resource).await?;
+        let now = foreign_prepared(recovery, resource).await?;
         let first = at_start.intersection(&now).next()?;
-        let (count, other) = (at_start.intersection(&now).count(), &first.cluster);
+        let count = at_start.intersection(&now).count();
+        let other = &first.cluster;
         Some(Finding {
             level: Level::Warning,
             code: "other_cluster",
@@ -326,7 +339,7 @@ impl ForeignClusterBranches {
     }
 }
 
-async fn prepared(recovery: &Recovery, resource: &Resource) -> Option<BTreeSet<BranchId>> {
+async fn foreign_prepared(recovery: &Recovery, resource: &Resource) -> Option<BTreeSet<BranchId>> {
     let all = timeout(WITHIN, resource.participant.all_prepared()).await.ok()?.ok()?;
     Some(all.into_iter().filter(|branch| branch.cluster != *recovery.runs.cluster()).collect())
 }

@@ -1,4 +1,6 @@
-//! Recovery of orphaned branches, at the start and as long as the node runs.
+//! Finds and finishes orphans: prepared branches that no running transaction will finish, and that
+//! would keep their locks for ever. `lifecycle` starts one task for each resource, which searches
+//! at the start and then regularly.
 //!
 //! Decided transactions come back from the log. Branches of *undecided* ones are found at the
 //! participants. If a branch of ours is prepared there, and its run is neither open nor decided, it
@@ -39,7 +41,7 @@ use crate::{
 
 /// Time between the searches right after the start. A prepare that the dead node sent may arrive at
 /// a participant after the first search.
-pub(super) const SOON: [Duration; 4] = [Duration::from_millis(500); 4];
+pub(super) const FIRST_SEARCH_WAITS: [Duration; 4] = [Duration::from_millis(500); 4];
 
 /// Most orphans of a resource that are finished at once.
 const FINISHED_AT_ONCE: usize = 64;
@@ -51,7 +53,8 @@ type LoggedDecision = (Decision, Vec<(Proof, bool)>);
 pub(crate) async fn begin_searches(recovery: &Arc<Recovery>, of: &[Arc<Resource>]) {
     let first_searches = of.iter().filter_map(|resource| {
         let is_awaited = !resource.is_at_owner();
-        let (for_task, resource) = (Arc::clone(recovery), Arc::clone(resource));
+        let for_task = Arc::clone(recovery);
+        let resource = Arc::clone(resource);
         let searched = recovery.role.in_task(async move {
             end_sessions(&for_task, &resource, BTreeSet::new()).await;
             search(&for_task, &resource).await;
@@ -63,7 +66,8 @@ pub(crate) async fn begin_searches(recovery: &Arc<Recovery>, of: &[Arc<Resource>
 }
 
 async fn keep_searching(recovery: Arc<Recovery>, resource: Arc<Resource>) {
-    let (mut waits, interval) = (SOON.into_iter(), recovery.search_every);
+    let mut waits = FIRST_SEARCH_WAITS.into_iter();
+    let interval = recovery.search_every;
     while !recovery.role.is_stopping() {
         let wait = waits.next().unwrap_or(interval);
         // A resource may come back with prepared branches that are orphans.
@@ -74,7 +78,8 @@ async fn keep_searching(recovery: Arc<Recovery>, resource: Arc<Resource>) {
 
 /// One search of one resource.
 pub(crate) async fn search(recovery: &Arc<Recovery>, resource: &Arc<Resource>) {
-    // Before the scan: an older list says nothing about a branch that came back since.
+    // This list is taken before the scan, because an older scan says nothing about a branch that
+    // came back since.
     let failed = recovery.isolation.not_committed_again(resource);
     let Ok(mut prepared) = resource.scan().await else {
         return resource.start_probe();
@@ -83,39 +88,41 @@ pub(crate) async fn search(recovery: &Arc<Recovery>, resource: &Arc<Resource>) {
         return;
     }
     forget_gone(recovery, resource, failed, &prepared);
-    let Ok(reach) = OrphanSearchRuns::of(recovery, &prepared).await else { return };
-    recovery.strays.take_out(recovery, (resource, &reach), &mut prepared).await;
+    let Ok(search_runs) = OrphanSearchRuns::of(recovery, &prepared).await else { return };
+    recovery.strays.take_out(recovery, (resource, &search_runs), &mut prepared).await;
     roles::after_scan(recovery, resource, &prepared).await;
     let listed = Listed::new(prepared.own.into_iter().map(|(branch, _)| {
         let run = branch.run;
         (branch, run)
     }));
     let is_active = |run| recovery.runs.table().gid(run).is_some();
-    let later = listed.iter().find(|(_, run)| reach.is_ahead(*run) && !is_active(*run));
+    let later = listed.iter().find(|(_, run)| search_runs.is_ahead(*run) && !is_active(*run));
     if let Some(branch) = later.map(|(branch, _)| branch.clone()) {
         return fence(recovery, resource, &branch).await;
     }
     let brought_back = brought_back(recovery, &listed).await;
-    let suspects = listed.suspects_among(|run| reach.has(run) && !is_active(run));
+    let suspects = listed.suspects_among(|run| search_runs.has(run) && !is_active(run));
     if suspects.is_empty() && brought_back.is_empty() {
         return;
     }
-    // Before the log is read: a lease ends only when its decisions are there.
+    // The leases are checked before the log is read, because a lease ends only when its decisions
+    // are in the log.
     let leased = suspects.runs().into_iter().filter(|run| recovery.isolation.leases().has(*run));
     let leased: Vec<_> = leased.collect();
-    let Ok(mut decided) = decided(recovery, &reach, suspects.runs()).await else { return };
+    let Ok(mut decided) = decided(recovery, &search_runs, suspects.runs()).await else { return };
     leased.into_iter().for_each(|run| _ = decided.entry(run).or_insert(None));
-    leave_lost(recovery, resource, suspects.runs(), &mut decided);
+    exclude_lost_runs(recovery, resource, suspects.runs(), &mut decided);
     let judged = suspects.judge(&decided);
     let judged = judged.iter().map(|(branch, told)| (branch.clone(), told.cloned()));
     let judged: Judged<_, _> = judged.chain(brought_back).collect();
-    // What was read is the whole truth only if no other owner has written before.
+    // The records that were read are complete only if no other node has taken over and written.
     let Ok(()) = recovery.role.ownership().confirm().await else { return };
     let Ok(still) = resource.scan().await else { return };
     let orphans = judged.orphans(&still.own.into_iter().map(|(branch, _)| branch).collect());
     let found = orphans.len();
     let ends = stream::iter(orphans).map(|(branch, told)| {
-        let (for_task, resource) = (Arc::clone(recovery), Arc::clone(resource));
+        let for_task = Arc::clone(recovery);
+        let resource = Arc::clone(resource);
         recovery.role.in_task(async move { finish(&for_task, &resource, branch, told).await })
     });
     let ends = ends.buffer_unordered(FINISHED_AT_ONCE);
@@ -154,7 +161,8 @@ fn forget_gone(
     failed.iter().for_each(|branch| recovery.isolation.committed_again(resource, branch));
 }
 
-/// False also while it is not known what became of an append.
+/// Whether the log can be trusted and the resource is up. False also while the result of an append
+/// to the log is not known.
 fn may_judge(recovery: &Recovery, resource: &Resource) -> bool {
     let is_log_known = recovery.role.tasks().failure().is_none()
         && recovery.role.ownership().check_available().is_ok();
@@ -163,7 +171,7 @@ fn may_judge(recovery: &Recovery, resource: &Resource) -> bool {
 
 /// Excludes runs from before a loss that are not in the log. The lost part may hold a decision
 /// about them, so their branches are left alone.
-fn leave_lost(
+fn exclude_lost_runs(
     recovery: &Recovery,
     resource: &Resource,
     runs: BTreeSet<RunId>,
@@ -172,7 +180,7 @@ fn leave_lost(
     for run in runs.into_iter().filter(|run| recovery.runs.loss().is_before(*run)) {
         let is_unknown = !decided.contains_key(&run);
         decided.entry(run).or_insert(None);
-        if is_unknown && recovery.runs.loss().is_first_left() {
+        if is_unknown && recovery.runs.loss().is_first_unclear_branch() {
             let resource = &resource.name;
             tracing::error!(
                 resource,
@@ -203,10 +211,10 @@ async fn brought_back(
         let told = recovery.runs.ask(move |partition| {
             let told = some.into_iter().filter_map(|(gid, branch)| {
                 let told = match partition.machine(&gid) {
-                    Some((saved, live)) => told_before(saved, live, &branch),
+                    Some((saved, live)) => decision_if_finished(saved, live, &branch),
                     None => {
                         let (saved, live) = partition.look(&gid).ok()??;
-                        told_before(&saved, &live, &branch)
+                        decision_if_finished(&saved, &live, &branch)
                     }
                 };
                 Some((branch, Some(told?)))
@@ -221,7 +229,7 @@ async fn brought_back(
 
 /// The decision that a branch has carried out; `None` if it has not, or if an operator has declared
 /// how it ended.
-fn told_before(saved: &Saved, live: &Live, branch: &BranchId) -> Option<LoggedDecision> {
+fn decision_if_finished(saved: &Saved, live: &Live, branch: &BranchId) -> Option<LoggedDecision> {
     let known = saved.known.as_ref().filter(|known| known.run == branch.run)?;
     let fate = &known.branches.get(usize::from(branch.index))?.fate;
     let has_finished = match fate {
@@ -277,7 +285,8 @@ async fn finish(
             resource.abort(branch.clone(), Proof::default(), is_session).await
         }
     };
-    // What is to commit is ours, and is tried again until the node has the right.
+    // A branch that must commit is ours, and is tried again until the node's database user has the
+    // right to finish it.
     let commits = matches!(told, Some((Decision::Commit, _)));
     if !commits && matches!(ack, Ack::Broken(_)) && recovery.strays.give_up(resource, &branch).await
     {
@@ -298,7 +307,7 @@ async fn finish(
 /// open, or is damaged. The next search may find the decision.
 async fn decided(
     recovery: &Recovery,
-    reach: &OrphanSearchRuns,
+    search_runs: &OrphanSearchRuns,
     runs: BTreeSet<RunId>,
 ) -> Result<BTreeMap<RunId, Option<LoggedDecision>>, Rejected> {
     let recorded = recovery.runs.read(move |reader| {
@@ -311,10 +320,13 @@ async fn decided(
         Ok(recorded)
     });
     let told = |run: RunId, entries: Result<Vec<Entry>, LogError>| {
-        // Its holder finishes it, and knows what a cut or a loss holds back.
+        // The node that holds an open transaction finishes it, and knows whether a cut or a loss
+        // holds its calls back.
         let is_open = |entries| known_from(entries).is_none_or(|known| !known.finished);
         // A leased run can have become active since it was looked for.
-        if (reach.has_other_holders() || run.is_leased()) && entries.as_deref().is_ok_and(is_open) {
+        if (search_runs.has_other_holders() || run.is_leased())
+            && entries.as_deref().is_ok_and(is_open)
+        {
             return None;
         }
         let told = entries.ok().and_then(|entries| decision(run, &entries));
@@ -356,7 +368,7 @@ mod tests {
         let cluster = Cluster::new("c").expect("a name");
         let told = |saved: &Saved, run, index| {
             let branch = BranchId { cluster: cluster.clone(), run, index };
-            told_before(saved, &live, &branch).map(|(decision, _)| decision)
+            decision_if_finished(saved, &live, &branch).map(|(decision, _)| decision)
         };
         assert_eq!(told(&saved, run, 0), Some(Decision::Commit));
         assert_eq!(told(&saved, run, 1), None, "it is being told");

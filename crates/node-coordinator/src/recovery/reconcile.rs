@@ -1,4 +1,6 @@
-//! Reconciliation: compares the data of a database, or of the event store, with the log.
+//! Reconciliation: compares the data of a database, or of the event store, with the log, to find
+//! committed work that the resource has lost. A transaction that differs becomes mixed, so that an
+//! operator sees it. The search for orphans starts a comparison, and operators can request one.
 //!
 //! A standby that took over, or a restored copy, may lack the last transactions that were committed
 //! at the old server. Each branch left a mark with its work, so where the mark is missing, the work
@@ -57,8 +59,9 @@ struct Server {
     name: Option<String>,
     /// When it last answered this process.
     seen_at_ms: Option<u64>,
+    /// Whether a comparison is running now.
     is_compared: bool,
-    /// Its last comparison has found all that it lost, unless it came before this time.
+    /// The last comparison has found all lost branches from this time on, in ms since 1970.
     covers_from_ms: u64,
 }
 
@@ -117,7 +120,7 @@ impl Servers {
 /// server was restarted.
 pub(super) async fn after_change(recovery: Arc<Recovery>, changed: ServerChanged) {
     let ServerChanged { resource: name, server, seen_at_ms } = changed;
-    let compared = newest(&recovery, &recovery.resources[&name], seen_at_ms).await;
+    let compared = compare_newest(&recovery, &recovery.resources[&name], seen_at_ms).await;
     recovery.servers.compared(&name, compared.is_ok().then_some(&*server));
     match compared {
         Ok((0, asked)) => tracing::debug!(resource = name, server, asked, "nothing is lost"),
@@ -136,13 +139,16 @@ pub(super) async fn after_change(recovery: Arc<Recovery>, changed: ServerChanged
 /// Compares from the newest transaction back. Ends with a page without differences that goes back
 /// to a time when the previous server was known to answer. Returns how many branches differ, and
 /// how many were compared.
-async fn newest(
+async fn compare_newest(
     recovery: &Arc<Recovery>,
     resource: &Arc<Resource>,
     seen_at_ms: u64,
 ) -> Result<(usize, u64), Rejected> {
-    let (mut query, mut certain_ms) = (PageQuery::default(), None);
-    let (mut found, mut asked, mut empty_pages) = (0, 0, 0);
+    let mut query = PageQuery::default();
+    let mut certain_ms = None;
+    let mut found = 0;
+    let mut asked = 0;
+    let mut empty_pages = 0;
     loop {
         let page = compare(recovery, resource, &query).await?;
         found += page.found.len();
@@ -173,10 +179,11 @@ struct PageQuery {
     is_dry: bool,
 }
 
-/// The result of a page.
+/// The result of comparing one page of transactions with their marks.
 struct ComparedPage {
     found: Vec<wire::Differing>,
     asked: u64,
+    /// How many branches the resource could not tell about.
     untold: u64,
     /// When its transactions changed last, newest first.
     changed_ms: Vec<u64>,
@@ -242,9 +249,12 @@ async fn compare(
     resource: &Arc<Resource>,
     query: &PageQuery,
 ) -> Result<ComparedPage, Rejected> {
-    let (node, name, wanted) = (Arc::clone(recovery), resource.name.clone(), query.clone());
-    let read =
-        recovery.runs.read(move |reader| page(reader, &name, &wanted, || node.role.is_stopping()));
+    let node = Arc::clone(recovery);
+    let name = resource.name.clone();
+    let wanted = query.clone();
+    let read = recovery
+        .runs
+        .read(move |reader| read_page(reader, &name, &wanted, || node.role.is_stopping()));
     let (lines, next) = read.await?;
     if recovery.role.is_stopping() {
         return Err(Rejected::Stopping);
@@ -266,7 +276,8 @@ async fn compare(
     };
     let untold = marks.iter().filter(|mark| **mark == Mark::Unknown).count() as u64;
     warn_of_unproved_commits(resource, &ended, &marks);
-    let (mut found, mut differences) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut differences = Vec::new();
     for (one, mark) in ended.iter().zip(&marks) {
         let committed = *mark == Mark::Present;
         if *mark == Mark::Unknown || committed == one.committed {
@@ -305,7 +316,8 @@ fn warn_of_unproved_commits(resource: &Resource, ended: &[FinishedBranch], marks
     }
 }
 
-/// Returns when the partition has taken them, so that a list of mixed transactions shows them.
+/// Sends the differences to their machines. Returns when the partition has taken them, so that a
+/// list of mixed transactions shows them.
 async fn record(recovery: &Recovery, differences: &[Difference]) -> Result<(), Rejected> {
     for Difference { gid, run, branch, committed } in differences.iter().cloned() {
         let detail = match committed {
@@ -321,7 +333,7 @@ async fn record(recovery: &Recovery, differences: &[Difference]) -> Result<(), R
 
 /// The transactions of a page, and where the next one begins. It is cut short when the node stops,
 /// because a hand-over waits for it, and each line is a round trip to the store.
-fn page(
+fn read_page(
     reader: &dyn LogReader,
     resource: &str,
     query: &PageQuery,
@@ -355,7 +367,7 @@ async fn ended(
     for line in closed {
         let known = line.saved.as_ref().and_then(|saved| saved.known.as_ref());
         all.extend(known.into_iter().flat_map(|known| {
-            ended_of(known, &Live::default(), resource, (&line.gid, line.at_ms))
+            finished_branches_of(known, &Live::default(), resource, (&line.gid, line.at_ms))
         }));
     }
     let open: Vec<_> = open.into_iter().map(|line| (line.gid, line.at_ms)).collect();
@@ -363,7 +375,8 @@ async fn ended(
     Ok(all)
 }
 
-/// The same for open transactions, each with the time of its last change.
+/// The finished branches of open transactions, each of which comes with the time of its last
+/// change.
 async fn ended_in_memory(
     recovery: &Recovery,
     resource: &str,
@@ -371,13 +384,14 @@ async fn ended_in_memory(
 ) -> Result<Vec<FinishedBranch>, Rejected> {
     let mut all = Vec::new();
     for some in open.chunks(TURN_MAX) {
-        let (some, name) = (some.to_vec(), resource.to_owned());
+        let some = some.to_vec();
+        let name = resource.to_owned();
         let found = recovery.runs.ask(move |partition| {
             let mut found = Vec::new();
             for (gid, at_ms) in some {
                 let Ok(Some((saved, live))) = partition.look(&gid) else { continue };
                 let Some(known) = &saved.known else { continue };
-                found.extend(ended_of(known, &live, &name, (&gid, at_ms)));
+                found.extend(finished_branches_of(known, &live, &name, (&gid, at_ms)));
             }
             found
         });
@@ -386,7 +400,7 @@ async fn ended_in_memory(
     Ok(all)
 }
 
-fn ended_of(
+fn finished_branches_of(
     known: &Known,
     live: &Live,
     resource: &str,

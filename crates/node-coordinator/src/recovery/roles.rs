@@ -1,5 +1,7 @@
-//! What follows from the scan of a resource. A share leaves most of it to the owner, which does it
-//! once for all.
+//! Starts the work that follows each scan of a resource: reconciliation if its server has changed,
+//! a health check, and the pruning of old marks. In a spread cluster every node scans, but this
+//! work is needed only once. So a share only reports a changed server, and leaves the rest to the
+//! owner (leader). The search for orphans calls this.
 
 use std::sync::Arc;
 
@@ -39,7 +41,8 @@ pub(super) async fn after_scan(
         tasks.spawn(reconcile::after_change(Arc::clone(recovery), changed));
     }
     if is_check_due {
-        let (recovery, resource) = (Arc::clone(recovery), Arc::clone(resource));
+        let recovery = Arc::clone(recovery);
+        let resource = Arc::clone(resource);
         tasks.spawn(async move { drop(health::check(&recovery, &resource).await) });
     }
     if resource.can.takes_sql_steps && recovery.health.is_pruning_due(&resource.name) {

@@ -1,4 +1,5 @@
-//! Strays: transactions that others have prepared under ids of this cluster.
+//! Detects strays: transactions that another program has prepared under ids of this cluster. The
+//! search for orphans calls this to set them aside before it judges the prepared branches.
 //!
 //! A branch of a run that this node has not begun yet may be that of a second node, and then this
 //! one must stop. But any user of a database can prepare under any id. So the node stops only if
@@ -30,11 +31,12 @@ const CURE: &str = "find who prepared it. If another node of this cluster gave o
 pub(crate) struct Strays(Mutex<BTreeMap<String, BTreeSet<BranchId>>>);
 
 impl Strays {
-    /// Takes the strays out of what was found prepared. The branches of a second node stay in.
+    /// Removes the strays from the prepared branches in `found`. The branches of a second node stay
+    /// in.
     pub(crate) async fn take_out(
         &self,
         recovery: &Recovery,
-        (resource, reach): (&Resource, &OrphanSearchRuns),
+        (resource, search_runs): (&Resource, &OrphanSearchRuns),
         found: &mut InDoubt,
     ) {
         let name = &resource.name;
@@ -45,7 +47,7 @@ impl Strays {
                 found.own.push((id, age_ms));
             } else if before.contains(&id) {
                 strays.push(id);
-            } else if !reach.is_ahead(id.run) {
+            } else if !search_runs.is_ahead(id.run) {
                 found.own.push((id, age_ms));
             } else {
                 match preparer(resource, id.clone()).await {

@@ -1,4 +1,7 @@
-//! The response of the share that holds a transaction, as it travels to another node.
+//! Encodes and decodes the response of a transaction's holder, the node of a spread cluster that
+//! runs that transaction. The node that has forwarded a request must tell the holder's refusal,
+//! which is final, from a network error, after which the outcome may be unknown. Handlers of
+//! forwarded calls use [`encode_response`], and `Role` decodes the response.
 
 use handfast_node_base::{
     platform::cluster::node_calls::{Call, Members, To},
@@ -12,8 +15,9 @@ use serde_json::value::{RawValue, to_raw_value};
 /// network error is not mistaken for the holder's response.
 pub type HolderResponse = Result<Box<RawValue>, wire::Problem>;
 
-/// The holder's answer or refusal. A fault on the way is `unknown` if something may have happened,
-/// and else has the status 503: nobody gives up a message for it.
+/// Calls the holder, and returns its answer or refusal. A network error becomes `unknown` if
+/// something may have happened. Otherwise it gets the status 503, so that the sender of a message
+/// tries again and does not give it up.
 pub(super) async fn ask_holder<C: Call<Response = HolderResponse>, T: DeserializeOwned>(
     shares: &Members,
     holder: To,
@@ -32,7 +36,8 @@ pub(super) async fn ask_holder<C: Call<Response = HolderResponse>, T: Deserializ
     Err(Problem::new(&code, format!("no answer from the node of the transaction: {fault}")))
 }
 
-/// A result as it travels. After a 503 nothing has happened, so another share may get the call.
+/// Encodes a result for the calling node. After a 503 nothing has happened, so another share may
+/// get the call.
 pub fn encode_response(result: Result<impl Serialize, Problem>) -> Result<HolderResponse, Problem> {
     match result {
         Ok(answer) => Ok(Ok(to_raw_value(&answer).expect("answers have text keys only"))),

@@ -1,4 +1,7 @@
-//! Brings a list of things to the shares that hold their gids, with one call for each share.
+//! Distributes a list of items among the nodes of a spread cluster, by the gid of each item. Only
+//! the node that holds a gid's block (hash slot) can act on its transaction, and one call for each
+//! node is cheaper than one for each item. Blocks can move meanwhile, so the items of a failed call
+//! are sent again, block by block. `Role::call_holders` is the only caller.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +12,9 @@ use handfast_node_base::{
     problem::Problem,
 };
 
-/// The answers of all holders. A receiver must [refuse](super::Role::check_holds) a list unless it
-/// holds all of it; each block's part is then sent to whoever holds that.
+/// Returns the responses of all holders. A receiver must [refuse](super::Role::check_holds) a list
+/// unless it holds all of its gids; each block's items are then sent to that block's current
+/// holder.
 pub(crate) async fn call_holders<T: Clone, C: Call>(
     members: &Members,
     items: Vec<T>,
@@ -19,7 +23,8 @@ pub(crate) async fn call_holders<T: Clone, C: Call>(
 ) -> Vec<Result<C::Response, Problem>> {
     let map = members.spread.map();
     let holder = |item: &T| map.holder(block(gid(item))).map(|share| share.epoch);
-    let (mut lists, mut calls) = (Vec::new(), Vec::new());
+    let mut lists = Vec::new();
+    let mut calls = Vec::new();
     let mut moved = Vec::new();
     for (epoch, list) in grouped(items, holder) {
         match epoch {
@@ -30,7 +35,8 @@ pub(crate) async fn call_holders<T: Clone, C: Call>(
             None => moved = list,
         }
     }
-    let (mut answers, mut again) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut again = Vec::new();
     for (answer, list) in join_all(calls).await.into_iter().zip(lists) {
         match answer {
             Ok(answer) => answers.push(Ok(answer)),

@@ -1,7 +1,9 @@
-//! A start with a backlog, which may be larger than memory.
+//! Lets a node start with a backlog: more runs with pending calls than may fit into memory.
 //!
-//! Its runs are read once to restore the order of their deliveries, and are dropped again. They
-//! restart a few at a time when the node is ready, as the runs that wait for a signal do.
+//! The records of these runs are read once, to restore the order of their deliveries, and are
+//! dropped again. The runs then restart a few at a time when the node is ready, as the runs that
+//! wait for a signal do. Runs that may hold locks, or whose restart decides something, are still
+//! loaded at once. `Runs::open` calls this.
 
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ pub(crate) type OrderedDelivery = (Position, Arc<str>, RunId, Queued);
 pub(super) struct Backlog {
     /// The runs to load later, the oldest first.
     pub(super) gids: Vec<Arc<str>>,
-    /// Includes those of the runs that are loaded at once.
+    /// The ordered deliveries of all runs that were read, also of the runs that are loaded at once.
     pub(super) deliveries: Vec<OrderedDelivery>,
 }
 
@@ -90,7 +92,7 @@ impl Backlog {
     }
 }
 
-/// All records of each stream, and none of a damaged one.
+/// Reads all records of each stream. A damaged stream yields no records.
 fn read(log: &mut dyn NodeLog, streams: &[OpenStream]) -> Result<Vec<Vec<Entry>>, LogError> {
     let gids = Vec::from_iter(streams.iter().map(|stream| Arc::clone(&stream.gid)));
     let pages = log.first_pages(&gids, FIRST_PAGE)?;
@@ -104,7 +106,7 @@ fn read(log: &mut dyn NodeLog, streams: &[OpenStream]) -> Result<Vec<Vec<Entry>>
     whole.collect()
 }
 
-/// `None` if a record is damaged.
+/// Rebuilds the saved state from its records; `None` if a record is damaged.
 fn replay(entries: &[Entry]) -> Option<Saved> {
     let mut saved = Saved::default();
     for entry in entries {

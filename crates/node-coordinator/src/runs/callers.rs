@@ -1,4 +1,8 @@
-//! Answers to callers, and the rows that branches return to them.
+//! The data that callers get when they wait for a transaction: the machine's answer, a view of the
+//! transaction, and the rows that its statements have returned. The rows are not in the log, so
+//! they are collected in memory for as long as a caller waits. This file also tracks whether a
+//! waiting request has been recorded, which decides the response after a timeout. `api` reads these
+//! tables, and `execution` fills them.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,7 @@
-//! Transactions that do not go on, because a record cannot be read or does not fit their state.
+//! Keeps the list of damaged transactions: those with a record that cannot be read or does not fit
+//! their state. Such a transaction stops, because its outcome is not known, while all others go on.
+//! The code that loads transactions reports them here, so that operators see them in the log, the
+//! metrics and the overview.
 
 use std::sync::Arc;
 
@@ -49,7 +52,8 @@ impl Runs {
         }
     }
 
-    /// The next holder of these blocks reports their damaged transactions.
+    /// Forgets the damaged transactions of blocks that leave this node. Their next holder reports
+    /// them.
     pub(crate) fn forget_damaged(&self, blocks: Blocks) {
         self.damaged_gids.lock().retain(|gid| !blocks.holds(gid));
     }

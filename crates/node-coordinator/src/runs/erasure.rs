@@ -1,4 +1,6 @@
-//! Erases the copies of a deleted stream's events from the log of transactions.
+//! Erases the copies of a deleted stream's events from the log of transactions. Without this, data
+//! that a user has deleted from the event store would stay in that log. One background task does
+//! the work, whenever the event store reports a deletion.
 //!
 //! A transaction with a plan records its events, so that it can append them after a restart. Once
 //! it has finished, nothing needs that copy.
@@ -47,7 +49,8 @@ struct Erasure {
 impl Runs {
     /// From now on, erases the copies of the streams that are deleted or cut.
     pub(crate) fn erase_deleted_events(self: &Arc<Self>, events: &Events) {
-        let (runs, deleted) = (Arc::clone(self), events.report_deletions());
+        let runs = Arc::clone(self);
+        let deleted = events.report_deletions();
         self.role.tasks().spawn(async move { runs.keep_erasing(deleted).await });
     }
 
@@ -200,7 +203,7 @@ fn erased(entry: Entry, is_deleted: &dyn Fn(&str) -> bool) -> Option<Entry> {
     (count > 0).then_some(Entry { body: serde_json::to_string(&record).ok()?, ..entry })
 }
 
-/// Returns whether it has changed the work.
+/// Erases the work's events for deleted streams. Returns whether it has changed the work.
 fn erase(work: &mut Work, is_deleted: &dyn Fn(&str) -> bool) -> bool {
     match work {
         Work::Events(text) => {

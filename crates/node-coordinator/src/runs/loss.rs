@@ -1,11 +1,14 @@
-//! Protection after the log has lost its end and an operator has accepted that.
+//! Protects transactions after the log has lost its newest records, as in a restore from a backup,
+//! and an operator has accepted that loss.
 //!
 //! A transaction that began before the loss may have continued, ended, or been undone in the lost
-//! part. So the node makes no call for it by itself: the calls are answered here, as broken, and
-//! the transaction is stuck until an operator has looked and lets it continue. A request that is
-//! not in the log may have run in the lost part, too, so the databases are searched for marks of
-//! its branches first. Other participants have no marks, so after a restore such a request waits
-//! until an operator lets the node resume.
+//! part. So it is "held": the node fails its calls as broken without making them, and defers its
+//! timeouts, until an operator has looked and lets it continue. This file keeps the list of held
+//! transactions, which `execution`, `recovery` and `api` consult.
+//!
+//! A request that is not in the log may have run in the lost part too, so `recovery` first searches
+//! the databases for the marks (commit records) of its branches. Other participants have no marks,
+//! so after a restore such a request waits until an operator lets the node resume.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,13 +42,13 @@ pub(crate) const HELD: &str = "the node's log has lost its end since this transa
 const RESPITE_MS: u64 = 60_000;
 
 /// The timers that a held transaction has not armed, each with its time in ms since 1970.
-type PutOff = Vec<(Timer, u64)>;
+type DeferredTimers = Vec<(Timer, u64)>;
 
 /// The last loss that was accepted, if there ever was one.
 pub struct Loss {
     accepted: Option<AcceptedLoss>,
     /// Transactions that were open at the loss, until an operator lets them continue.
-    held: Mutex<BTreeMap<Arc<str>, PutOff>>,
+    held: Mutex<BTreeMap<Arc<str>, DeferredTimers>>,
     /// Held runs that an operator has retried, and that wait for a signal or reply to come again.
     retried: Mutex<BTreeSet<RunId>>,
     /// Held while an operator's command ends branches, so that two cannot end a run in two ways.
@@ -60,10 +63,12 @@ pub struct Loss {
 
 impl Loss {
     pub(super) fn new(log: &dyn NodeLog, settings: RunsSettings) -> Result<Self, LogError> {
-        let (accepted, RunsSettings { hold, is_released_by_shares, .. }) =
-            (log.accepted_loss(), settings);
-        let held = log.held()?.into_iter().map(|gid| (Arc::from(gid), PutOff::new())).collect();
-        let (held, is_recent) = (Mutex::new(held), AtomicBool::new(accepted.is_some()));
+        let accepted = log.accepted_loss();
+        let RunsSettings { hold, is_released_by_shares, .. } = settings;
+        let held =
+            log.held()?.into_iter().map(|gid| (Arc::from(gid), DeferredTimers::new())).collect();
+        let held = Mutex::new(held);
+        let is_recent = AtomicBool::new(accepted.is_some());
         let (retried, ending, is_told) = Default::default();
         Ok(Self {
             accepted,
@@ -139,17 +144,24 @@ impl Loss {
         Err(Problem::new(&codes::ON_HOLD, detail).cure(cure))
     }
 
-    /// Replaces what is held in these blocks, because another share may have let it continue.
+    /// Replaces the list of held transactions in these blocks, because another share may have let
+    /// some continue.
     pub(crate) fn hold_only(&self, blocks: handfast_core::share::Blocks, held: Vec<String>) {
         let mut all = self.lock();
         all.retain(|gid, _| !blocks.holds(gid));
         let held = held.into_iter().filter(|gid| blocks.holds(gid));
-        all.extend(held.map(|gid| (Arc::from(gid), PutOff::new())));
+        all.extend(held.map(|gid| (Arc::from(gid), DeferredTimers::new())));
     }
 
     /// Keeps a timer that would abort a held run until the run may continue. Returns whether it
     /// did. An abort would not undo the steps that began in the lost part.
-    pub(crate) fn puts_off(&self, gid: &str, run: RunId, timer: Timer, at_ms: u64) -> bool {
+    pub(crate) fn defer_timer_if_held(
+        &self,
+        gid: &str,
+        run: RunId,
+        timer: Timer,
+        at_ms: u64,
+    ) -> bool {
         self.is_before(run)
             && self.lock().get_mut(gid).map(|timers| timers.push((timer, at_ms))).is_some()
     }
@@ -166,8 +178,9 @@ impl Loss {
         }
     }
 
-    /// Lets go of a transaction that has ended by a commit without calls of services. That decision
-    /// is older than the loss, and all branches have proved it, so nothing is left to look at.
+    /// Releases a held transaction that has ended by a commit without calls of services. That
+    /// decision is older than the loss, and all branches have proved it, so nothing is left to look
+    /// at.
     pub(crate) fn closed(&self, partition: &mut Partition<Transaction>, gid: &str, run: RunId) {
         let is_proved = |known: Known| {
             let has_calls = (0..).take(known.branches.len()).any(|at| known.is_called(at));
@@ -184,7 +197,7 @@ impl Loss {
         }
     }
 
-    /// Lets go of a transaction whose commit is recorded again. Its timers could only abort it.
+    /// Releases a held transaction whose commit is recorded again. Its timers could only abort it.
     pub(crate) fn recovered(
         &self,
         partition: &mut Partition<Transaction>,
@@ -206,18 +219,18 @@ impl Loss {
 
     /// True for the first call only: the operator must be told once about branches that stay
     /// prepared.
-    pub(crate) fn is_first_left(&self) -> bool {
+    pub(crate) fn is_first_unclear_branch(&self) -> bool {
         !self.is_told.swap(true, Ordering::Relaxed)
     }
 
     /// Notes that all records up to `old` have passed the retention time.
-    pub(crate) fn kept_after(&self, old: Position) {
+    pub(crate) fn note_pruned_up_to(&self, old: Position) {
         if self.accepted.is_some_and(|accepted| accepted.position <= old) {
             self.is_recent.store(false, Ordering::Relaxed);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, PutOff>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, DeferredTimers>> {
         self.held.lock()
     }
 }
@@ -249,7 +262,8 @@ fn check_timeouts(known: &Known, at_ms: u64) -> Result<(), Rejected> {
         wait.what != WaitsFor::Time && ends.any(|end_ms| end_ms <= at_ms)
     });
     let Some((branch, wait)) = over else { return Ok(()) };
-    let (name, what) = (&known.branches[usize::from(branch)].name, wait.what.name());
+    let name = &known.branches[usize::from(branch)].name;
+    let what = wait.what.name();
     Err(Rejected::WrongState(format!(
         "`{name}` would time out, but its {what} may be in the lost part of the log: send it \
          again first; or, if it never came, `:abort` the transaction or `:resolve` the branch"
@@ -291,7 +305,8 @@ impl Runs {
             return Ok(());
         }
         let known = self.ask({
-            let (gid, branch) = (gid.to_owned(), branch.map(str::to_owned));
+            let gid = gid.to_owned();
+            let branch = branch.map(str::to_owned);
             move |partition| {
                 let known = partition.look(&gid).ok().flatten()?.0.known?;
                 let is_there = |name| known.branches.iter().any(|branch| branch.name == name);
@@ -324,7 +339,7 @@ impl Runs {
         Ok(())
     }
 
-    /// Lets go of a held transaction that has nothing left to do. Returns whether it did.
+    /// Releases a held transaction that has nothing left to do. Returns whether it did.
     pub(crate) async fn release_finished(&self, gid: &str) -> Result<bool, Rejected> {
         match self.held(gid).await? {
             Some(known) if known.finished => self.release(gid, None).await.map(|()| true),
@@ -351,5 +366,5 @@ impl Runs {
     }
 }
 
-/// Most entries of one list.
+/// Most entries of one list in the report of a loss.
 pub(crate) const LISTED_MAX: usize = 1_000;

@@ -1,10 +1,13 @@
-//! Runs that only wait leave memory, and are woken as after a restart.
+//! Removes runs that only wait from memory (they "sleep"), and wakes them as after a restart.
 //!
-//! So a million of them cost a gid and a timer each, and a start need not read their records before
-//! the node is ready: the log's labels tell which they are.
+//! So a million waiting runs cost only a gid and a timer each. A start need not read their records
+//! before the node is ready, because the log's labels tell which runs sleep. `Runs::open` installs
+//! the hooks that the partition calls, and `lifecycle` loads the sleeping runs after a start or a
+//! move.
 //!
 //! A run whose call is queued or paused leaves memory too. It is only evicted, and wakes without a
-//! restart, so it keeps its tries, its time, and whether a call may have arrived.
+//! restart, so it keeps its count of attempts, its elapsed time, and whether a call may have
+//! arrived.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -33,9 +36,9 @@ const LOADED_FIRST: usize = 2_048;
 /// How many of the others are loaded in one turn.
 const LOADED_AT_ONCE: usize = 256;
 /// The wait before the partition is asked again.
-const AGAIN: Duration = Duration::from_millis(5);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
 /// An input that changes nothing, because no run has this id.
-const NUDGE: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
+const NO_OP_TIMER: Timer = Timer::Deadline(RunId { epoch: 0, number: 0 });
 
 /// The part of a [`Line`] that a start needs. A backlog may have millions.
 #[derive(Clone)]
@@ -62,9 +65,9 @@ impl From<Line> for OpenStream {
 
 /// The open transactions of a log.
 pub(crate) struct UnfinishedTransactions {
-    /// Those to load now.
+    /// The transactions to load now.
     pub(super) first: Vec<OpenStream>,
-    /// The gids of those that sleep, the latest to wake first.
+    /// The gids of the sleeping transactions, the latest to wake first.
     pub(crate) later: Vec<Arc<str>>,
 }
 
@@ -76,7 +79,8 @@ impl UnfinishedTransactions {
         loss: &Loss,
     ) -> Result<Self, LogError> {
         table.loading.fetch_add(1, Ordering::AcqRel);
-        let (mut first, mut asleep) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut asleep = Vec::new();
         visit_open(&mut |line| match (marked_run(&line.label), asleep_until(&line)) {
             (Some(run), Some(until_ms)) if !loss.holds(&line.name, run) => {
                 asleep.push((until_ms, run, Arc::<str>::from(line.name)));
@@ -95,8 +99,9 @@ impl UnfinishedTransactions {
         self.first.iter().map(|stream| Arc::clone(&stream.gid)).chain(soonest).collect()
     }
 
-    /// Restores since when transactions of an earlier process fail, and are in doubt. Those with
-    /// failures are read, or each recorded failure would make its run seem new.
+    /// Restores the times since which the transactions of an earlier process have been failing or
+    /// in doubt. The records of failing runs are read, because each recorded failure would
+    /// otherwise make its run seem new.
     pub(crate) fn date(
         &self,
         of: Blocks,
@@ -159,7 +164,7 @@ fn is_queued_or_paused(known: &Known, live: &Live) -> bool {
 pub(crate) async fn load(runs: Arc<Runs>, mut gids: Vec<Arc<str>>) {
     while !gids.is_empty() {
         for gid in gids.drain(gids.len().saturating_sub(LOADED_AT_ONCE)..).rev() {
-            runs.send(&gid, Input::Fired(NUDGE));
+            runs.send(&gid, Input::Fired(NO_OP_TIMER));
         }
         if runs.after_turn(|| ()).await.is_err() {
             return;
@@ -169,7 +174,8 @@ pub(crate) async fn load(runs: Arc<Runs>, mut gids: Vec<Arc<str>>) {
 }
 
 impl Runs {
-    /// Returns the timers to disarm; `None` if a restart would lose something, or comes too soon.
+    /// Lets a run sleep, and returns the timers to disarm; `None` if a restart would lose
+    /// something, or comes too soon.
     fn fall_asleep(&self, gid: &str, known: &Known, live: &Live) -> Option<Vec<Armed>> {
         let until_ms = known.asleep_until()?;
         let has_caller = !live.waiters.is_empty()
@@ -201,7 +207,7 @@ impl Runs {
         loop {
             let job = job.clone();
             match self.driver.ask(move |_| job()).await {
-                Err(NotTaken::Full) => tokio::time::sleep(AGAIN).await,
+                Err(NotTaken::Full) => tokio::time::sleep(ASK_AGAIN_AFTER).await,
                 done => return done,
             }
         }
@@ -216,7 +222,7 @@ impl Runs {
         let is_done =
             move || for_job.table.loading.load(Ordering::Acquire) == 0 && !for_job.driver.has_due();
         while !self.after_turn(is_done.clone()).await? {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
         }
         Ok(self.now_ms())
     }

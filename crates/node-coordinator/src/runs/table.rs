@@ -1,7 +1,11 @@
-//! The open runs: their gids, and what this process knows of each.
+//! The table of open runs: for each run id its gid, its timers, its latest calls and its decision.
+//! These facts are not in the log or in the machine, but they are needed to disarm timers, to show
+//! progress, and to tell an active run's branch from an orphan. The table also gives out run ids,
+//! and enforces `open_max`. `api` adds runs, `execution` updates them, and `recovery` reads them.
 //!
-//! There may be hundreds of thousands, so each entry is small. Those that sleep may be millions,
-//! and have a table of their own, which nothing walks.
+//! There may be hundreds of thousands of runs, so each entry is small. Sleeping runs, whose
+//! machines have left memory, may be millions, and have a map of their own that no regular task
+//! walks.
 
 mod asleep;
 
@@ -68,7 +72,8 @@ impl Table {
 /// What this process knows of a run.
 pub(crate) struct OpenRun {
     gid: Arc<str>,
-    /// Its begin, or the end of its last wait: waiting is neither slow nor in doubt.
+    /// When the run began, or its last wait ended. Time spent waiting counts neither as slow nor as
+    /// in doubt.
     since: Instant,
     /// The run was created by this process. If the request repeats a known gid, it never begins.
     is_ours: bool,
@@ -78,7 +83,8 @@ pub(crate) struct OpenRun {
     rests: bool,
     /// False if it only calls services, and so never has a ticket in the queue of admission.
     may_queue: bool,
-    /// As its request said. After a restart only a plan tells.
+    /// Whether its request asked for serializable isolation. After a restart, only the plan has
+    /// this.
     is_serializable: bool,
     decided: Option<Outcome>,
     /// The timers that may still run, at most one of each kind.
@@ -86,7 +92,7 @@ pub(crate) struct OpenRun {
     attempts: Attempts,
 }
 
-/// An armed timer.
+/// A timer that is kept so that it can be disarmed when its run ends.
 struct ArmedTimer {
     what: TimerKind,
     armed: Armed,
@@ -158,10 +164,12 @@ impl OpenRun {
         self.decided
     }
 
+    /// The time since the run began or its last wait ended; zero while it only waits.
     pub(crate) fn took(&self) -> Duration {
         if self.rests { Duration::ZERO } else { self.since.elapsed() }
     }
 
+    /// Notes that the run has work to do, which ends its wait.
     fn works(&mut self) {
         self.has_begun = true;
         if std::mem::take(&mut self.rests) {
@@ -190,7 +198,8 @@ impl RunTable {
     pub(super) fn new(epoch: u32, settings: &RunsSettings, of: &Ownership) -> Self {
         let RunsSettings { open_max, waiting_max, first_number, .. } = *settings;
         let last = AtomicU64::new(first_number / RunId::RESERVED);
-        let (clock, (loading, table)) = (partition_host::clock_of(of), Default::default());
+        let clock = partition_host::clock_of(of);
+        let (loading, table) = Default::default();
         Self { epoch, last, open_max, waiting_max, clock, loading, table }
     }
 
@@ -257,7 +266,7 @@ impl RunTable {
     }
 
     /// The age of the oldest decided run that waits to call a resource again, in ms.
-    pub(crate) fn oldest_told_ms(&self, resource: ResourceIndex) -> Option<u64> {
+    pub(crate) fn oldest_decided_retry_ms(&self, resource: ResourceIndex) -> Option<u64> {
         let open = &self.lock().awake;
         let told = open.values().filter(|open| {
             open.decided.is_some() && open.timers.iter().any(|kept| kept.awaited == Some(resource))
@@ -307,8 +316,9 @@ impl RunTable {
         waiting.collect()
     }
 
-    /// Notes that the decision leaves. Returns how long it took, but only the first time, and only
-    /// for a run that began in this process; and whether the run may have a ticket.
+    /// Notes that the decision is being sent to the branches. Returns how long it took to decide,
+    /// but only the first time, and only for a run that began in this process; and whether the run
+    /// may have a ticket in the queue of admission.
     pub(crate) fn decided(&self, run: RunId, outcome: Outcome) -> (Option<Duration>, bool) {
         let open = &mut self.lock().awake;
         let Some(open) = open.get_mut(&run) else { return (None, true) };
@@ -375,7 +385,7 @@ impl RunTable {
         self.lock().awake.values().filter(waits).nth(self.backlog_min()).is_some()
     }
 
-    /// More calls than these, which wait for one resource, are a backlog.
+    /// If more calls than this wait for one resource, they are a backlog.
     pub(crate) fn backlog_min(&self) -> usize {
         self.open_max / 64
     }
@@ -403,14 +413,15 @@ impl RunTable {
         (left_ms > 0).then(|| self.clock.now_ms() + left_ms)
     }
 
-    /// Whether a run is at work here that another start or share has worked on.
+    /// Whether a run is awake here, and an earlier process or another share has worked on it.
     pub(crate) fn is_taken_over(&self, run: RunId) -> bool {
         self.lock().awake.get(&run).is_some_and(|open| !open.is_ours)
     }
 
-    /// The lowest of the open runs after one, in rising order.
+    /// The lowest ids of open runs above `after`, in rising order.
     pub(crate) fn open_after(&self, after: Option<RunId>, most: usize) -> Vec<RunId> {
-        let (table, from) = (self.lock(), after.map_or(Bound::Unbounded, Bound::Excluded));
+        let table = self.lock();
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let asleep = table.asleep.range((from, Bound::Unbounded)).map(|(run, _)| run).take(most);
         let awake = table.awake.keys().filter(|run| Some(**run) > after);
         let mut runs = Vec::from_iter(awake.chain(asleep).copied());
@@ -425,7 +436,8 @@ impl RunTable {
         self.lock().remove(run)
     }
 
-    /// Forgets the runs of these blocks, and returns them. The node's own have no gid, and stay.
+    /// Forgets the runs of these blocks, and returns them. The node's own runs have no gid, and
+    /// stay.
     pub(crate) fn remove_blocks(&self, blocks: Blocks) -> Vec<(RunId, Arc<str>)> {
         let Table { awake, waited, asleep, unread } = &mut *self.lock();
         let mut gone = Vec::new();
@@ -441,7 +453,8 @@ impl RunTable {
         gone
     }
 
-    /// The open runs, but for those that are not read yet: they would be taken for running ones.
+    /// The number of open runs. Sleeping runs that were not read since the start are left out,
+    /// because they would be counted as running.
     pub(crate) fn len(&self) -> usize {
         let table = self.lock();
         table.awake.len() + table.asleep.len() - table.unread

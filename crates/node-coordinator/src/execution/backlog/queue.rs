@@ -1,5 +1,8 @@
-//! The queue of one target. A call needs one of its permits to wait in memory, and returns it when
-//! the target takes the call. So sleepers wake at the target's pace.
+//! The backlog of one target, which is one step of a saga or one function of a worker. A call needs
+//! one of the queue's permits to wait in memory, and returns it when the target takes the call;
+//! without a permit it sleeps, and only its id is kept. So sleeping calls wake at the target's
+//! pace. While the target fails, only a few probes are woken, as with a circuit breaker. `backlog`
+//! owns these queues, and runs the task that wakes the calls.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,7 +49,8 @@ struct SleepersAndProbes {
     woken: BTreeMap<CallId, (OwnedSemaphorePermit, Instant)>,
     /// Whether a task wakes the sleepers.
     has_task: bool,
-    /// The runs that have failed since the last success, until they are enough.
+    /// The runs that have failed since the last success, up to the number at which the target
+    /// counts as failing.
     failed_runs: BTreeSet<RunId>,
     failing_until: Option<Instant>,
     probe_number: usize,

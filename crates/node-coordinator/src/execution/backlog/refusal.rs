@@ -1,4 +1,6 @@
-//! Refuses a transaction that would add to a backlog for which there is no room.
+//! Refuses a new transaction that would add to a backlog for which there is no room. `api` calls
+//! this before it begins a transaction or adds a branch, so that an outage of one resource refuses
+//! only the transactions that need that resource.
 //!
 //! Sleeping calls count against `waiting_max`. Those that cannot sleep get only half of `open_max`,
 //! or they would keep all other transactions out.
@@ -72,6 +74,7 @@ impl Execution {
             || calls.order_key.as_deref().is_some_and(|key| self.is_order_full(resource, key))
     }
 
+    /// Whether a resource is down, has no room for another call, or has many calls that wait.
     fn is_behind(&self, resource: &Resource) -> bool {
         if resource.is_down() || self.queues(resource).calls.is_full() {
             return true;

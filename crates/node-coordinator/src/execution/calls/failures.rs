@@ -1,7 +1,8 @@
-//! Tells the machine of failed attempts, so that the last one outlasts the call and the process.
+//! Tells the machine of each failed attempt of a call, so that operators can still see the last
+//! failure after the call has ended or the node has restarted.
 //!
-//! Only the place where a call fails reports it. So a call that was withdrawn, has only waited, or
-//! was cut off by a stop is no failure.
+//! `calls` and `calls::workers` report a failure only at the place where the call fails. So a call
+//! that was withdrawn, has only waited, or was cut off by a stop is no failure.
 
 use handfast_core::{
     plan::Verb,
@@ -19,7 +20,7 @@ use crate::{
     resources::workers::{CallEnding, Returned, Workers, protocol::WorkerFailure},
 };
 
-/// A refusal is a result, and "in progress" is none yet.
+/// Whether a reply is a failed attempt. A refusal is a result, and "in progress" is no result yet.
 pub(super) fn is_failure(reply: &Reply) -> bool {
     match reply {
         Reply::Done(_) | Reply::Refused(_) | Reply::InProgress(_) => false,
@@ -73,7 +74,8 @@ impl ReplyOnce<'_> {
         self.send_failure(verb, &text, origin);
     }
 
-    /// An exception may quote its arguments, and those may have the credential of any service.
+    /// The text of a failure, without credentials. An exception may quote its arguments, and those
+    /// may have the credential of any service.
     fn failure_text(&self, reply: &Reply) -> String {
         let mut text = fault(reply).unwrap_or_default().into_owned();
         self.execution.hide_all_credentials(&mut text);
@@ -88,7 +90,7 @@ impl ReplyOnce<'_> {
         let failure = Box::new(CallFailure {
             branch: self.request.branch,
             verb,
-            // The machine counts.
+            // The machine fills in the count.
             count: 0,
             at_ms: runs.now_ms(),
             text: text.into(),

@@ -1,4 +1,8 @@
-//! Calls of functions in workers. Unlike a call of a service, one may wait or run for hours.
+//! Calls a saga's function in a worker, a user's process that fetches its calls from the node. This
+//! file puts the call into the workers' queue, waits for its end, and translates that end into a
+//! reply for the machine. Unlike a call of a service, such a call may wait or run for hours, and
+//! its worker may die, so waiting and lost workers must not use up the step's retries. `calls`
+//! comes here for resources of workers.
 
 use std::{
     sync::Arc,
@@ -36,10 +40,11 @@ const UNDO_INTERRUPTED: &str = "\"it has refused, and the undo before its fallba
     or has failed, so the step is not run again\"";
 
 /// A call that is ready for the queue, and where its end arrives.
-type Prepared = (FunctionCall<WaitingTask>, oneshot::Receiver<EndedCall>);
+type ReadyCall = (FunctionCall<WaitingTask>, oneshot::Receiver<EndedCall>);
 
 impl ReplyOnce<'_> {
-    /// `pin` keeps the run's block here until the call is in the queue, which a move then empties.
+    /// Runs the call in a worker, and answers the machine. `pin` keeps the run's block at this node
+    /// until the call is in the queue, which a move then empties.
     pub(super) async fn run_function(
         mut self,
         (resource, workers): (&Arc<Resource>, &Workers),
@@ -106,8 +111,10 @@ impl ReplyOnce<'_> {
         refusal: Refusal,
         receipt: &mut Option<Receipt>,
     ) -> Option<Reply> {
-        let (request, refused) = (&self.request, Reply::Refused(refusal));
-        let (branch, filling) = (request.branch, &request.filling);
+        let request = &self.request;
+        let refused = Reply::Refused(refusal);
+        let branch = request.branch;
+        let filling = &request.filling;
         let has_undo = filling.template(Verb::Undo, branch).is_some();
         if request.verb != Verb::Do || !has_undo || filling.is_repeated() {
             return Some(refused);
@@ -138,13 +145,14 @@ impl ReplyOnce<'_> {
         let mut response = Box::<Response>::default();
         response.values = Proof(UNDO_BEFORE_FALLBACK.into());
         self.execution.runs.send(gid, Input::Responded { run, branch, response });
-        // Unlike a look, this waits for a store that is down.
+        // Unlike `Runs::look`, this waits for a store that is down.
         let _ = self.execution.runs.ask(|_| ()).await;
         let known = self.execution.runs.known(gid).await.ok().flatten();
         known.is_some_and(|known| known.run == run && has_undo_before_fallback(&known, branch))
     }
 
-    /// `None` if the run has left this node.
+    /// Queues one call for the workers, and waits for its end. `None` if the run has left this
+    /// node.
     async fn attempt(
         &self,
         (resource, workers): (&Arc<Resource>, &Workers),
@@ -153,7 +161,8 @@ impl ReplyOnce<'_> {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Option<EndedCall> {
         let (gid, run, branch) = (&self.request.gid, self.request.run, self.request.branch);
-        let (table, kind) = (self.execution.runs.table(), CallKind::from(verb));
+        let table = self.execution.runs.table();
+        let kind = CallKind::from(verb);
         let mut span =
             self.execution.telemetry.spans().attempt((run, branch), kind, resource.for_span());
         let (mut call, end) = match self.prepare(verb, &mut span) {
@@ -201,7 +210,7 @@ impl ReplyOnce<'_> {
         Some(ended)
     }
 
-    fn prepare(&self, verb: Verb, span: &mut AttemptSpan) -> Result<Prepared, Reply> {
+    fn prepare(&self, verb: Verb, span: &mut AttemptSpan) -> Result<ReadyCall, Reply> {
         let super::CallRequest { ref gid, run, branch: index, within, ref filling, .. } =
             self.request;
         let runs = &self.execution.runs;
@@ -209,7 +218,8 @@ impl ReplyOnce<'_> {
         let terms = (within, runs.table().epoch);
         let mut sent = filling.service_call(gid, runs.branch_id(run, index), verb, call, terms);
         span.pass_on(&mut sent, None);
-        let (branch, call) = (sent.take_id(), sent.call);
+        let branch = sent.take_id();
+        let call = sent.call;
         let function = Function::at(&call.path).filter(|_| call.method == RUN);
         let Function { saga, version, step } = function.ok_or_else(|| {
             Reply::Broken(format!("workers take only calls such as `{RUN} /order/1/charge`"))
@@ -217,8 +227,8 @@ impl ReplyOnce<'_> {
         let traces = [("traceparent".into(), sent.trace), ("tracestate".into(), sent.trace_state)];
         let headers = call.headers.into_iter().map(|(name, it)| (name.to_ascii_lowercase(), it));
         let headers = headers.chain(traces).chain(filling.keep_header(verb, || runs.now_ms()));
-        let (of, name) =
-            (((run.epoch, run.number), Arc::from(&*branch)), format!("{saga}@{version}"));
+        let of = ((run.epoch, run.number), Arc::from(&*branch));
+        let name = format!("{saga}@{version}");
         let timeout_ms = filling.function_timeout_ms(verb, index);
         let call = WorkerCall {
             lease: String::new(),

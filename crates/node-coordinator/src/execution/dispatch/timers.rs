@@ -1,4 +1,7 @@
-//! Arms the timers of transactions.
+//! Arms the timers that the transaction machines ask for: retries, timeouts, deadlines and waits.
+//! Retries get jitter, so that the calls that failed together do not all return together. Each
+//! timer is kept in the run table, so that it can be disarmed when its run ends. A timer that could
+//! abort a transaction which waits for an operator after a data loss is deferred.
 
 use std::sync::Arc;
 
@@ -12,7 +15,8 @@ impl Turn<'_> {
     pub(super) fn arm_after(&mut self, gid: Arc<str>, timer: Timer, after_ms: u64) {
         self.warn_if_stuck(&gid, timer);
         let awaited = self.awaited(&gid, timer);
-        if self.is_put_off(&gid, timer, || self.execution.runs.now_ms().saturating_add(after_ms)) {
+        if self.defer_if_held(&gid, timer, || self.execution.runs.now_ms().saturating_add(after_ms))
+        {
             return;
         }
         let after_ms = jittered(timer, after_ms, || self.cap_ms(&gid, timer, after_ms));
@@ -29,12 +33,12 @@ impl Turn<'_> {
     pub(super) fn arm_at(&mut self, gid: Arc<str>, timer: Timer, at_ms: u64) {
         // After a restart, this is the first sign of an open transaction.
         self.execution.isolation.watch_sessions(self.partition, &gid);
-        if self.is_put_off(&gid, timer, || at_ms) {
+        if self.defer_if_held(&gid, timer, || at_ms) {
             return;
         }
         let plan = self.partition.machine(&gid).and_then(|it| it.0.known.as_ref()?.plan.as_ref());
-        let (driver, is_plain) =
-            (self.execution.runs.driver(), plan.is_some_and(|plan| !plan.has_rules()));
+        let driver = self.execution.runs.driver();
+        let is_plain = plan.is_some_and(|plan| !plan.has_rules());
         let armed = match is_plain {
             // Its deadline must not queue behind the timers of waits, which may be slowed down.
             true => {
@@ -54,14 +58,14 @@ impl Turn<'_> {
     }
 
     /// Whether a timer could abort a transaction that waits for an operator, and so is not armed.
-    fn is_put_off(&self, gid: &str, timer: Timer, at_ms: impl FnOnce() -> u64) -> bool {
+    fn defer_if_held(&self, gid: &str, timer: Timer, at_ms: impl FnOnce() -> u64) -> bool {
         let (Timer::Votes(run) | Timer::Deadline(run) | Timer::Due(run, ..)) = timer else {
             return false;
         };
-        // With a question, the deadline only asks the caller.
+        // If the transaction can ask its caller's service, the deadline only causes that question.
         self.execution.runs.loss().is_before(run)
             && self.awaited(gid, timer).is_none()
-            && self.execution.runs.loss().puts_off(gid, run, timer, at_ms())
+            && self.execution.runs.loss().defer_timer_if_held(gid, run, timer, at_ms())
     }
 
     fn warn_if_stuck(&mut self, gid: &str, timer: Timer) {

@@ -1,4 +1,8 @@
-//! Lets blocks leave, each as soon as its transactions allow it.
+//! Gives up blocks (hash slots) of a spread cluster, each as soon as its transactions allow it. The
+//! next holder restarts them from the log, which would abort or forget a transaction that is still
+//! collecting votes. So a block waits for such transactions and for its running calls, and a
+//! transaction that takes too long is aborted. `Coordinator::drain` is called repeatedly until all
+//! blocks have left.
 
 use std::{
     collections::HashMap,
@@ -37,7 +41,7 @@ const ABORTS_WITHIN: Duration = Duration::from_secs(1);
 const STEPS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Lifecycle {
-    /// Takes one look at the blocks that are draining. Returns those that it has dropped: their
+    /// Checks the draining blocks once, and drops the idle ones. Returns the dropped blocks: their
     /// records are written, and nothing is left in memory. A run that a move would abort may take
     /// `grace` to finish.
     pub(crate) async fn drain(
@@ -46,13 +50,14 @@ impl Lifecycle {
         blocks: Blocks,
         grace: Duration,
     ) -> Result<Blocks, NotTaken> {
-        let (lifecycle, holding) = (Arc::clone(self), Arc::clone(&members.holding));
+        let lifecycle = Arc::clone(self);
+        let holding = Arc::clone(&members.holding);
         let look = move |partition: &mut _| {
             let seen_before: Blocks =
                 lifecycle.moves.lock().draining_since.keys().copied().collect();
             // These inputs keep their blocks here until the next look.
             lifecycle.runs.save_failures(blocks.without(seen_before));
-            let needed = lifecycle.needed(partition, blocks, grace);
+            let needed = lifecycle.needed_blocks(partition, blocks, grace);
             // In this order: a call sends its answer before it is over.
             let idle = lifecycle.execution.make_quiet(blocks.without(needed));
             let idle = idle.without(lifecycle.runs.driver().blocks_with_inputs());
@@ -64,11 +69,18 @@ impl Lifecycle {
         self.runs.driver().change(look).await
     }
 
-    /// The blocks with a transaction that needs this very node. Aborts those that take too long.
-    fn needed(&self, partition: &Partition<Transaction>, among: Blocks, grace: Duration) -> Blocks {
+    /// The blocks with a transaction that only this node can finish. Aborts the transactions that
+    /// take too long.
+    fn needed_blocks(
+        &self,
+        partition: &Partition<Transaction>,
+        among: Blocks,
+        grace: Duration,
+    ) -> Blocks {
         let before = std::mem::take(&mut self.moves.lock().needed_since);
         let patient = self.draining_for_less_than(among, STEPS_WITHIN.min(grace));
-        let (mut since, mut needed) = (HashMap::new(), Vec::new());
+        let mut since = HashMap::new();
+        let mut needed = Vec::new();
         for (gid, saved, live) in partition.machines().filter(|(gid, ..)| among.holds(gid)) {
             if !ends_with_move(saved, live) {
                 needed.extend((patient.holds(gid) && is_at_first_try(live)).then(|| block(gid)));
@@ -143,7 +155,7 @@ fn is_at_first_try(live: &Live) -> bool {
     live.voting.is_some() && calling.any(|it| it.tries + it.unsent == 0 && !it.is_worked_on)
 }
 
-/// The input that ends a run which has had its time.
+/// The input that aborts a run whose grace time is over.
 fn abort(voting: &Voting, live: &Live) -> Input {
     let is_asked = |at: &Index| {
         let is_begun = live.progress.get(usize::from(*at)).is_some_and(|one| one.is_begun);

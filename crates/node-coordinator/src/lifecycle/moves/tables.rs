@@ -1,5 +1,7 @@
-//! Keeps the coordinator's tables in step with the blocks. Both functions run on the partition's
-//! thread.
+//! Updates the coordinator's in-memory tables when blocks (hash slots) come to this node or leave
+//! it. Locks, workers' calls and lists of troubles are kept outside the machines, so a move would
+//! otherwise leave them missing at the new node and stale at the old one. `taking` and `giving`
+//! call these functions on the partition's thread.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -8,8 +10,8 @@ use handfast_node_base::platform::partition_host::Partition;
 
 use crate::lifecycle::Lifecycle;
 
-/// These machines have restarted, and their effects have not left yet. Tables that follow effects
-/// or changes of machines need nothing here.
+/// Adds the transactions of blocks that have come. Their machines have restarted, and their effects
+/// have not left yet. Tables that follow effects or changes of machines need nothing here.
 pub(super) fn adopted(
     lifecycle: &Arc<Lifecycle>,
     partition: &Partition<Transaction>,
@@ -23,7 +25,8 @@ pub(super) fn adopted(
     gids.iter().for_each(|gid| lifecycle.isolation.database_locks().restore(partition, gid, None));
 }
 
-/// The machines of these blocks are written and forgotten, and none of their calls is under way.
+/// Removes the transactions of blocks that have left. Their machines are written and forgotten, and
+/// none of their calls is under way.
 pub(super) fn dropped(lifecycle: &Lifecycle, blocks: Blocks, runs: &[(RunId, Arc<str>)]) {
     tracing::debug!(blocks = blocks.len(), open = runs.len(), "transactions have left");
     for (run, gid) in runs {

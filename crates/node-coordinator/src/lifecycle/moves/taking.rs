@@ -1,4 +1,7 @@
-//! Loads the open transactions of blocks that a share has taken, as a start does.
+//! Loads the open transactions of the blocks (hash slots) that this node has taken over in a spread
+//! cluster. Their machines restart from the log, as at a start of the node. The blocks are loaded a
+//! few at a time, so that the transactions of the other blocks keep running, and each block takes
+//! requests only when it is loaded. `Coordinator::adopt` calls this.
 
 use std::sync::Arc;
 
@@ -16,17 +19,21 @@ use crate::{
 };
 
 impl Lifecycle {
-    /// Loads blocks that are loading, and serves each when it is whole. The other blocks have their
-    /// turns in between. If the log fails, the tasks get the failure.
+    /// Loads blocks that this share has just taken, and serves each when all of it is loaded. and
+    /// serves each when it is whole. The other blocks have their turns in between. If the log
+    /// fails, the tasks get the failure.
     pub(crate) async fn adopt(
         self: &Arc<Self>,
         members: &Members,
         blocks: Blocks,
     ) -> Result<(), NotTaken> {
         let (found, first) = self.find_open(members, blocks).await?;
-        let (found, mut by_block) = (Arc::new(found), vec![Vec::new(); BLOCKS]);
+        let found = Arc::new(found);
+        let mut by_block = vec![Vec::new(); BLOCKS];
         first.into_iter().for_each(|gid| by_block[usize::from(block(&gid))].push(gid));
-        let (mut left, mut piece, mut gids) = (blocks.iter().peekable(), Vec::new(), Vec::new());
+        let mut left = blocks.iter().peekable();
+        let mut piece = Vec::new();
+        let mut gids = Vec::new();
         while let Some(block) = left.next() {
             piece.push(block);
             gids.append(&mut by_block[usize::from(block)]);
@@ -43,7 +50,8 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Reads the labels, and adds the runs that sleep. Returns also the gids to load now.
+    /// Lists the open transactions of these blocks, and adds the sleeping runs to the table. Also
+    /// returns the gids to load now.
     async fn find_open(
         self: &Arc<Self>,
         members: &Members,
@@ -52,7 +60,8 @@ impl Lifecycle {
         let held =
             self.runs.driver().change(|partition| Ok((partition.log().held()?, Staged::default())));
         self.runs.loss().hold_only(blocks, held.await?);
-        let (lifecycle, spread) = (Arc::clone(self), Arc::clone(&members.spread));
+        let lifecycle = Arc::clone(self);
+        let spread = Arc::clone(&members.spread);
         let found = self.role.tasks().blocking(move || {
             let visit_open =
                 |visit: &mut dyn FnMut(_)| spread.visit_open(LogName::Transactions, blocks, visit);
@@ -70,7 +79,7 @@ impl Lifecycle {
         })
     }
 
-    /// Returns when the effects of the restarts have left.
+    /// Restarts the machines of these gids. Returns when the effects of the restarts have left.
     async fn load(
         self: &Arc<Self>,
         blocks: Blocks,
@@ -95,7 +104,8 @@ impl Lifecycle {
         });
         restarted.await?;
         // Troubles are noted after the turn.
-        let (lifecycle, found) = (Arc::clone(self), Arc::clone(found));
+        let lifecycle = Arc::clone(self);
+        let found = Arc::clone(found);
         let dated = self.runs.driver().change(move |partition| {
             let log = &mut **partition.log();
             found.date(blocks, log, lifecycle.runs.table(), lifecycle.telemetry.troubles())?;

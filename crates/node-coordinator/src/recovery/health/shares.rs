@@ -1,4 +1,7 @@
-//! Adds what only the shares know about a resource to the owner's view and check.
+//! Merges what the nodes of a spread cluster know about a resource. Each share (a node's part of
+//! the cluster) has its own connections, so a resource can be down, or have branches in doubt, for
+//! one share alone. The owner (leader) polls the shares when it lists or checks resources, so that
+//! operators see the state of the whole cluster.
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use crate::{
     resources::Resource,
 };
 
-/// Most time for a share to answer. What a silent one knows is left out.
+/// Most time for a share to answer. The view of a share that answers later is left out.
 const WITHIN: Duration = Duration::from_secs(1);
 
 /// Asks a share how it sees the resources.
@@ -40,7 +43,7 @@ async fn seen_by_shares(recovery: &Recovery) -> (Vec<(u8, ResourceAtShare)>, boo
     (each.collect(), is_whole)
 }
 
-/// What keeps the nodes from working together at a resource that the owner reaches.
+/// The findings about a resource that the owner reaches, but that the nodes cannot use together.
 pub(super) async fn findings(recovery: &Recovery, resource: &Resource) -> Vec<Finding> {
     let mut found = Vec::from_iter(resource.too_few_connections());
     found.extend(resource.old_shard().await);

@@ -1,5 +1,8 @@
-//! Removes the marks of SQL steps whose runs have ended. Where transactions are spread, the owner
-//! does it, and first asks all shares for their open runs.
+//! Removes the marks of SQL steps whose runs have ended. A mark is the row that keeps a repeated
+//! step from taking effect twice, so it must stay while its run is open, and the marker table would
+//! grow without this pruning. The search for orphans starts it about once an hour for each
+//! database. In a spread cluster the owner (leader) does it, and first asks all shares for their
+//! open runs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -28,9 +31,9 @@ pub(crate) struct ListOpenRuns {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct OpenRunsPage {
-    /// The lowest ones, in rising order.
+    /// The lowest ids of open runs, in rising order.
     open: Vec<RunId>,
-    /// The newest that the share has begun.
+    /// The newest run that the share has begun.
     last: RunId,
     /// The blocks whose open runs it knows.
     blocks: Blocks,
@@ -69,10 +72,13 @@ pub(crate) async fn prune(
     }
 }
 
-/// Fails unless each block stayed with one share all the time: a run that moves could be missed.
+/// Collects the open runs of all shares. Fails unless each block stayed with one share all the
+/// time: a run that moves could be missed.
 async fn open_at_shares(recovery: &Recovery, members: &Members) -> Result<IsOpen, Problem> {
     let map = recovery.role.ownership().confirmed_map().await?;
-    let (mut open, mut lasts, mut is_whole) = (Vec::new(), BTreeMap::new(), map.free().is_empty());
+    let mut open = Vec::new();
+    let mut lasts = BTreeMap::new();
+    let mut is_whole = map.free().is_empty();
     for share in &map.shares {
         let mut after = None;
         loop {
@@ -101,7 +107,8 @@ impl Recovery {
     pub(crate) fn open_runs(&self, asked: &ListOpenRuns) -> OpenRunsPage {
         let is_known = self.runs.damaged() == 0;
         let blocks = || if is_known { self.role.held_blocks() } else { Blocks::NONE };
-        let (last, before) = (self.runs.table().last(), blocks());
+        let last = self.runs.table().last();
+        let before = blocks();
         let open = self.runs.table().open_after(asked.after, PAGE);
         OpenRunsPage { open, last, blocks: if blocks() == before { before } else { Blocks::NONE } }
     }

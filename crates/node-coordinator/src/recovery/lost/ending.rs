@@ -1,4 +1,7 @@
-//! The operator's command that ends the prepared branches of a run whose decision may be lost.
+//! Carries out `handfast loss end`, with which an operator commits or rolls back the prepared
+//! branches of a run whose decision the log may have lost. Those branches keep their locks until
+//! then. Unless the operator insists, the command is refused if it could give the branches of one
+//! run different outcomes.
 //!
 //! The node never does this by itself, not even if a branch of the run has committed: a person may
 //! have committed that one, or have made up for the others by hand.
@@ -14,7 +17,7 @@ use handfast_core::{
 use handfast_node_base::problem::{Problem, codes};
 use handfast_wire as wire;
 
-use super::{at, committed_of, preparing};
+use super::{at, committed_branches_of, preparing_resources};
 use crate::{
     execution::within,
     model::{CallKind, Rejected, replay},
@@ -33,10 +36,11 @@ impl Recovery {
         let recovery = Arc::clone(self);
         // A task of its own, so that no run is ended in part because the caller goes away.
         let ended = self.role.in_task(async move {
-            let (recovery, run) = (&recovery, branch.run);
+            let recovery = &recovery;
+            let run = branch.run;
             let _one = recovery.runs.loss().ending.lock().await;
             let logged = recovery.logged_commit(&branch).await?;
-            let (prepared, mut left) = prepared_of(recovery, run).await;
+            let (prepared, mut left) = prepared_branches_of(recovery, run).await;
             if !anyway {
                 check_evidence(recovery, run, commits, logged, &left).await?;
                 if commits && !logged && prepared.iter().all(|(_, id)| id.index > 0) {
@@ -51,7 +55,8 @@ impl Recovery {
             }
             recovery.role.ownership().confirm().await?;
             tracing::warn!(%branch, commits, anyway, reason, "an operator ends a lost run");
-            let (mut result, mut is_against) = (wire::EndedBranches::default(), false);
+            let mut result = wire::EndedBranches::default();
+            let mut is_against = false;
             for (resource, id) in prepared {
                 let name = at(&id, &resource.name);
                 if is_against {
@@ -93,13 +98,15 @@ impl Recovery {
     }
 }
 
-/// The prepared branches of a run, and why resources did not tell.
-pub(super) async fn prepared_of(
+/// The prepared branches of a run, and the reason for each resource that could not be asked.
+pub(super) async fn prepared_branches_of(
     recovery: &Recovery,
     run: RunId,
 ) -> (Vec<(Arc<Resource>, BranchId)>, Vec<String>) {
-    let asked = preparing(recovery).map(async |resource| (resource, resource.scan().await));
-    let (mut prepared, mut silent) = (Vec::new(), Vec::new());
+    let asked =
+        preparing_resources(recovery).map(async |resource| (resource, resource.scan().await));
+    let mut prepared = Vec::new();
+    let mut silent = Vec::new();
     for (resource, found) in join_all(asked).await {
         // Another node may have claimed it.
         let found = found.map_err(|fault| fault.0);
@@ -124,8 +131,8 @@ async fn check_evidence(
 ) -> Result<(), Problem> {
     let mut silent = silent.to_vec();
     if !commits {
-        silent.extend(recovery.isolation.leases().bar_lost(run).await);
-        let (mut siblings, untold) = committed_of(recovery, &[run]).await;
+        silent.extend(recovery.isolation.leases().prevent_lost_decision(run).await);
+        let (mut siblings, untold) = committed_branches_of(recovery, &[run]).await;
         let sibling = siblings.remove(&run).map(|sibling| format!("{sibling} has committed"));
         let logged = is_commit_logged.then(|| "the log has a decision to commit it".to_owned());
         if let Some(evidence) = sibling.or(logged) {
@@ -142,7 +149,7 @@ async fn check_evidence(
 
 /// Refuses to commit a leased run whose first branch is neither prepared nor committed.
 async fn check_leased_commit(recovery: &Recovery, run: RunId) -> Result<(), Problem> {
-    if !run.is_leased() || committed_of(recovery, &[run]).await.0.contains_key(&run) {
+    if !run.is_leased() || committed_branches_of(recovery, &[run]).await.0.contains_key(&run) {
         return Ok(());
     }
     let detail = "the run must not be committed: its first branch is neither prepared nor marked";
@@ -150,6 +157,7 @@ async fn check_leased_commit(recovery: &Recovery, run: RunId) -> Result<(), Prob
     Err(Problem::new(&codes::WRONG_STATE, detail).cure(cure))
 }
 
+/// Commits or rolls back one prepared branch.
 pub(super) async fn end(resource: &Resource, id: BranchId, commits: bool) -> Ack {
     let _call = resource.calling(if commits { CallKind::Commit } else { CallKind::Abort });
     let ack = within(match commits {

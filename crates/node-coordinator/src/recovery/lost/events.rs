@@ -1,4 +1,5 @@
-//! Finds the transactions whose events are in the event store, while the log lacks them.
+//! Finds the transactions whose events are in the event store, while a restored log lacks them. The
+//! report of a loss lists them, so that an operator does not send their requests again.
 //!
 //! A backup copies the log before the events, so a transaction that commits in between leaves only
 //! its events. The store keeps no gids, so it cannot refuse a repeat of that request. But an event
@@ -13,7 +14,7 @@ use handfast_node_features::events::{EVENTS, Events, Head};
 use handfast_wire as wire;
 use tokio::time::timeout;
 
-use super::{MARKS_MAX, Marked, WITHIN, listed};
+use super::{CommittedByRun, MARKS_MAX, WITHIN, lost_branch};
 use crate::{model::Rejected, recovery::Recovery, runs::LISTED_MAX};
 
 /// Most events that are read at once.
@@ -26,7 +27,7 @@ type Appends = Vec<(BranchId, Head)>;
 pub(super) async fn add_committed(
     recovery: &Recovery,
     loss: &mut wire::Loss,
-    marked: &Marked,
+    marked: &CommittedByRun,
 ) -> Result<(), Rejected> {
     // After the retention time, the log also lacks the transactions that it never lost.
     if !recovery.runs.loss().is_recent() || loss.until_ms.is_none() {
@@ -56,7 +57,7 @@ pub(super) async fn add_committed(
                  {position}: do not send its request again, or its events are appended twice"
             ));
         }
-        loss.branches.push(wire::LostBranch { committed: true, ..listed(EVENTS, &id, gid) });
+        loss.branches.push(wire::LostBranch { committed: true, ..lost_branch(EVENTS, &id, gid) });
     }
     Ok(())
 }

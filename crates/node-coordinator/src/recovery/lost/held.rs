@@ -1,4 +1,7 @@
-//! Transactions that were unfinished at the loss: what their resources show of the lost period.
+//! Checks an operator's command for a held transaction: one that was unfinished when the log lost
+//! its newest records. The transaction may have committed in the lost period, so its resources are
+//! asked before a command can abort or continue it. `api` calls this for commands, and the report
+//! of a loss lists the same evidence.
 //!
 //! A committed branch proves that the run was decided to commit. Such a run must never abort, and
 //! the operator's `retry` commits the rest of it.
@@ -23,8 +26,8 @@ use handfast_wire as wire;
 
 use super::{
     at,
-    ending::{end, prepared_of},
-    listed, marked_at, preparing,
+    ending::{end, prepared_branches_of},
+    find_marks_at, lost_branch, preparing_resources,
 };
 use crate::{
     model::{Rejected, known_from, marked_run},
@@ -33,20 +36,22 @@ use crate::{
     runs::LISTED_MAX,
 };
 
-/// Most held transactions whose marks one status looks up.
+/// Most held transactions whose marks one report of a loss looks up.
 const ASKED_MAX: usize = 100;
-/// Most pages of open transactions in which it looks for them.
+/// Most pages of open transactions that one report reads to find the held ones.
 const PAGES_MAX: usize = 20;
-/// What no resource can tell about a run that was open at the loss.
+/// The warning about a run that was open at the loss. No resource can tell what the log lacks of
+/// it.
 const UNLISTED: &str = "it was open at the loss, so it may have steps and deliveries that the log \
                         lacks: after an abort undo those steps by hand, and after a commit send \
                         those deliveries by hand";
-/// What no resource can tell about a block whose later tries write to no SQL database.
+/// The warning about an application's transaction block whose later tries write to no SQL database,
+/// and so leave no mark.
 const UNMARKED_TRY: &str = "a later try of it may have committed without a mark, and its undos \
                             would revert that work: ask its services first, and if so, abort it \
                             and resolve its steps as undone instead of a retry";
 
-/// What becomes of a command.
+/// How a command for a held transaction is carried out.
 pub(crate) enum HeldCommandVerdict {
     AsUsual,
     /// It is not carried out, and its caller is told that the outcome is unknown.
@@ -68,7 +73,7 @@ pub(crate) struct LostCommit {
 }
 
 impl HeldCommandVerdict {
-    /// What a dry run says of it.
+    /// The warning that a dry run of the command shows.
     pub(crate) fn warning(&self) -> Option<String> {
         match self {
             Self::AsUsual => None,
@@ -82,12 +87,13 @@ impl HeldCommandVerdict {
 }
 
 impl LostCommit {
-    /// The machine's step. `by` is the operator.
+    /// The step that makes the machine record the commit again. `by` is the operator.
     pub(crate) fn step(
         &self,
         by: &str,
     ) -> impl FnOnce(&Saved, &mut Live, &mut Output<Transaction>) + use<> {
-        let (run, committed) = (self.run, self.committed.clone());
+        let run = self.run;
+        let committed = self.committed.clone();
         let reason = format!("{} has committed in the lost period (by {by})", self.evidence);
         move |saved, live, out| {
             if saved.known.as_ref().is_some_and(|known| known.run == run) {
@@ -114,14 +120,14 @@ impl Recovery {
         let was_open = known.takes_branches();
         if command.is_commit() {
             let is_clear = !was_open
-                && Findings::of(self, &known).await.is_ok_and(|it| it.committed.is_empty());
+                && RunEvidence::of(self, &known).await.is_ok_and(|it| it.committed.is_empty());
             return Ok(if is_clear {
                 HeldCommandVerdict::AsUsual
             } else {
                 HeldCommandVerdict::Withhold
             });
         }
-        let Findings { mut committed, added } = Findings::of(self, &known).await?;
+        let RunEvidence { mut committed, added } = RunEvidence::of(self, &known).await?;
         let was_aborted = known.decision.is_some() && self.was_decided_before_loss(gid).await?;
         // An operator has seen such a branch, and has undone it or lets it stand against the abort.
         committed.retain(|(_, id)| match fate(&known, id) {
@@ -177,7 +183,8 @@ impl Recovery {
     /// Whether callers and participants may have been told the recorded decision. One from after
     /// the loss was held back.
     async fn was_decided_before_loss(&self, gid: &str) -> Result<bool, Rejected> {
-        let (entries, loss) = (self.runs.entries(gid).await?, self.runs.loss().position());
+        let entries = self.runs.entries(gid).await?;
+        let loss = self.runs.loss().position();
         let decides =
             |entry: &Entry| matches!(serde_json::from_str(&entry.body), Ok(Record::Decided { .. }));
         Ok(entries.iter().any(|entry| Some(entry.position) <= loss && decides(entry)))
@@ -205,7 +212,9 @@ impl Recovery {
                 return Err(Rejected::NoAnswer(format!("{}: {ack}", at(id, &resource.name))));
             }
         }
-        let (recovery, gid, step) = (Arc::clone(self), Arc::<str>::from(gid), found.step(by));
+        let recovery = Arc::clone(self);
+        let gid = Arc::<str>::from(gid);
+        let step = found.step(by);
         let commit = move |partition: &mut Partition<Transaction>| {
             let Some(staged) = partition.stage_step(&gid, step)? else {
                 return Ok((false, Staged::default()));
@@ -227,14 +236,14 @@ impl Recovery {
     }
 }
 
-/// What the resources show of a run.
-struct Findings {
+/// The branches of a run that its resources show as committed or prepared.
+struct RunEvidence {
     committed: Vec<(Arc<Resource>, BranchId)>,
     /// Prepared branches that the log lacks.
     added: Vec<(Arc<Resource>, BranchId)>,
 }
 
-impl Findings {
+impl RunEvidence {
     /// Asks the resources at which the run may have prepared: all, if it was open.
     async fn of(recovery: &Recovery, known: &Known) -> Result<Self, Rejected> {
         let was_open = known.plan.as_ref().is_some_and(|plan| plan.terms.open);
@@ -243,12 +252,13 @@ impl Findings {
             branches.any(|(at, branch)| branch.resource == name && known.kind(at) == Kind::Prepare)
         };
         let (mut added, mut silent) = match was_open {
-            true => prepared_of(recovery, known.run).await,
+            true => prepared_branches_of(recovery, known.run).await,
             false => Default::default(),
         };
         added.retain(|(_, id)| fate(known, id).is_none());
-        let asked = preparing(recovery).filter(|it| was_open || prepares_at(&it.name)).collect();
-        let (committed, untold) = marked_at(recovery, asked, &[known.run]).await;
+        let asked =
+            preparing_resources(recovery).filter(|it| was_open || prepares_at(&it.name)).collect();
+        let (committed, untold) = find_marks_at(recovery, asked, &[known.run]).await;
         silent.extend(untold);
         match silent.first() {
             None => Ok(Self { committed, added }),
@@ -287,7 +297,7 @@ fn cannot_continue(known: &Known) -> Rejected {
     ))
 }
 
-/// What no resource can tell about these held transactions.
+/// The warnings about those of these held transactions whose lost work no resource can show.
 pub(super) async fn warnings(
     recovery: &Recovery,
     gids: Vec<String>,
@@ -338,7 +348,8 @@ pub(super) async fn committed(
             let run =
                 marked_run(&line.label).filter(|run| recovery.runs.loss().holds(&line.name, *run));
             gids.extend(
-                run.filter(|_| preparing(recovery).any(is_named)).map(|run| (run, line.name)),
+                run.filter(|_| preparing_resources(recovery).any(is_named))
+                    .map(|run| (run, line.name)),
             );
         }
         (query.before, has_more) = (page.next, page.next.is_some());
@@ -347,10 +358,11 @@ pub(super) async fn committed(
         incomplete.push("more held transactions may have committed: `tx retry` checks each".into());
     }
     let runs: Vec<_> = gids.keys().take(ASKED_MAX).copied().collect();
-    let (found, silent) = marked_at(recovery, preparing(recovery).collect(), &runs).await;
+    let (found, silent) =
+        find_marks_at(recovery, preparing_resources(recovery).collect(), &runs).await;
     incomplete.extend(silent);
     let branch = |(resource, id): (Arc<Resource>, BranchId)| {
-        let listed = listed(&resource.name, &id, gids.get(&id.run).cloned());
+        let listed = lost_branch(&resource.name, &id, gids.get(&id.run).cloned());
         (id.run, wire::LostBranch { committed: true, ..listed })
     };
     Ok(found.into_iter().map(branch).collect())

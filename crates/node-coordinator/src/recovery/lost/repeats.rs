@@ -1,4 +1,8 @@
-//! Refuses new transactions that may have run in the lost part of the log.
+//! Keeps a transaction from taking effect twice after the log has lost its newest records. The log
+//! then no longer recognises a repeated request, so the databases are searched for marks (commit
+//! records) under its gid, and under the gids of its other tries, such as `order-1:try2`. A request
+//! that would leave no mark is refused while the node is on hold. `api` calls this before it begins
+//! a transaction, and `held` before an operator's command.
 
 use std::sync::Arc;
 
@@ -37,7 +41,7 @@ impl Recovery {
         // An open transaction can still get branches that leave no mark.
         let is_marked = !begin.is_open() && begin.branches.iter().all(leaves_mark);
         if self.runs.loss().is_on_hold() && !begin.is_new && !is_marked {
-            // This answer says more.
+            // A refusal because of a mark tells the caller more, so it comes first.
             self.check_marks(begin).await?;
             return Err(refusal_after_restore::refusal(
                 "a transaction with this gid may have run before",
@@ -125,7 +129,8 @@ impl Recovery {
             let marks = resource.participant.marks_of_tries(key.gids());
             asked.push(marks.map(|marks| (&resource.name, marks)));
         }
-        let (mut ended, mut silent) = (Vec::new(), None);
+        let mut ended = Vec::new();
+        let mut silent = None;
         for (resource, marks) in join_all(asked).await {
             let describe = |(mark, of): (BranchId, String)| {
                 let counts =

@@ -1,5 +1,8 @@
-//! Reconciliation where transactions are spread. Only the owner reads the log and the marks. It
-//! asks the holders about open transactions, and tells them what differs.
+//! The calls between nodes that reconciliation needs in a spread cluster. Only the owner (leader)
+//! compares the log with the marks in the databases, but an open transaction's progress is in the
+//! memory of the share that holds it. So the owner asks the holders which branches have finished,
+//! and tells them which differ. A share in turn tells the owner when it sees that a database's
+//! server has changed.
 
 use std::sync::Arc;
 
@@ -80,7 +83,8 @@ fn all<T>(answers: Vec<Result<T, Problem>>) -> Result<Vec<T>, Rejected> {
 
 /// A share reports a change with each search, until the owner has compared the data.
 pub(crate) async fn report(recovery: Arc<Recovery>, members: Members, changed: ServerChanged) {
-    let (resource, server) = (changed.resource.clone(), changed.server.clone());
+    let resource = changed.resource.clone();
+    let server = changed.server.clone();
     let is_done = !recovery.servers.has_seen_one(&resource)
         || members.call(To::Owner, changed).await.unwrap_or(false);
     recovery.servers.compared(&resource, is_done.then_some(&*server));

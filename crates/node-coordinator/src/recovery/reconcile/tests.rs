@@ -1,3 +1,6 @@
+//! Tests that reconciliation stops reading the log when the node stops. A hand-over to another node
+//! waits for that read.
+
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use handfast_log::{
@@ -48,7 +51,8 @@ impl LogReader for Finished {
 fn a_node_that_stops_does_not_read_the_rest_of_a_page() {
     for (stops_after, read) in [(3, 3), (usize::MAX, PAGE)] {
         let log = Finished::default();
-        page(&log, "bank", &PageQuery::default(), || log.0.load(Relaxed) >= stops_after).unwrap();
+        read_page(&log, "bank", &PageQuery::default(), || log.0.load(Relaxed) >= stops_after)
+            .unwrap();
         assert_eq!(log.0.load(Relaxed), read);
     }
 }

@@ -1,4 +1,8 @@
-//! The entries of runs that wait. One that sleeps keeps only what its records cannot tell.
+//! The part of the run table that deals with waiting runs. A sleeping run, whose machine has left
+//! memory, keeps only a small entry with the facts that its records cannot tell, because there may
+//! be millions of them. A run that has waited counts against `waiting_max` instead of `open_max`,
+//! so that waits do not keep new transactions out. `runs::sleep` calls this when the partition
+//! evicts or wakes a machine.
 
 use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -101,8 +105,8 @@ impl RunTable {
         }
     }
 
-    /// Adds runs that began before this process, and are not loaded. One that has work to do comes
-    /// with the time of its last change, in ms since 1970.
+    /// Adds runs that began before this process, and are not loaded. A run that has work to do
+    /// comes with the time of its last change, in ms since 1970.
     pub(crate) fn insert_asleep(&self, all: impl Iterator<Item = (RunId, Arc<str>, Option<u64>)>) {
         let sleeper = |gid, since_ms: Option<u64>| Sleeper {
             gid,
