@@ -60,7 +60,8 @@ impl Api {
         self.check_takes(&begin).await?;
         let gid: Arc<str> = begin.gid.as_str().into();
         self.resources.check_known(&begin.branches)?;
-        let agreed = execution.protocols().agree(begin.decide, &begin.branches, &self.resources);
+        let agreed =
+            execution.protocols().choose_protocol(begin.decide, &begin.branches, &self.resources);
         let terms = match agreed {
             Ok(terms) => terms,
             // A transaction that began when this was possible still has its answer.
@@ -70,7 +71,7 @@ impl Api {
         let taken = self.isolation.take_locks(&begin).await?;
         let waited = self.isolation.wait_for_turn(&gid, &mut begin).await;
         let entry = self.role.unless_handing_over(waited)?;
-        let under_way = self.execution.begins_here(&gid)?;
+        let pin = self.execution.pin_block_for_new(&gid)?;
         let run = self.runs.table().begin(&gid, Some(&begin)).ok_or(Rejected::Busy)?;
         entry.begun(run);
         self.telemetry.spans().begun(run, &begin, trace, began);
@@ -99,7 +100,7 @@ impl Api {
         stop_point::reach("request_taken");
         let sent = Addressed { stream: Arc::clone(&gid), input, fresh: begin.is_new };
         self.submit(sent, run, taken)?;
-        drop(under_way);
+        drop(pin);
         let mut view = self.outcome(&gid, request, begin.wait_ms, ack, &begin.fingerprint).await?;
         if has_outputs && view.branches.is_empty() && view != view::unknown(&gid) {
             view.branches = self.with_outputs(&gid).await.unwrap_or_default();

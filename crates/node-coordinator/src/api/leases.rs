@@ -255,8 +255,10 @@ impl Scoped<'_> {
         };
         let wait_ms = self.rules.limits.wait_ms_max;
         let _traced = self.trace.and_then(|trace| api.trace_leased(run, gid, trace));
-        let told =
-            api.leases.bring(brought, Decider::Node, ResponseDetail::WithBranches, wait_ms).await?;
+        let told = api
+            .leases
+            .send_decision(brought, Decider::Node, ResponseDetail::WithBranches, wait_ms)
+            .await?;
         let ended = api.view_of_answer(gid, told).await?;
         api.roll_back_unrecorded(&ended, run, &work);
         Ok(ended)

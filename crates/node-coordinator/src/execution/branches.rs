@@ -42,7 +42,7 @@ pub(crate) struct BranchCall {
     pub(crate) filling: Option<Filling>,
     /// Whether the branch is a session that its application commits in its own connection.
     pub(super) is_own_commit: bool,
-    pub(super) _under_way: Option<BlockPin>,
+    pub(super) _pin: Option<BlockPin>,
 }
 
 /// The task of a prepare.

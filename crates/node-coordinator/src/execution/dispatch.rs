@@ -350,12 +350,12 @@ impl Turn<'_> {
     ) -> BranchCall {
         let filling = context.map(|context| Filling::new(self.partition, &gid, context));
         let execution = Arc::clone(self.execution);
-        let _under_way = self.execution.under_way(&gid);
+        let _pin = self.execution.pin_block(&gid);
         let session = self.known(&gid).filter(|known| known.is_session(branch));
         let name = session.and_then(|known| known.branches.get(usize::from(branch)));
         let own_commits = execution.resources.own_commits();
         let is_own_commit = name.is_some_and(|it| own_commits.is_expected(&gid, &it.name));
-        BranchCall { execution, gid, run, branch, resource, filling, is_own_commit, _under_way }
+        BranchCall { execution, gid, run, branch, resource, filling, is_own_commit, _pin }
     }
 
     fn call(

@@ -20,7 +20,7 @@ pub(super) struct MovingBlocks {
 #[derive(Default)]
 struct BlockCalls {
     /// How many [`BlockPin`]s each block has.
-    under_way: BTreeMap<u8, usize>,
+    pin: BTreeMap<u8, usize>,
     /// The blocks that leave as soon as nothing is under way, and so begin no calls of services.
     quiet: Blocks,
     /// Since when each of them is quiet.
@@ -40,7 +40,7 @@ pub(crate) struct BlockPin {
 
 impl Drop for BlockPin {
     fn drop(&mut self) {
-        self.state.lock().under_way.entry(self.block).and_modify(|count| *count -= 1);
+        self.state.lock().pin.entry(self.block).and_modify(|count| *count -= 1);
     }
 }
 
@@ -50,7 +50,7 @@ impl MovingBlocks {
     }
 
     fn enter(&self, state: &mut BlockCalls, block: u8) -> BlockPin {
-        *state.under_way.entry(block).or_default() += 1;
+        *state.pin.entry(block).or_default() += 1;
         BlockPin { state: Arc::clone(&self.state), block }
     }
 }
@@ -58,16 +58,16 @@ impl MovingBlocks {
 impl Execution {
     /// Keeps the block of a gid here, unless it has begun to leave already. So check that
     /// afterwards, or call this on the partition's thread.
-    pub(crate) fn under_way(&self, gid: &str) -> Option<BlockPin> {
+    pub(crate) fn pin_block(&self, gid: &str) -> Option<BlockPin> {
         let moving = self.moving.as_ref()?;
         Some(moving.enter(&mut moving.state.lock(), block(gid)))
     }
 
     /// Keeps the block of a new transaction here. Fails if the block began to leave while the
     /// request waited.
-    pub(crate) fn begins_here(&self, gid: &str) -> Result<Option<BlockPin>, Rejected> {
-        let under_way = self.under_way(gid);
-        if self.role.takes_new(gid) { Ok(under_way) } else { Err(Rejected::Stopping) }
+    pub(crate) fn pin_block_for_new(&self, gid: &str) -> Result<Option<BlockPin>, Rejected> {
+        let pin = self.pin_block(gid);
+        if self.role.takes_new(gid) { Ok(pin) } else { Err(Rejected::Stopping) }
     }
 
     /// Returns a call whose turn has come, unless its block is about to leave, or has left since
@@ -109,7 +109,7 @@ impl Execution {
         for block in quiet.iter() {
             state.quiet_since.entry(block).or_insert_with(Instant::now);
         }
-        let busy = state.under_way.iter().filter(|(_, count)| **count > 0);
+        let busy = state.pin.iter().filter(|(_, count)| **count > 0);
         let idle = quiet.without(busy.map(|(block, _)| *block).collect());
         if wakes {
             let woken = state.parked.extract_if(.., |(_, call)| !quiet.holds(call.gid()));

@@ -115,7 +115,7 @@ impl Protocols {
     }
 
     /// Algorithm and acceptors for these branches; `None` if the node's log decides alone.
-    pub(crate) fn agree(
+    pub(crate) fn choose_protocol(
         &self,
         decide: Decide,
         branches: &[Branch],

@@ -50,9 +50,9 @@ impl Checks {
         }
         let places = Arc::clone(&self.0);
         let for_task = Arc::clone(execution);
-        let under_way = execution.under_way(&check.gid);
+        let pin = execution.pin_block(&check.gid);
         execution.role.tasks().spawn_unboxed(async move {
-            let _under_way = under_way;
+            let _pin = pin;
             if check.is_left_to_later_try(&for_task).await {
                 return check.answer(&for_task, Verdict::Skip);
             }

@@ -73,7 +73,7 @@ impl LeasedRun {
 impl Leases {
     /// Gives the decision to the machine. It must run at the holder of the gid. `None` if it is not
     /// known whether the machine took the decision.
-    pub(crate) async fn bring(
+    pub(crate) async fn send_decision(
         &self,
         run: LeasedRun,
         decider: Decider,
@@ -125,7 +125,8 @@ impl Leases {
         }
         let wait_ms = u64::try_from(ANSWERED_WITHIN.as_millis()).unwrap_or(u64::MAX);
         // The commits that come this way were found by their marks, or were reported.
-        let told = self.bring(run, Decider::FirstDatabase, ResponseDetail::AnswerOnly, wait_ms);
+        let told =
+            self.send_decision(run, Decider::FirstDatabase, ResponseDetail::AnswerOnly, wait_ms);
         let told = told.await.ok()??;
         match told.answer {
             Answer::Busy => None,

@@ -78,14 +78,13 @@ impl QueuedCall {
                 WaitEnd::UndoWaits => return queue.put_back(self),
             }
         }
-        let Some((Self { request, since }, under_way)) = execution.unless_moving(resource, self)
-        else {
+        let Some((Self { request, since }, pin)) = execution.unless_moving(resource, self) else {
             return;
         };
         let mut asked =
             ReplyOnce { execution, resource: Some(resource), request, since, answered: false };
         if let Some(workers) = &resource.workers {
-            return Box::pin(asked.run_function((resource, workers), under_way)).await;
+            return Box::pin(asked.run_function((resource, workers), pin)).await;
         }
         asked.request.permit = None;
         // A call that began with its last milliseconds would have an unknown result.
