@@ -7,12 +7,13 @@ use hyper::{Method, Request, Response, body::Body};
 
 use crate::{
     Builder, Error, Outcome, Transaction, Unknown,
-    backoff::Backoff,
-    http::{Call, Carrier, Fault, ServiceError},
-    link::{Link, escape, json, query},
+    connection::{
+        backoff::Backoff,
+        http::{Call, Carrier, Fault, ServiceError},
+        link::{Link, escape, json, query},
+    },
     lock::{Locks, Node},
-    retries::TRIES_MAX,
-    strings::has_template,
+    transactions::{retries::TRIES_MAX, strings::has_template},
     wire::{
         self, BeginTransaction, DetailedPage, Extended, Finding, ListFilter, Resource, Selection,
         StartOptions, TransactionDetails, TransactionPage,

@@ -19,10 +19,8 @@ pub use self::axum::{JoinLayer, JoinService};
 pub use self::{callee::Callee, calls::NotJoined};
 use crate::{
     Handfast, Open,
-    block::AbortOnDrop,
-    http::Call,
-    open::Role,
-    start::in_block,
+    connection::http::Call,
+    transactions::{block::AbortOnDrop, open::Role, start::in_block},
     wire::{
         header::{BadCall, one},
         join::{JOIN, JOINED, JoinHeader, NO_BRANCHES, OWNER},

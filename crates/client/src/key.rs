@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::{
     Error, Handfast,
-    link::{escape, json, query},
+    connection::link::{escape, json, query},
     wire::{
         BeginKey, BegunKey, CheckpointKey, CompleteKey, EndedKey, IdempotencyKey, KeyFilter,
         KeyLease, KeyPage, KeyState, ReleaseKey, RenewKey,
@@ -52,7 +52,8 @@ impl Handfast {
         begin.request.get_or_insert_with(|| uuid::Uuid::now_v7().to_string());
         loop {
             let wait = end.saturating_duration_since(Instant::now()).min(WAIT_MAX);
-            begin.wait_ms = Some(crate::transaction::ms(wait)).filter(|wait| *wait > 0);
+            begin.wait_ms =
+                Some(crate::transactions::transaction::ms(wait)).filter(|wait| *wait > 0);
             match self.tell_key(scope, key, "begin", &*begin, wait).await {
                 Err(error) if is_running(&error) && wait == WAIT_MAX => {}
                 begun => return begun,

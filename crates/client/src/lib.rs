@@ -29,32 +29,18 @@
 //! may have happened, the result is an [`Outcome`]. An unknown result is [`Outcome::Unknown`],
 //! never an error.
 
-mod audit;
-mod backoff;
-mod backup;
 pub mod barrier;
-mod block;
 mod client;
-mod cluster;
-mod cut;
+mod connection;
 pub mod decider;
-mod event;
+mod events;
 pub mod fence;
-mod flow;
-mod gid;
-mod group;
-mod http;
 #[cfg(feature = "idempotency")]
 pub mod idempotency;
 pub mod join;
 mod key;
-mod link;
 pub mod lock;
-mod open;
-mod operate;
-mod outcome;
-mod overview;
-mod params;
+mod operations;
 #[cfg(feature = "participant")]
 pub mod participant;
 #[cfg(any(
@@ -65,43 +51,37 @@ pub mod participant;
 pub mod projection;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-redis"))]
 mod redis_server;
-mod retries;
-mod saga;
-mod search;
 pub mod session;
 mod shard;
 #[cfg(feature = "signature")]
 pub mod signature;
 mod sql_file;
-mod start;
-mod strings;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod transaction;
+mod transactions;
 #[cfg(any(feature = "idempotency-redis", feature = "locks-etcd", feature = "locks-redis"))]
 mod undo;
-mod waiting;
 #[cfg(feature = "worker")]
 pub mod worker;
 
-pub use backup::Backup;
-pub use block::Ran;
 pub use client::Handfast;
-pub use cut::Cut;
-pub use event::Events;
-pub use flow::Flows;
-pub use group::{Group, Worker};
+pub use connection::http::ServiceError;
+pub use connection::link::Builder;
+pub use events::event::Events;
+pub use events::flow::Flows;
+pub use events::group::{Group, Worker};
 pub use handfast_wire as wire;
 pub use handfast_wire::template;
-pub use http::ServiceError;
-pub use link::Builder;
-pub use open::{Adding, NotDone, Open};
-pub use operate::{BulkCommand, Command};
-pub use outcome::{Abort, Error, NoOutput, Outcome, Unknown};
-pub use params::{Value, bytes, output};
-pub use saga::Sagas;
+pub use operations::backup::Backup;
+pub use operations::operate::{BulkCommand, Command};
 pub use shard::{Shard, ShardValue};
-pub use start::{start_branch, start_branch_with_labels};
-pub use strings::{path_segment, template};
-pub use transaction::Transaction;
+pub use transactions::block::Ran;
+pub use transactions::cut::Cut;
+pub use transactions::open::{Adding, NotDone, Open};
+pub use transactions::outcome::{Abort, Error, NoOutput, Outcome, Unknown};
+pub use transactions::params::{Value, bytes, output};
+pub use transactions::saga::Sagas;
+pub use transactions::start::{start_branch, start_branch_with_labels};
+pub use transactions::strings::{path_segment, template};
+pub use transactions::transaction::Transaction;
 pub use wire::{Call, Message, MessageFormat, Retry};

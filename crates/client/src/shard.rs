@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Builder, Error,
-    link::{Link, escape, json},
+    connection::link::{Link, escape, json},
 };
 
 /// The value of a key.

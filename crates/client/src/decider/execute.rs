@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::{Decider, Error, Loaded, Repository};
 use crate::{
-    backoff::Backoff,
+    connection::backoff::Backoff,
     wire::{AppendEvents, EventFilter, StoredEvent},
 };
 

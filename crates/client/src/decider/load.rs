@@ -7,7 +7,7 @@ use std::{
 
 use super::{Decider, Error, Repository};
 use crate::{
-    transaction::ms,
+    transactions::transaction::ms,
     wire::{Branch, EventCheck, Expect, NewEvent, ReadStream, StoredEvent, StreamCheck, Upcast},
 };
 

@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Decider, Error, Loaded, Repository};
 use crate::{
-    link::{escape, json},
+    connection::link::{escape, json},
     wire::{RawJson, Snapshot},
 };
 

@@ -15,7 +15,7 @@ use super::{
     rule::{Rule, segments},
 };
 use crate::{
-    link::json,
+    connection::link::json,
     wire::{KeyEnd, KeyReplay, StoredResponse},
 };
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Error, Handfast,
-    backoff::Backoff,
+    connection::backoff::Backoff,
     lock::new_owner,
     wire::{
         BeginKey, BegunKey, CheckpointKey, CompleteKey, IfUnknown, KeyEnd, KeyRun, RecoveryPoint,

@@ -13,7 +13,7 @@ use super::{
     rule::{Checked, IfRunning},
 };
 use crate::{
-    link::escape,
+    connection::link::escape,
     wire::{BeginKey, header::decoded},
 };
 

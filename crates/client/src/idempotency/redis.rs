@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error,
-    backoff::Backoff,
+    connection::backoff::Backoff,
     redis_server::RedisServer,
     undo::Undo,
     wire::{BeginKey, KeyEnd, KeyReplay, KeyRun, RecoveryPoint, StoredResponse},

@@ -11,7 +11,7 @@ use hyper::{
 };
 
 use super::{KEY, Rule};
-use crate::{barrier::BadCall, link::json, wire::Problem};
+use crate::{barrier::BadCall, connection::link::json, wire::Problem};
 
 /// Why a request has no answer of the service.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use uuid::Builder;
 
 use super::{StoreError, system::KeySystem};
 use crate::{
-    backoff::Backoff,
+    connection::backoff::Backoff,
     wire::{KeyEnd, KeyRun, RecoveryPoint, StoredResponse},
 };
 

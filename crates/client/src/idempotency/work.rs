@@ -17,7 +17,7 @@ use super::{
     stream::{BoxError, Poured, line},
 };
 use crate::{
-    backoff::Backoff,
+    connection::backoff::Backoff,
     wire::{KeyEnd, StoredResponse},
 };
 

@@ -20,7 +20,7 @@ use tower_service::Service;
 use super::{Callee, Error, HandlerRun, JOIN_METHOD, JOINED_CALL};
 use crate::{
     Handfast,
-    start::in_block,
+    transactions::start::in_block,
     wire::{
         axum::problem,
         header::BadCall,

@@ -5,7 +5,7 @@ use hyper::{HeaderMap, Method, StatusCode, header::HeaderValue};
 use super::{JOIN_METHOD, JOINED_CALL, secret_value};
 use crate::{
     Error, Open,
-    open::Role,
+    transactions::open::Role,
     wire::join::{JOIN, JOINED, JoinHeader, NO_BRANCHES},
 };
 

@@ -21,9 +21,11 @@ use super::{
     system::{Granted, Guarantee, LockSystem, NotGranted, NotHeld, Pending, Wanted},
 };
 use crate::{
-    Error, http,
-    http::{Ask, Carrier, Fault, Transport},
-    link::{address, connector, escape},
+    Error,
+    connection::{
+        http::{self, Ask, Carrier, Fault, Transport},
+        link::{address, connector, escape},
+    },
     undo::Undo,
     wire::LockMode,
 };

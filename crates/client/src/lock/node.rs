@@ -11,10 +11,12 @@ use super::{
 };
 use crate::{
     Error,
-    backoff::Backoff,
-    http::Ask,
-    link::{Link, escape, json},
-    transaction::ms,
+    connection::{
+        backoff::Backoff,
+        http::Ask,
+        link::{Link, escape, json},
+    },
+    transactions::transaction::ms,
     wire::{AcquireLock, Lease, RenewLeases, RenewedLeases},
 };
 

@@ -6,7 +6,7 @@ use hyper::Method;
 
 use crate::{
     Error, Handfast,
-    link::{escape, json, query},
+    connection::link::{escape, json, query},
     wire::{Lock, LockFilter, LockPage, LockWaits, TakeLock},
 };
 

@@ -8,7 +8,7 @@ use super::{
     common::{Can, in_time, patience},
     system::{Granted, Guarantee, LockSystem, NotGranted, NotHeld, Pending, Wanted},
 };
-use crate::{Error, backoff::Backoff, redis_server::RedisServer, undo::Undo};
+use crate::{Error, connection::backoff::Backoff, redis_server::RedisServer, undo::Undo};
 
 const FIRST_WAIT: Duration = Duration::from_millis(20);
 const LONGEST_WAIT: Duration = Duration::from_millis(200);

@@ -14,7 +14,7 @@ use super::{
     common::{Can, in_time, leases::Leases, patience},
     system::{Granted, Guarantee, LockSystem, NotGranted, NotHeld, Pending, Wanted},
 };
-use crate::{Error, link::escape, wire::LockMode};
+use crate::{Error, connection::link::escape, wire::LockMode};
 
 const ROOT: &str = "/handfast/locks";
 /// Most sessions of one client.

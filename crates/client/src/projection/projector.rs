@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     Handfast,
-    backoff::Backoff,
-    transaction::ms,
+    connection::backoff::Backoff,
+    transactions::transaction::ms,
     wire::{EventFilter, EventPage, ProjectionProgress},
 };
 

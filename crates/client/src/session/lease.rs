@@ -15,8 +15,10 @@ use parking_lot::Mutex;
 use crate::{
     Error,
     client::TRANSACTION_TIMEOUT_MS,
-    http::{Answer, Fault},
-    link::{Link, json},
+    connection::{
+        http::{Answer, Fault},
+        link::{Link, json},
+    },
     wire::{BeginTransaction, ReportDecided, SessionLease, TakeSessionLease},
 };
 

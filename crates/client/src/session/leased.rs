@@ -10,9 +10,11 @@ use tokio::runtime::Handle;
 use super::{Database, Error, Joined, driver::Local as _, kept::Kept, lease::Lease};
 use crate::{
     Handfast, NotDone, Open, Outcome,
-    http::{Answer, Call},
-    open::{Role, progress::Progress},
-    transaction::ms,
+    connection::http::{Answer, Call},
+    transactions::{
+        open::{Role, progress::Progress},
+        transaction::ms,
+    },
     wire::{
         self, AckWhen, BeginTransaction, CommitTransaction, LeasedWork, OpenLeased, Session,
         SessionBranch, join::Ticket,
@@ -294,6 +296,6 @@ impl Open {
         }
         (commit.ack, commit.leased) = (Some(AckWhen::Applied), leased.end());
         let outcome = self.decide("commit", &commit, self.commit_time(&commit)).await;
-        Some(crate::block::or_unknown(&self.handfast, self.gid(), outcome))
+        Some(crate::transactions::block::or_unknown(&self.handfast, self.gid(), outcome))
     }
 }

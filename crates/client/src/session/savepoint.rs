@@ -3,7 +3,7 @@
 use super::{Error, driver::Statements};
 use crate::{
     NotDone, Open,
-    open::progress::{Unconfirmed, holding},
+    transactions::open::progress::{Unconfirmed, holding},
     wire::Branch,
 };
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::{
-    link::escape,
+    connection::link::escape,
     template::{Name, Piece, pieces},
 };
 

@@ -13,12 +13,14 @@ use serde_json::Value;
 use crate::{
     Error,
     barrier::{ANSWER_BYTES_MAX, CallKind},
-    http::token::bearer,
-    http::{
-        carrier::{Pool, pool},
-        chain, seconds,
+    connection::{
+        http::{
+            carrier::{Pool, pool},
+            chain, seconds,
+            token::bearer,
+        },
+        link::{address, connector},
     },
-    link::{address, connector},
     signature::sign,
     wire::Call,
 };

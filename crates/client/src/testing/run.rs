@@ -155,7 +155,7 @@ impl<'f, F: AsyncFn(Request) -> Result<Answer, Unanswered>> Run<'f, F> {
             return Err(Missing(format!("there is no `{}`", kind.name())));
         };
         // As a client sends it, without the tags of template values.
-        let call: Call = serde_json::from_slice(&crate::link::json(call))
+        let call: Call = serde_json::from_slice(&crate::connection::link::json(call))
             .map_err(|error| Missing(error.to_string()))?;
         let (method, path) = call.call.trim().split_once(' ').unwrap_or(("", ""));
         let header = |(name, value): (&String, &String)| {

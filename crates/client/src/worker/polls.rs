@@ -28,9 +28,11 @@ use super::{
 };
 use crate::{
     Error, Handfast,
-    backoff::jitter,
-    http::{Ask, Call},
-    link::{Link, escape, json},
+    connection::{
+        backoff::jitter,
+        http::{Ask, Call},
+        link::{Link, escape, json},
+    },
     wire::whole_ms,
 };
 

@@ -8,8 +8,10 @@ use serde::Deserialize;
 use super::{WorkerError, declaration::Declaration, polls::Poller, protocol::WorkerOrders};
 use crate::{
     Error, Handfast,
-    backoff::Backoff,
-    link::{escape, json},
+    connection::{
+        backoff::Backoff,
+        link::{escape, json},
+    },
     wire::{ListFilter, SagaDefinition, SagaLine, TransactionPage},
 };
 

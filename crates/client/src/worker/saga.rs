@@ -9,7 +9,8 @@ use super::{
     kind,
 };
 use crate::{
-    Error, Value, start,
+    Error, Value,
+    transactions::start,
     wire::{
         Branch, BranchKind, Labels, OnExhausted, ReleaseLocks, SagaDefinition,
         TransactionIsolation, When, whole_ms,

@@ -8,13 +8,14 @@ use sha2::{Digest as _, Sha256};
 use super::{Data, Saga};
 use crate::{
     Error, Handfast, NotDone, Open, Outcome, Transaction, Value,
-    backoff::Backoff,
-    block::or_unknown,
     client::REUSED,
-    http::Call,
+    connection::{
+        backoff::Backoff,
+        http::Call,
+        link::{escape, json},
+    },
     join::Callee,
-    link::{escape, json},
-    start,
+    transactions::{block::or_unknown, start},
     wire::{Branch, Extended, RunSaga, Wait},
 };
 

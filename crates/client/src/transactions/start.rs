@@ -1,0 +1,89 @@
+//! Starts of sagas that happen if and only if a transaction commits.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::task::futures::TaskLocalFuture;
+
+use super::strings;
+use crate::{
+    Value, path_segment,
+    wire::{Branch, Call, Labels, RunSaga},
+};
+
+/// Names may come from users, so the set of them needs a bound.
+const WARNED_SAGAS_MAX: usize = 1_000;
+
+static WARNED_SAGAS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+tokio::task_local! {
+    /// It is set while the code of a block or of a joined request runs.
+    static IN_BLOCK: ();
+}
+
+/// A branch of a definition that starts `saga` after the decision to commit. `run` needs a gid, and
+/// takes no `wait` or `ack`. Its strings are templates, like all of a definition: `ship-{{gid}}`.
+///
+/// For users' text, use [`Open::start_saga`](crate::Open::start_saga).
+pub fn start_branch(branch: &str, saga: &str, run: &RunSaga) -> Branch {
+    branch_with_body(branch, saga, json!(run))
+}
+
+/// As [`start_branch`], with labels that replace the started saga's labels of the same names. Their
+/// texts are templates too.
+pub fn start_branch_with_labels<N: Into<String>, T: Into<String>>(
+    branch: &str,
+    saga: &str,
+    run: &RunSaga,
+    labels: impl IntoIterator<Item = (N, T)>,
+) -> Branch {
+    branch_with_body(branch, saga, body_of(run, &collect_labels(labels)))
+}
+
+pub(crate) fn collect_labels<N: Into<String>, T: Into<String>>(
+    labels: impl IntoIterator<Item = (N, T)>,
+) -> Labels {
+    labels.into_iter().map(|(name, text)| (name.into(), text.into())).collect()
+}
+
+/// A start whose plain strings arrive unchanged, as those of [`Sagas::run`](crate::Sagas::run) do.
+pub(crate) fn literal_branch(branch: &str, saga: &str, run: &RunSaga, labels: &Labels) -> Branch {
+    let mut body = body_of(run, labels);
+    strings::make_literal(&mut body);
+    branch_with_body(branch, saga, body)
+}
+
+fn body_of(run: &RunSaga, labels: &Labels) -> Value {
+    let mut body = json!(run);
+    if !labels.is_empty() {
+        body["labels"] = json!(labels);
+    }
+    body
+}
+
+fn branch_with_body(branch: &str, saga: &str, body: Value) -> Branch {
+    let call = format!("START /{}", path_segment(saga));
+    Branch::deliver(branch, "sagas", Call::from(call.as_str()).body(body))
+}
+
+/// Marks `block` as the code of a transaction, for [`warn_if_in_block`].
+pub(crate) fn in_block<F: Future>(block: F) -> TaskLocalFuture<(), F> {
+    IN_BLOCK.scope((), block)
+}
+
+/// Warns, once for each saga, of a start that would survive the rollback of the block around it.
+pub(crate) fn warn_if_in_block(saga: &str) {
+    if IN_BLOCK.try_with(|()| is_first_warning(saga)).unwrap_or(false) {
+        tracing::warn!(
+            saga,
+            "a saga is started inside a transaction's block, and runs even if the block rolls \
+             back. To start it only with the commit, use `tx.start_saga`"
+        );
+    }
+}
+
+fn is_first_warning(saga: &str) -> bool {
+    let mut warned = WARNED_SAGAS.lock();
+    warned.len() < WARNED_SAGAS_MAX && warned.insert(saga.into())
+}
