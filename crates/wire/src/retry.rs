@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use super::whole_ms;
 
-/// How calls are retried. Absent fields have their defaults.
+/// How calls are retried. Absent fields have these defaults; functions in workers have others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Retry {
     /// The maximum number of attempts with an unknown result. After them, the transaction of a step
@@ -40,7 +40,7 @@ impl Retry {
     }
 }
 
-/// How calls are retried. Absent fields have their defaults.
+/// How calls are retried. Absent fields have these defaults; functions in workers have others.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "struct Retry")]

@@ -2700,7 +2700,7 @@ export type RetriedKeys = {
   keys: number;
 };
 
-/** How calls are retried. Absent fields have their defaults. */
+/** How calls are retried. Absent fields have these defaults; functions in workers have others. */
 export type Retry = {
   /**
    * The maximum number of attempts with an unknown result. After them, the transaction of a step
