@@ -237,3 +237,13 @@ fn a_text_keeps_its_spelling_beside_json_that_is_kept() {
     assert_eq!(branch["name"], "1.10");
     assert_eq!(branch["events"], json!([{ "stream": "+49", "type": "12e3", "data": { "a": 1 } }]));
 }
+
+#[test]
+fn a_whole_number_beyond_64_bits_is_not_kept_even_if_a_float_has_its_value() {
+    for number in ["1000000000000000000000", "-1000000000000000000000", "18446744073709551616"] {
+        assert!(!handfast_saga::is_kept(&format!("[{number}]")), "{number}");
+    }
+    for number in ["18446744073709551615", "-9223372036854775808", "1e21", "1.5"] {
+        assert!(handfast_saga::is_kept(&format!("[{number}]")), "{number}");
+    }
+}

@@ -15,9 +15,13 @@ pub fn passed_over(text: &str) -> Option<(usize, String)> {
     scan(text, is_kept)
 }
 
-/// Whether nothing is [passed over](passed_over), and no amount such as `10.50` loses its scale.
+/// Whether nothing is [passed over](passed_over), no amount such as `10.50` loses its scale, and no
+/// whole number becomes a floating-point number, which a reader of integers would refuse.
 pub fn is_kept_as_written(text: &str) -> bool {
     let is_kept_with_scale = |number: &str| {
+        if !number.contains(['.', 'e', 'E']) {
+            return has_64_bits(number);
+        }
         is_kept(number)
             && !(number.contains('.') && number.ends_with('0') && !number.ends_with(".0"))
     };
